@@ -798,7 +798,9 @@ impl Checker<'_> {
         }
         let span = self.expr_span(value);
         let module = self.module;
-        let is_same = |(of, known, _): &&(u16, ExprId, Span)| *of == module && program.same_path(module, *known, value);
+        let is_same = |(of, known, _): &&(u16, ExprId, Span)| {
+            *of == module && program.same_path(module, *known, value)
+        };
         let Some(&(.., first)) = self.paired.iter().find(is_same) else {
             self.paired.push((module, value, span));
             return;

@@ -11,13 +11,10 @@ use std::sync::Arc;
 use kit_graph::{Instance, Properties};
 use serde::{Deserialize, Serialize};
 
-use crate::boot::BootDocument;
-use crate::identity::{
-    Address, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId, SnapshotId, Token,
-    VolumeId,
+use crate::{
+    Address, Availability, BootDocument, BootInstant, ContentHash, Epoch, Generation, MachineId,
+    NodeId, NodeRole, ResourceId, SnapshotId, Timestamp, Token, VolumeId,
 };
-use crate::swarm::{Availability, NodeRole};
-use crate::time::{BootInstant, Timestamp};
 
 /// Request to the provider or the Swarm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,9 +7,7 @@ use std::time::Duration;
 use kit_graph::{Script, Value, parse_duration};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_state::ClusterState;
-use crate::spec::Spec;
-use crate::time::Timestamp;
+use crate::{ClusterState, Spec, Timestamp};
 
 /// Maximum time of one run of a hook.
 pub const HOOK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_state::ServiceMember;
-use crate::identity::{Address, ClusterUid, Generation, NodeId, RevisionId};
-use crate::spec::ServiceScripts;
-use crate::ticket::{JoinCredentials, SwarmPin};
+use crate::{
+    Address, ClusterUid, Generation, JoinCredentials, NodeId, RevisionId, ServiceMember,
+    ServiceScripts, SwarmPin,
+};
 
 /// Boot document. It has no time and no leader address, so every controller renders the same bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,31 +192,24 @@ impl ManagerState {
 }
 
 /// Reason why a machine cannot return as its former node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum NewNodeReason {
     /// The disk has no Swarm state.
+    #[display("its disk holds no state of a Swarm")]
     NoState,
+    #[display("its certificate expired while it was away")]
     CertificateExpired,
     /// The CA of the Swarm was rotated.
+    #[display("the Swarm's CA was rotated while it was away")]
     CaRotated,
     /// The Swarm removed the node.
+    #[display("the Swarm no longer knows its node")]
     NodeRemoved,
     /// The Swarm is locked, and the machine has no key.
+    #[display("the Swarm is locked, and it has no key")]
     Locked,
     /// The Raft state is lost.
+    #[display("its Raft state is lost")]
     RaftLost,
-}
-
-impl std::fmt::Display for NewNodeReason {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::NoState => "its disk holds no state of a Swarm",
-            Self::CertificateExpired => "its certificate expired while it was away",
-            Self::CaRotated => "the Swarm's CA was rotated while it was away",
-            Self::NodeRemoved => "the Swarm no longer knows its node",
-            Self::Locked => "the Swarm is locked, and it has no key",
-            Self::RaftLost => "its Raft state is lost",
-        })
-    }
 }

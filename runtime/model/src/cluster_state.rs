@@ -6,18 +6,11 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::autoscale::Scaling;
-use crate::identity::{
-    Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, RevisionId, SnapshotId,
-    VolumeId,
+use crate::{
+    Address, Availability, BootId, ClusterUid, ContentHash, Epoch, Generation, LastGood, MachineId,
+    NodeRole, OwnershipTags, Redemption, RevisionId, Scaling, ServiceGuard, SnapshotId,
+    StateVersion, Timestamp, Volume, VolumeId,
 };
-use crate::inventory::{OwnershipTags, Volume};
-use crate::last_good::LastGood;
-use crate::service_guard::ServiceGuard;
-use crate::store::StateVersion;
-use crate::swarm::{Availability, NodeRole};
-use crate::ticket::Redemption;
-use crate::time::Timestamp;
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the
 /// state: [`ClusterState::needed_format`].
@@ -369,15 +362,6 @@ impl VolumeSource {
             Self::Retired(id) => volume.id == *id,
         }
     }
-
-    /// Returns the snapshot, if it is one.
-    #[must_use]
-    pub const fn snapshot(&self) -> Option<&SnapshotId> {
-        match self {
-            Self::Snapshot(snapshot) => Some(snapshot),
-            Self::Retired(_) => None,
-        }
-    }
 }
 
 impl Approval {
@@ -630,33 +614,23 @@ impl ClusterState {
     /// Returns the open operation of `address`, if any. Join tickets are valid only for these.
     #[must_use]
     pub fn intent(&self, address: &Address) -> Option<Intent<'_>> {
-        if let Some(Operation {
-            kind,
-            generation,
-            revision,
-            begun_at,
-            ..
-        }) = self.operations.get(address)
-        {
-            return Some(Intent {
-                kind: *kind,
-                generation: *generation,
-                revision,
-                begun_at: *begun_at,
-            });
-        }
-        let Batch {
-            kind,
-            generation,
-            revision,
-            begun_at,
-            ..
-        } = self.batch_of(address)?;
+        let (kind, generation, revision, begun_at) = match self.operations.get(address) {
+            Some(own) => (own.kind, own.generation, &own.revision, own.begun_at),
+            None => {
+                let batch = self.batch_of(address)?;
+                (
+                    batch.kind,
+                    batch.generation,
+                    &batch.revision,
+                    batch.begun_at,
+                )
+            }
+        };
         Some(Intent {
-            kind: *kind,
-            generation: *generation,
+            kind,
+            generation,
             revision,
-            begun_at: *begun_at,
+            begun_at,
         })
     }
 

@@ -1,10 +1,9 @@
 //! The version of Docker's API in requests. No fixed one serves all engines: 20.10 ends at 1.41,
 //! and 29.0 starts at 1.44.
 
-use std::fmt;
-
 /// Version of the Docker Engine API. It is displayed as the prefix of a path, such as `/v1.41`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("/v{major}.{minor}")]
 pub struct DockerApiVersion {
     major: u32,
     minor: u32,
@@ -67,12 +66,6 @@ impl DockerApiVersion {
             major: major.parse().ok()?,
             minor: minor.parse().ok()?,
         })
-    }
-}
-
-impl fmt::Display for DockerApiVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "/v{}.{}", self.major, self.minor)
     }
 }
 

@@ -4,18 +4,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::action::{Call, CallId, Outcome};
-use crate::autoscale::HookRun;
-use crate::boot::BootReport;
-use crate::cluster_state::{ClusterState, StateError, Versioned};
-use crate::effect_error::EffectError;
-use crate::identity::{Address, BootId, ClusterUid, RevisionId};
-use crate::inventory::{ClusterClaim, Inventory};
-use crate::plan::Condition;
-use crate::spec::Spec;
-use crate::store::{CommitResult, StateVersion, StoreError};
-use crate::swarm::{Leadership, SwarmView};
-use crate::time::{BootInstant, Now};
+use crate::{
+    Address, BootId, BootInstant, BootReport, Call, CallId, ClusterClaim, ClusterState, ClusterUid,
+    CommitResult, Condition, EffectError, HookRun, Inventory, Leadership, Now, Outcome, RevisionId,
+    Spec, StateError, StateVersion, StoreError, SwarmView, Versioned,
+};
 
 /// Number of an effect, unique for one reconciler. Its answer has the same one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

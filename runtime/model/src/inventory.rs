@@ -96,23 +96,16 @@ pub enum HostProblem {
 
 /// Work on a host that Kit does not interrupt. A host is not replaced, so a half-installed package
 /// would stay.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
+#[display("{_variant} is running on the host; Kit waits until it ends")]
 pub enum HostWork {
     /// Its `setup` script runs.
+    #[display("the setup script")]
     Setup,
     /// A package manager holds the lock of its database.
+    #[display("a package manager")]
     PackageManager,
-}
-
-impl std::fmt::Display for HostWork {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let work = match self {
-            Self::Setup => "the setup script",
-            Self::PackageManager => "a package manager",
-        };
-        write!(f, "{work} is running on the host; Kit waits until it ends")
-    }
 }
 
 /// Details of a machine or volume, as far as the provider reports them.
@@ -291,6 +284,28 @@ pub struct UnmanagedResource {
 }
 
 impl Inventory {
+    /// Returns the machines that are not terminated.
+    pub fn live_machines(&self) -> impl Iterator<Item = &Machine> {
+        self.machines
+            .iter()
+            .filter(|machine| !machine.state.is_terminal())
+    }
+
+    /// Returns the machines of a member or slot that are not terminated.
+    pub fn live_machines_of<'a>(
+        &'a self,
+        address: &'a Address,
+    ) -> impl Iterator<Item = &'a Machine> {
+        self.machines_of(address)
+            .filter(|machine| !machine.state.is_terminal())
+    }
+
+    /// Returns the listed resource with this address.
+    #[must_use]
+    pub fn resource(&self, address: &Address) -> Option<&LiveResource> {
+        self.resources.iter().find(|live| live.address == *address)
+    }
+
     /// Returns the machines of `address`, including terminated ones.
     pub fn machines_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Machine> {
         self.machines

@@ -1,17 +1,15 @@
 //! Result of a planning run: requests, and the conditions that other changes wait for.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-use crate::action::Action;
-use crate::cluster_state::ClusterState;
-use crate::identity::{Address, MachineId, NodeId, VolumeId};
-use crate::inventory::HostWork;
-use crate::service_guard::{ServiceHarm, ServiceShortage};
-use crate::time::{BootInstant, millis, serde_millis};
+use crate::{
+    Action, Address, BootInstant, ClusterState, HostWork, MachineId, NodeId, ServiceHarm,
+    ServiceShortage, VolumeId, millis, serde_millis,
+};
 
 /// Plan of the next requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -70,58 +68,64 @@ pub struct Risk {
 }
 
 /// Condition that a change waits for. `kitc explain` describes each code.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum Condition {
-    Paused {
-        why: String,
-    },
+    #[display("the cluster is paused: {why}")]
+    Paused { why: String },
+    #[display("the cluster is being destroyed")]
     Destroying,
-    TooOld {
-        format: u64,
-    },
+    #[display(
+        "the cluster state has format {format}, which this kitc is too old for: upgrade kitc on this machine"
+    )]
+    TooOld { format: u64 },
+    #[display("the cluster state is missing from the Swarm")]
     StoreLost,
+    #[display("the first manager has not initialized the Swarm yet")]
     NotFormed,
+    #[display("this manager is not the Swarm leader")]
     NotLeader,
     #[serde(rename = "previous-permit")]
+    #[display("taking over from the previous controller")]
     PreviousLease {
         #[serde(rename = "until_boot_ms")]
         until: BootInstant,
     },
+    #[display("the provider returned an incomplete list of machines and volumes")]
     PartialListing,
-    ListingFailed {
-        why: String,
-    },
-    SwarmUnreadable {
-        why: String,
-    },
-    RevisionUnreadable {
-        why: String,
-    },
+    #[display("cannot list machines and volumes: {why}")]
+    ListingFailed { why: String },
+    #[display("cannot list the Swarm's nodes: {why}")]
+    SwarmUnreadable { why: String },
+    #[display("cannot read the committed revision: {why}")]
+    RevisionUnreadable { why: String },
+    #[display("machine or volume not found; it is replaced if a second check confirms that")]
     ConfirmingAbsence {
         #[serde(rename = "seen_boot_ms")]
         seen_at: BootInstant,
         #[serde(rename = "until_boot_ms")]
         until: BootInstant,
     },
-    StateUnknown {
-        machine: MachineId,
-    },
-    MachinePending {
-        machine: MachineId,
-    },
-    MachineStopping {
-        machine: MachineId,
-    },
-    ShuttingDown {
-        machine: MachineId,
-    },
+    #[display("the provider does not report the state of machine {machine}")]
+    StateUnknown { machine: MachineId },
+    #[display("machine is starting")]
+    MachinePending { machine: MachineId },
+    #[display("machine is stopping")]
+    MachineStopping { machine: MachineId },
+    #[display("the former machine is terminating")]
+    ShuttingDown { machine: MachineId },
+    #[display("volume is being created")]
     VolumeCreating,
+    #[display("volume {volume} is being attached to or detached from machine {machine}")]
     VolumeBusy {
         volume: VolumeId,
         machine: MachineId,
     },
     #[serde(rename = "volume-elsewhere")]
+    #[display("volume {volume} is attached to machine {machine}, which is not {}", match is_unmanaged {
+        true => "part of this cluster. Kit continues when it is detached",
+        false => "this member's",
+    })]
     VolumeInUse {
         volume: VolumeId,
         machine: MachineId,
@@ -130,145 +134,169 @@ pub enum Condition {
         is_unmanaged: bool,
     },
     #[serde(rename = "volume-gone")]
+    #[display("volume was deleted. {}", match has_snapshots {
+        true => "It can be restored from its last snapshot",
+        false => "Its replacement starts with an empty volume; managers, and members of a service that can join again, get their data from the others",
+    })]
     VolumeDeleted {
         /// True if Kit takes snapshots of the member's volume.
         has_snapshots: bool,
     },
-    IpHeldByMachine {
-        machine: MachineId,
-    },
+    #[display("IP address is in use by machine {machine}")]
+    IpHeldByMachine { machine: MachineId },
     #[serde(rename = "ip-held-by-stranger")]
-    IpHeldByUnmanaged {
-        what: String,
-    },
-    TwoMachines {
-        machines: Vec<MachineId>,
-    },
+    #[display(
+        "IP address is in use by {what}, which is not part of this cluster. Kit continues when the address is free"
+    )]
+    IpHeldByUnmanaged { what: String },
+    #[display("{} machines are running: {}", machines.len(), joined(machines))]
+    TwoMachines { machines: Vec<MachineId> },
+    #[display("{}: {why}", match keeps_disk {
+        true => "node cannot rejoin the Swarm with its old state",
+        false => "machine does not use its volume",
+    })]
     NewNode {
         node: Option<NodeId>,
         why: String,
         keeps_disk: bool,
     },
-    Joining {
-        machine: MachineId,
-    },
+    #[display("machine is running; its node has not joined the Swarm yet")]
+    Joining { machine: MachineId },
+    #[display("node is down; repair starts in {}", short_duration(*grace_left))]
     NodeDown {
         #[serde(rename = "grace_left_ms", with = "serde_millis")]
         grace_left: Duration,
     },
+    #[display("a new Swarm leader was elected; nodes are checked in {}", short_duration(*left))]
     AfterElection {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
+    #[display(
+        "machine was rebooted; it is replaced if it is not healthy in {}",
+        short_duration(*left)
+    )]
     Rebooting {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
+    #[display("ready, stabilizing, {} left", short_duration(*left))]
     Stabilizing {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
+    #[display(
+        "the provider did not confirm \"{what}\"; checking the result for {}",
+        short_duration(*left)
+    )]
     OutcomeUnknown {
         what: String,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
-    WouldLoseQuorum {
-        healthy: u32,
-        needed: u32,
-    },
+    #[display("the Swarm would lose its quorum: {healthy} managers left, {needed} needed")]
+    WouldLoseQuorum { healthy: u32, needed: u32 },
     #[serde(rename = "phantom")]
-    StaleVoter {
-        nodes: Vec<NodeId>,
-    },
-    AnotherDisrupted {
-        address: Address,
-    },
-    Budget {
-        unavailable: u32,
-        allowed: u32,
-    },
+    #[display(
+        "two voting nodes have the same IP address; demoting {} first",
+        joined(nodes)
+    )]
+    StaleVoter { nodes: Vec<NodeId> },
+    #[display("one at a time: waiting for {address}")]
+    AnotherDisrupted { address: Address },
+    #[display("waiting: unavailable nodes of the group: {unavailable}, allowed: {allowed}")]
+    Budget { unavailable: u32, allowed: u32 },
+    #[display("draining: {tasks} tasks left, {} at most", short_duration(*left))]
     Draining {
         tasks: u32,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
-    MassFailure {
-        unhealthy: u32,
-        total: u32,
-    },
+    #[display(
+        "{unhealthy} of {total} nodes are down at once: automatic replacement is on hold until fewer are. If the network is not the cause, order the repair"
+    )]
+    MassFailure { unhealthy: u32, total: u32 },
     #[serde(rename = "frozen")]
-    PausedAfterFailures {
-        failures: u32,
-        last: String,
-    },
+    #[display("{}", match failures {
+        0 => format!("replacement is on hold: {last}"),
+        _ => format!("replacement failed {failures} times and is on hold; last error: {last}"),
+    })]
+    PausedAfterFailures { failures: u32, last: String },
     #[serde(rename = "roll-stopped")]
+    #[display("update stopped because {because} failed{}", match why.as_str() {
+        "" => String::new(),
+        why => format!(": {why}; correct the file and apply it, or try the same again"),
+    })]
     UpdateStopped {
         because: Address,
         #[serde(default)]
         why: String,
     },
+    #[display("{why}; retry in {}", short_duration(*left))]
     Backoff {
         why: String,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
+    #[display("the only manager must be replaced, which stops the Swarm for some minutes")]
     NeedsOutage,
     #[serde(rename = "operator-ends")]
-    OperatorTerminates {
-        machine: MachineId,
-    },
+    #[display("machine {machine} of the only manager must be replaced")]
+    OperatorTerminates { machine: MachineId },
+    #[display("another version of kitc started this operation; this one only checks its result")]
     CannotReproduce,
     #[serde(rename = "journal-full")]
+    #[display("queued: too many operations are running")]
     TooManyOperations,
-    PairingChanged {
-        what: String,
-    },
-    NoQuorum {
-        why: String,
-    },
+    #[display("the revision changes {what}, which a member keeps for life")]
+    PairingChanged { what: String },
+    #[display(
+        "{}{why}",
+        if why.contains("leader") { "" } else { "this controller sees no Swarm leader: " }
+    )]
+    NoQuorum { why: String },
     #[serde(rename = "rescue-not-yet")]
+    #[display("{why}; automatic recovery starts in {}", short_duration(*left))]
     RecoveryPending {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
         why: String,
     },
     #[serde(rename = "rescue-in-vain")]
-    RecoveryFailed {
-        made: u32,
-        last: String,
-    },
-    DependsOn {
-        address: Address,
-    },
+    #[display(
+        "{made} replacement machines failed while the Swarm has no leader, and no more are created; last error: {last}"
+    )]
+    RecoveryFailed { made: u32, last: String },
+    #[display("waiting for {address}")]
+    DependsOn { address: Address },
     #[serde(rename = "hand-over")]
+    #[display("the Swarm leader is next: another manager takes over first")]
     TransferringLeadership,
-    NodeUnknown {
-        node: NodeId,
-    },
-    Demoting {
-        node: NodeId,
-    },
+    #[display("the Swarm does not report the state of its node yet")]
+    NodeUnknown { node: NodeId },
+    #[display("node {node} is being demoted")]
+    Demoting { node: NodeId },
     #[serde(rename = "filling")]
+    #[display("{healthy} of {of} nodes are ready; creating the others")]
     CreatingNodes {
         #[serde(rename = "whole")]
         healthy: u32,
         of: u32,
     },
-    VolumeUnknown {
-        volume: VolumeId,
-    },
+    #[display("the provider does not report the state of volume {volume}")]
+    VolumeUnknown { volume: VolumeId },
     #[serde(rename = "takes-turns")]
-    NextAfter {
-        after: Address,
-    },
+    #[display("one manager at a time: next after {after}")]
+    NextAfter { after: Address },
     #[serde(rename = "surplus-first")]
-    WaitingForRemoval {
-        surplus: Address,
-    },
-    StoreCorrupt {
-        why: String,
-    },
+    #[display("waiting until {surplus} is removed")]
+    WaitingForRemoval { surplus: Address },
+    #[display("the cluster state is damaged: {why}")]
+    StoreCorrupt { why: String },
+    #[display("{}", match grace_left {
+        Some(left) => format!("service is not healthy: {why}; repair starts in {}", short_duration(*left)),
+        None => format!("service is not healthy yet: {why}"),
+    })]
     ServiceDown {
         why: String,
         /// `None` while a new member starts.
@@ -277,27 +305,42 @@ pub enum Condition {
     },
     /// The service of a new member has not become healthy in the time that a machine may need to
     /// join.
-    ServiceNotStarted {
-        why: String,
-    },
+    #[display("service of this new member does not become healthy: {why}")]
+    ServiceNotStarted { why: String },
+    #[display("{}", match by {
+        Some(by) => format!("leaving the service: {by} removes it"),
+        None => "leaves the service once all members that stay are healthy".to_owned(),
+    })]
     LeavingService {
         /// Member that removes it, once all members that stay are healthy.
         by: Option<Address>,
     },
-    HookFailed {
-        why: String,
-    },
+    #[display("autoscaling is on hold: {why}")]
+    HookFailed { why: String },
+    #[display(
+        "load balancer {load_balancer} drains its connections, at most {} left",
+        short_duration(*left)
+    )]
     LeavingLoadBalancer {
         load_balancer: Address,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
+    #[display(
+        "not healthy in load balancer {load_balancer} yet; the update waits at most {}",
+        short_duration(*left)
+    )]
     JoiningLoadBalancer {
         load_balancer: Address,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
     /// A host does not answer, and Kit waits before it runs the power command, or after a restart.
+    #[display("{}", match (is_restarted, short_duration(*left)) {
+        (false, _) if left.is_zero() => format!("host does not answer ({why}); its power command is next"),
+        (false, left) => format!("host does not answer ({why}); its power command runs in {left}"),
+        (true, left) => format!("host was restarted and does not answer yet ({why}); waiting at most {left}"),
+    })]
     HostRestarts {
         why: String,
         is_restarted: bool,
@@ -305,102 +348,118 @@ pub enum Condition {
         left: Duration,
     },
     /// A host does not answer, and Kit cannot bring it back.
+    #[display("host does not answer ({why}); {because}")]
     HostUnreachable {
         why: String,
         /// The reason why Kit does not restart it.
         because: String,
     },
-    BootFailed {
-        why: String,
-    },
+    #[display("boot failed, and is repeated: {why}")]
+    BootFailed { why: String },
     /// The Swarm has no leader, and no controller has a step or a timer that changes that.
-    NeedsRecovery {
-        why: String,
-    },
+    #[display("{why}; without a Swarm leader, the cluster cannot recover by itself")]
+    NeedsRecovery { why: String },
     /// The node of a worker is a manager.
-    PromotedByHand {
-        node: NodeId,
-    },
+    #[display(
+        "its node was promoted by hand and counts for the quorum, but the file has it as a worker. Demote it on a manager"
+    )]
+    PromotedByHand { node: NodeId },
     /// A node of the Swarm belongs to no member or slot.
-    UnmanagedNode {
-        node: NodeId,
-        ip: Option<IpAddr>,
-    },
+    #[display(
+        "node {node}{} belongs to no member of the file; Kit removes it only if it goes down and ran on a machine of the cluster",
+        ip.map(|ip| format!(" at {ip}")).unwrap_or_default()
+    )]
+    UnmanagedNode { node: NodeId, ip: Option<IpAddr> },
     /// The machine of a member does not have the member's IP address.
-    WrongIp {
-        actual: IpAddr,
-        wanted: IpAddr,
-    },
+    #[display("its machine has the IP address {actual}, but the file gives it {wanted}")]
+    WrongIp { actual: IpAddr, wanted: IpAddr },
     /// A new machine runs its `setup` script. The attempt fails if its node has not joined in
     /// `left`.
+    #[display(
+        "the setup script is running; {} of the group's `start_timeout` left",
+        short_duration(*left)
+    )]
     SetupRunning {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
-    HostBusy {
-        work: HostWork,
-    },
+    #[display("{work}")]
+    HostBusy { work: HostWork },
     #[serde(rename = "not-missed-yet")]
-    NodeStillReady {
-        node: NodeId,
-    },
+    #[display("waiting until the Swarm reports node {node} as down")]
+    NodeStillReady { node: NodeId },
     /// The cluster state has no space for the next changes of workers.
-    StateFull {
-        bytes: usize,
-        limit: usize,
-    },
+    #[display(
+        "the cluster state would have {bytes} bytes, and the limit is {limit}: changes of workers are on hold"
+    )]
+    StateFull { bytes: usize, limit: usize },
     /// A machine that the revision removes still runs, because a new one of the revision is not
     /// ready.
-    WaitingForSuccessor {
-        successor: Address,
-    },
+    #[display("keeps running until {successor} is Ready")]
+    WaitingForSuccessor { successor: Address },
     /// The tasks of services are not known. `None` until the next observation has read them.
-    TasksUnknown {
-        why: Option<String>,
-    },
+    #[display("{}", match why {
+        None => "reading the tasks of services".to_owned(),
+        Some(why) => format!("waiting until the tasks of services are known: {why}"),
+    })]
+    TasksUnknown { why: Option<String> },
     /// The drain of a node would take more tasks of a service than its disruption budget.
+    #[display("waiting for its turn: {shortage}, and may lose {budget} at a time")]
     ServiceBudget {
         shortage: ServiceShortage,
         budget: u32,
     },
     /// A service has not recovered from a drain or an update yet. In `left`, the update stops.
+    #[display("{shortage}; the update stops if it does not recover in {}", short_duration(*left))]
     WaitingForTasks {
         shortage: ServiceShortage,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
+    #[display(
+        "updates and removals stopped at {} with this problem: {}. The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue",
+        _0.address,
+        _0.shortage
+    )]
     ServiceHarmed(ServiceHarm),
     /// A service with [`crate::ORDER_LABEL`] still runs on a paused node. In `left`, the update
     /// stops.
+    #[display(
+        "service {service} starts on another node first; the update stops if it does not run there in {}",
+        short_duration(*left)
+    )]
     MovingTasks {
         service: String,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
     /// A node stays paused until a service has its own settings again.
-    RestoringService {
-        service: String,
-    },
+    #[display("stays paused until service {service} has its own settings again")]
+    RestoringService { service: String },
     /// The group's `health` script has not passed on a new machine yet. In `left`, the update
     /// stops.
+    #[display("{why}; the update stops if it does not pass in {}", short_duration(*left))]
     HealthCheck {
         why: String,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
     /// The provider refuses the successors of a wave, with this error.
-    NoSurge {
-        why: String,
-    },
+    #[display("no capacity for additional machines ({why}), so Kit removes the old ones first")]
+    NoSurge { why: String },
     /// A wave is cancelled, and waits until none of its requests can arrive late.
+    #[display(
+        "the update of these machines is cancelled; a request may still arrive for {}",
+        short_duration(*left)
+    )]
     WaveCancelled {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
-    ServiceWouldEnd {
-        service: String,
-        why: String,
-    },
+    #[display(
+        "its drain may end service {service} permanently: {why}. Change the service, or allow that"
+    )]
+    ServiceWouldEnd { service: String, why: String },
 }
 
 impl Condition {
@@ -573,415 +632,10 @@ pub fn short_duration(duration: Duration) -> String {
     }
 }
 
-fn joined(items: &[impl fmt::Display]) -> String {
+fn joined(items: &[impl ToString]) -> String {
     items
         .iter()
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(", ")
-}
-
-impl fmt::Display for Condition {
-    #[allow(clippy::too_many_lines, reason = "one line for each condition")]
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let after = |left: &Duration| short_duration(*left);
-        match self {
-            Self::Paused { why } => write!(f, "the cluster is paused: {why}"),
-            Self::Destroying => write!(f, "the cluster is being destroyed"),
-            Self::TooOld { format } => {
-                write!(
-                    f,
-                    "the cluster state has format {format}, which this kitc is too old for: upgrade kitc on this machine"
-                )
-            }
-            Self::StoreLost => write!(f, "the cluster state is missing from the Swarm"),
-            Self::StoreCorrupt { why } => write!(f, "the cluster state is damaged: {why}"),
-            Self::NotFormed => write!(f, "the first manager has not initialized the Swarm yet"),
-            Self::NotLeader => write!(f, "this manager is not the Swarm leader"),
-            Self::PreviousLease { .. } => {
-                write!(f, "taking over from the previous controller")
-            }
-            Self::PartialListing => write!(
-                f,
-                "the provider returned an incomplete list of machines and volumes"
-            ),
-            Self::ListingFailed { why } => write!(f, "cannot list machines and volumes: {why}"),
-            Self::SwarmUnreadable { why } => write!(f, "cannot list the Swarm's nodes: {why}"),
-            Self::RevisionUnreadable { why } => {
-                write!(f, "cannot read the committed revision: {why}")
-            }
-            Self::ConfirmingAbsence { .. } => {
-                write!(
-                    f,
-                    "machine or volume not found; it is replaced if a second check confirms that"
-                )
-            }
-            Self::StateUnknown { machine } => write!(
-                f,
-                "the provider does not report the state of machine {machine}"
-            ),
-            Self::MachinePending { .. } => write!(f, "machine is starting"),
-            Self::MachineStopping { .. } => write!(f, "machine is stopping"),
-            Self::ShuttingDown { .. } => write!(f, "the former machine is terminating"),
-            Self::VolumeCreating => write!(f, "volume is being created"),
-            Self::VolumeBusy { volume, machine } => {
-                write!(
-                    f,
-                    "volume {volume} is being attached to or detached from machine {machine}"
-                )
-            }
-            Self::VolumeInUse {
-                volume,
-                machine,
-                is_unmanaged: true,
-            } => write!(
-                f,
-                "volume {volume} is attached to machine {machine}, which is not part of this cluster. Kit continues when it is detached"
-            ),
-            Self::VolumeInUse {
-                volume, machine, ..
-            } => write!(
-                f,
-                "volume {volume} is attached to machine {machine}, which is not this member's"
-            ),
-            Self::VolumeUnknown { volume } => write!(
-                f,
-                "the provider does not report the state of volume {volume}"
-            ),
-            Self::VolumeDeleted {
-                has_snapshots: true,
-            } => {
-                write!(
-                    f,
-                    "volume was deleted. It can be restored from its last snapshot"
-                )
-            }
-            Self::VolumeDeleted { .. } => write!(
-                f,
-                "volume was deleted. Its replacement starts with an empty volume; managers, and members of a service that can join again, get their data from the others"
-            ),
-            Self::IpHeldByMachine { machine } => {
-                write!(f, "IP address is in use by machine {machine}")
-            }
-            Self::IpHeldByUnmanaged { what } => {
-                write!(
-                    f,
-                    "IP address is in use by {what}, which is not part of this cluster. Kit continues when the address is free"
-                )
-            }
-            Self::TwoMachines { machines } => {
-                write!(
-                    f,
-                    "{} machines are running: {}",
-                    machines.len(),
-                    joined(machines)
-                )
-            }
-            Self::NewNode {
-                why,
-                keeps_disk: true,
-                ..
-            } => {
-                write!(f, "node cannot rejoin the Swarm with its old state: {why}")
-            }
-            Self::NewNode { why, .. } => write!(f, "machine does not use its volume: {why}"),
-            Self::Joining { .. } => write!(
-                f,
-                "machine is running; its node has not joined the Swarm yet"
-            ),
-            Self::NodeDown { grace_left } => {
-                write!(f, "node is down; repair starts in {}", after(grace_left))
-            }
-            Self::ServiceDown {
-                why,
-                grace_left: Some(left),
-            } => {
-                write!(
-                    f,
-                    "service is not healthy: {why}; repair starts in {}",
-                    after(left)
-                )
-            }
-            Self::ServiceDown {
-                why,
-                grace_left: None,
-            } => write!(f, "service is not healthy yet: {why}"),
-            Self::ServiceNotStarted { why } => write!(
-                f,
-                "service of this new member does not become healthy: {why}"
-            ),
-            Self::LeavingLoadBalancer {
-                load_balancer,
-                left,
-            } => {
-                write!(
-                    f,
-                    "load balancer {load_balancer} drains its connections, at most {} left",
-                    after(left)
-                )
-            }
-            Self::JoiningLoadBalancer {
-                load_balancer,
-                left,
-            } => {
-                write!(
-                    f,
-                    "not healthy in load balancer {load_balancer} yet; the update waits at most {}",
-                    after(left)
-                )
-            }
-            Self::HookFailed { why } => write!(f, "autoscaling is on hold: {why}"),
-            Self::LeavingService { by: Some(by) } => {
-                write!(f, "leaving the service: {by} removes it")
-            }
-            Self::HostRestarts {
-                why,
-                is_restarted: false,
-                left: Duration::ZERO,
-            } => {
-                write!(f, "host does not answer ({why}); its power command is next")
-            }
-            Self::HostRestarts {
-                why,
-                is_restarted: false,
-                left,
-            } => {
-                write!(
-                    f,
-                    "host does not answer ({why}); its power command runs in {}",
-                    after(left)
-                )
-            }
-            Self::HostRestarts { why, left, .. } => {
-                write!(
-                    f,
-                    "host was restarted and does not answer yet ({why}); waiting at most {}",
-                    after(left)
-                )
-            }
-            Self::HostUnreachable { why, because } => {
-                write!(f, "host does not answer ({why}); {because}")
-            }
-            Self::BootFailed { why } => write!(f, "boot failed, and is repeated: {why}"),
-            Self::NeedsRecovery { why } => {
-                write!(
-                    f,
-                    "{why}; without a Swarm leader, the cluster cannot recover by itself"
-                )
-            }
-            Self::PromotedByHand { .. } => write!(
-                f,
-                "its node was promoted by hand and counts for the quorum, but the file has it as a worker. Demote it on a manager"
-            ),
-            Self::UnmanagedNode { node, ip } => {
-                let at = ip.map(|ip| format!(" at {ip}")).unwrap_or_default();
-                let removal =
-                    "Kit removes it only if it goes down and ran on a machine of the cluster";
-                write!(
-                    f,
-                    "node {node}{at} belongs to no member of the file; {removal}"
-                )
-            }
-            Self::WrongIp { actual, wanted } => {
-                write!(
-                    f,
-                    "its machine has the IP address {actual}, but the file gives it {wanted}"
-                )
-            }
-            Self::SetupRunning { left } => {
-                write!(
-                    f,
-                    "the setup script is running; {} of the group's `start_timeout` left",
-                    after(left)
-                )
-            }
-            Self::HostBusy { work } => write!(f, "{work}"),
-            Self::LeavingService { by: None } => {
-                write!(
-                    f,
-                    "leaves the service once all members that stay are healthy"
-                )
-            }
-            Self::AfterElection { left } => {
-                write!(
-                    f,
-                    "a new Swarm leader was elected; nodes are checked in {}",
-                    after(left)
-                )
-            }
-            Self::Rebooting { left } => {
-                write!(
-                    f,
-                    "machine was rebooted; it is replaced if it is not healthy in {}",
-                    after(left)
-                )
-            }
-            Self::Stabilizing { left } => {
-                write!(f, "ready, stabilizing, {} left", after(left))
-            }
-            Self::OutcomeUnknown { what, left } => {
-                write!(
-                    f,
-                    "the provider did not confirm \"{what}\"; checking the result for {}",
-                    after(left)
-                )
-            }
-            Self::WouldLoseQuorum { healthy, needed } => {
-                write!(
-                    f,
-                    "the Swarm would lose its quorum: {healthy} managers left, {needed} needed"
-                )
-            }
-            Self::StaleVoter { nodes } => {
-                write!(
-                    f,
-                    "two voting nodes have the same IP address; demoting {} first",
-                    joined(nodes)
-                )
-            }
-            Self::AnotherDisrupted { address } => write!(f, "one at a time: waiting for {address}"),
-            Self::NextAfter { after } => write!(f, "one manager at a time: next after {after}"),
-            Self::Budget {
-                unavailable,
-                allowed,
-            } => {
-                write!(
-                    f,
-                    "waiting: unavailable nodes of the group: {unavailable}, allowed: {allowed}"
-                )
-            }
-            Self::Draining { tasks, left } => {
-                write!(f, "draining: {tasks} tasks left, {} at most", after(left))
-            }
-            Self::MassFailure { unhealthy, total } => write!(
-                f,
-                "{unhealthy} of {total} nodes are down at once: automatic replacement is on hold until fewer are. If the network is not the cause, order the repair"
-            ),
-            Self::PausedAfterFailures { failures: 0, last } => {
-                write!(f, "replacement is on hold: {last}")
-            }
-            Self::PausedAfterFailures { failures, last } => {
-                write!(
-                    f,
-                    "replacement failed {failures} times and is on hold; last error: {last}"
-                )
-            }
-            Self::RecoveryFailed { made, last } => write!(
-                f,
-                "{made} replacement machines failed while the Swarm has no leader, and no more are created; last error: {last}"
-            ),
-            Self::UpdateStopped { because, why } if why.is_empty() => {
-                write!(f, "update stopped because {because} failed")
-            }
-            Self::UpdateStopped { because, why } => write!(
-                f,
-                "update stopped because {because} failed: {why}; correct the file and apply it, or try the same again"
-            ),
-            Self::Backoff { why, left } => write!(f, "{why}; retry in {}", after(left)),
-            Self::NeedsOutage => write!(
-                f,
-                "the only manager must be replaced, which stops the Swarm for some minutes"
-            ),
-            Self::OperatorTerminates { machine } => {
-                write!(f, "machine {machine} of the only manager must be replaced")
-            }
-            Self::CannotReproduce => {
-                write!(
-                    f,
-                    "another version of kitc started this operation; this one only checks its result"
-                )
-            }
-            Self::TooManyOperations => write!(f, "queued: too many operations are running"),
-            Self::PairingChanged { what } => write!(
-                f,
-                "the revision changes {what}, which a member keeps for life"
-            ),
-            Self::NoQuorum { why } if why.contains("leader") => write!(f, "{why}"),
-            Self::NoQuorum { why } => write!(f, "this controller sees no Swarm leader: {why}"),
-            Self::RecoveryPending { left, why } => {
-                write!(f, "{why}; automatic recovery starts in {}", after(left))
-            }
-            Self::DependsOn { address } => write!(f, "waiting for {address}"),
-            Self::TransferringLeadership => write!(
-                f,
-                "the Swarm leader is next: another manager takes over first"
-            ),
-            Self::NodeUnknown { .. } => {
-                write!(f, "the Swarm does not report the state of its node yet")
-            }
-            Self::Demoting { node } => write!(f, "node {node} is being demoted"),
-            Self::CreatingNodes { healthy, of } => {
-                write!(f, "{healthy} of {of} nodes are ready; creating the others")
-            }
-            Self::StateFull { bytes, limit } => write!(
-                f,
-                "the cluster state would have {bytes} bytes, and the limit is {limit}: changes of workers are on hold"
-            ),
-            Self::WaitingForSuccessor { successor } => {
-                write!(f, "keeps running until {successor} is Ready")
-            }
-            Self::TasksUnknown { why: None } => write!(f, "reading the tasks of services"),
-            Self::TasksUnknown { why: Some(why) } => {
-                write!(f, "waiting until the tasks of services are known: {why}")
-            }
-            Self::ServiceBudget { shortage, budget } => {
-                write!(
-                    f,
-                    "waiting for its turn: {shortage}, and may lose {budget} at a time"
-                )
-            }
-            Self::WaitingForTasks { shortage, left } => {
-                write!(
-                    f,
-                    "{shortage}; the update stops if it does not recover in {}",
-                    after(left)
-                )
-            }
-            Self::ServiceHarmed(ServiceHarm { address, shortage }) => write!(
-                f,
-                "updates and removals stopped at {address} with this problem: {shortage}. The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue"
-            ),
-            Self::ServiceWouldEnd { service, why } => {
-                write!(
-                    f,
-                    "its drain may end service {service} permanently: {why}. Change the service, or allow that"
-                )
-            }
-            Self::MovingTasks { service, left } => write!(
-                f,
-                "service {service} starts on another node first; the update stops if it does not run there in {}",
-                after(left)
-            ),
-            Self::RestoringService { service } => {
-                write!(
-                    f,
-                    "stays paused until service {service} has its own settings again"
-                )
-            }
-            Self::HealthCheck { why, left } => {
-                write!(
-                    f,
-                    "{why}; the update stops if it does not pass in {}",
-                    after(left)
-                )
-            }
-            Self::NoSurge { why } => {
-                write!(
-                    f,
-                    "no capacity for additional machines ({why}), so Kit removes the old ones first"
-                )
-            }
-            Self::WaveCancelled { left } => {
-                write!(
-                    f,
-                    "the update of these machines is cancelled; a request may still arrive for {}",
-                    after(left)
-                )
-            }
-            Self::WaitingForRemoval { surplus } => write!(f, "waiting until {surplus} is removed"),
-            Self::NodeStillReady { node } => {
-                write!(f, "waiting until the Swarm reports node {node} as down")
-            }
-        }
-    }
 }

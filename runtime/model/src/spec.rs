@@ -13,9 +13,7 @@ use kit_graph::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::autoscale::Autoscale;
-use crate::identity::{Address, ContentHash, RevisionId};
-use crate::time::millis;
+use crate::{Address, Autoscale, ContentHash, RevisionId, millis};
 
 /// Fingerprints of secrets by name.
 type Fingerprints = BTreeMap<String, String>;
@@ -249,6 +247,15 @@ pub struct SpecError {
     pub why: String,
 }
 
+impl SpecError {
+    fn new(address: &str, why: impl ToString) -> Self {
+        Self {
+            address: address.to_owned(),
+            why: why.to_string(),
+        }
+    }
+}
+
 /// Default time for the tasks of a drained node to move. It exceeds the usual stop grace period of
 /// services.
 const DRAIN_TIMEOUT: Duration = Duration::from_mins(5);
@@ -335,11 +342,8 @@ impl Spec {
             {
                 // A manager without a controller could become the leader, and nothing would be
                 // repaired.
-                let why = "the cluster already has another group of managers".to_owned();
-                return Err(SpecError {
-                    address: group.name.clone(),
-                    why,
-                });
+                let why = "the cluster already has another group of managers";
+                return Err(SpecError::new(&group.name, why));
             }
             if spec.role != Role::Manager {
                 check_credentials(group, &graph.cluster.provider)?;
@@ -354,9 +358,8 @@ impl Spec {
             leader.and_then(|group| group.role.properties.get("overlay_pool")?.as_str());
         let overlay_pool = overlay_pool.map(|text| {
             let why = format!("overlay_pool: \"{text}\" is not a network");
-            text.parse().map_err(|_| SpecError {
-                address: graph.cluster.leader.clone().unwrap_or_default(),
-                why,
+            text.parse().map_err(|_| {
+                SpecError::new(graph.cluster.leader.as_deref().unwrap_or_default(), why)
             })
         });
         Ok(Self {
@@ -424,15 +427,22 @@ impl Spec {
     /// Returns the fixed IP addresses of the managers, in the order of the file.
     #[must_use]
     pub fn manager_ips(&self) -> Vec<IpAddr> {
-        self.manager_group()
-            .map(|group| {
-                group
-                    .members
-                    .iter()
-                    .filter_map(|address| self.members.get(address)?.ip)
-                    .collect()
-            })
-            .unwrap_or_default()
+        self.managers()
+            .iter()
+            .filter_map(|address| self.ip_of(address))
+            .collect()
+    }
+
+    /// Returns the fixed IP address of a member.
+    #[must_use]
+    pub fn ip_of(&self, address: &Address) -> Option<IpAddr> {
+        self.members.get(address)?.ip
+    }
+
+    /// True if the revision has this member or slot.
+    #[must_use]
+    pub fn contains(&self, address: &Address) -> bool {
+        self.content_of(address).is_some()
     }
 
     /// Returns the fixed IP addresses of all members.
@@ -464,9 +474,7 @@ impl Spec {
     /// Returns the first manager, which initializes the Swarm.
     #[must_use]
     pub fn seed(&self) -> Option<&MemberSpec> {
-        self.manager_group()
-            .and_then(|group| group.members.first())
-            .and_then(|address| self.members.get(address))
+        self.members.get(self.managers().first()?)
     }
 
     /// Returns true if the member has a volume.
@@ -511,8 +519,7 @@ impl Spec {
             .and_then(|machine| machine.properties.get("load_balancers"));
         let is_it =
             |value: &Value| matches!(value, Value::Ref(name) if name == load_balancer.as_str());
-        self.content_of(address).is_some()
-            && matches!(listed, Some(Value::List(all)) if all.iter().any(is_it))
+        self.contains(address) && matches!(listed, Some(Value::List(all)) if all.iter().any(is_it))
     }
 
     /// Returns the group of a member or slot.
@@ -561,23 +568,22 @@ impl Spec {
 /// Checks that no `setup` of a group reads the credentials of the provider.
 fn check_credentials(group: &kit_graph::Group, provider: &Instance) -> Result<(), SpecError> {
     let credentials = credentials_of(provider);
-    let machines = group
-        .members()
-        .iter()
-        .map(|member| &member.machine)
-        .chain([&group.machine.properties]);
-    match machines
-        .flat_map(secrets_of_setup)
-        .find(|name| credentials.contains(name))
-    {
-        Some(name) => Err(SpecError {
-            address: group.name.clone(),
-            why: format!(
+    match secrets_of_group(group).find(|name| credentials.contains(name)) {
+        Some(name) => Err(SpecError::new(
+            &group.name,
+            format!(
                 "its setup script reads the secret {name}, which controls the provider; only managers may have it"
             ),
-        }),
+        )),
         None => Ok(()),
     }
+}
+
+/// Returns the secrets that the setup scripts of a group's machines read.
+fn secrets_of_group(group: &kit_graph::Group) -> impl Iterator<Item = &str> {
+    let own = group.members().iter().map(|member| &member.machine);
+    own.chain([&group.machine.properties])
+        .flat_map(secrets_of_setup)
 }
 
 /// Returns the names of the secrets that a `setup` reads.
@@ -597,10 +603,8 @@ fn content_of(
     address: &str,
 ) -> Result<ContentHash, SpecError> {
     let properties = fields_requiring_replacement(instance);
-    let fields = serde_json::to_vec(&properties).map_err(|error| SpecError {
-        address: address.to_owned(),
-        why: format!("cannot hash its fields: {error}"),
-    })?;
+    let fields = serde_json::to_vec(&properties)
+        .map_err(|error| SpecError::new(address, format!("cannot hash its fields: {error}")))?;
     // Without secrets, the hash must be the same as in earlier versions.
     let secrets = secrets_of(&properties, fingerprints);
     Ok(ContentHash::of(&[
@@ -710,10 +714,7 @@ fn group_of(
     fingerprints: &Fingerprints,
     members: &mut BTreeMap<Address, MemberSpec>,
 ) -> Result<GroupSpec, SpecError> {
-    let error = |why: String| SpecError {
-        address: group.name.clone(),
-        why,
-    };
+    let error = |why: String| SpecError::new(&group.name, why);
     let invalid = |cause: GroupError| error(cause.to_string());
     let role = role_of(group).map_err(invalid)?;
     let fields = &group.role.properties;
@@ -727,6 +728,8 @@ fn group_of(
         _ => None,
     };
     let duration = |value, name, default| duration_of(value, name, default).map_err(error);
+    let update_duration =
+        |name, default| duration(update.and_then(|update| update.get(name)), name, default);
     let default_grace = if role == Role::Manager {
         MANAGER_GRACE
     } else {
@@ -768,16 +771,8 @@ fn group_of(
         max_unavailable,
         max_surge,
         health,
-        drain_timeout: duration(
-            update.and_then(|update| update.get("drain")),
-            "drain",
-            DRAIN_TIMEOUT,
-        )?,
-        service_timeout: duration(
-            update.and_then(|update| update.get("service_timeout")),
-            "service_timeout",
-            SERVICE_TIMEOUT,
-        )?,
+        drain_timeout: update_duration("drain", DRAIN_TIMEOUT)?,
+        service_timeout: update_duration("service_timeout", SERVICE_TIMEOUT)?,
         grace: duration(fields.get("grace"), "grace", default_grace)?,
         start_timeout: start_timeout
             .map(|value| duration(Some(value), "start_timeout", Duration::ZERO))
@@ -826,12 +821,10 @@ fn role_of(group: &kit_graph::Group) -> Result<Role, GroupError> {
         "stateful.Member" => Role::Stateful,
         other => return Err(GroupError::UnknownRole(other.to_owned())),
     };
-    let own = group.members().iter().map(|member| &member.machine);
-    let secret = own
-        .chain([&group.machine.properties])
-        .flat_map(secrets_of_setup)
-        .next();
-    if let Some(secret) = secret.filter(|_| role == Role::Plain) {
+    if let Some(secret) = secrets_of_group(group)
+        .next()
+        .filter(|_| role == Role::Plain)
+    {
         // Only machines with a join ticket can get secrets.
         return Err(GroupError::SecretOutsideSwarm(secret.to_string()));
     }
@@ -906,10 +899,6 @@ fn add_members(
     members: &mut BTreeMap<Address, MemberSpec>,
 ) -> Result<Vec<Address>, SpecError> {
     let (shared, shared_content) = shared;
-    let error = |why: String| SpecError {
-        address: group.name.clone(),
-        why,
-    };
     let mut addresses = Vec::with_capacity(group.members().len());
     for member in group.members() {
         let address = Address::new(format!("{}.{}", group.name, member.id));
@@ -934,9 +923,10 @@ fn add_members(
             .filter(|fields| **fields != Value::Null)
             .map(|fields| {
                 snapshot_policy(fields).ok_or_else(|| {
-                    error(format!(
-                        "{address}: the snapshots of its volume are invalid"
-                    ))
+                    SpecError::new(
+                        &group.name,
+                        format!("{address}: the snapshots of its volume are invalid"),
+                    )
                 })
             });
         let snapshots = snapshots.transpose()?;

@@ -1,19 +1,23 @@
 //! Results of the store.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// Version of the cluster state. An update must name the version that it replaces.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    derive_more::Display,
+)]
 #[serde(transparent)]
 pub struct StateVersion(pub u64);
-
-impl fmt::Display for StateVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// Result of a write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::boot::ServiceReport;
-use crate::identity::{Address, Generation, NodeId};
-use crate::workload::{SwarmService, Workload};
+use crate::{Address, Generation, NodeId, ServiceReport, SwarmService, Workload};
 
 /// Leadership, as reported by the local Docker Engine. Only a committed write proves it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

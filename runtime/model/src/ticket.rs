@@ -121,12 +121,7 @@ impl Serialize for Ticket {
 
 impl<'de> Deserialize<'de> for Ticket {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = SecretText::new(String::deserialize(deserializer)?);
-        if is_hex(text.expose(), TICKET_DIGITS) {
-            Ok(Self(text))
-        } else {
-            Err(de::Error::custom("invalid join ticket"))
-        }
+        secret_digits(deserializer, TICKET_DIGITS, "invalid join ticket").map(Self)
     }
 }
 
@@ -164,12 +159,7 @@ impl Serialize for Nonce {
 
 impl<'de> Deserialize<'de> for Nonce {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = SecretText::new(String::deserialize(deserializer)?);
-        if is_hex(text.expose(), NONCE_DIGITS) {
-            Ok(Self(text))
-        } else {
-            Err(de::Error::custom("invalid nonce"))
-        }
+        secret_digits(deserializer, NONCE_DIGITS, "invalid nonce").map(Self)
     }
 }
 
@@ -248,11 +238,22 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn is_hex(text: &str, digits: usize) -> bool {
-    text.len() == digits
-        && text
+/// Reads a secret of this number of lowercase hexadecimal digits.
+fn secret_digits<'de, D: Deserializer<'de>>(
+    deserializer: D,
+    digits: usize,
+    error: &str,
+) -> Result<SecretText, D::Error> {
+    let secret = SecretText::new(String::deserialize(deserializer)?);
+    let text = secret.expose();
+    if text.len() != digits
+        || !text
             .bytes()
-            .all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    {
+        return Err(de::Error::custom(error));
+    }
+    Ok(secret)
 }
 
 fn bytes_of(hex: &str) -> Option<Vec<u8>> {

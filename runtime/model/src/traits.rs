@@ -7,17 +7,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use ipnet::IpNet;
 
-use crate::action::{Call, MachineRequest, Outcome};
-use crate::boot::{BootDocument, BootReport};
-use crate::capabilities::{Console, Hosts, Permissions, SecretStore, Snapshots};
-use crate::cluster_state::{ClusterState, Versioned};
-use crate::effect_error::EffectError;
-use crate::identity::{Address, BootId, ClusterUid, RevisionId};
-use crate::inventory::{ClusterClaim, Inventory};
-use crate::spec::Spec;
-use crate::store::{CommitResult, StateVersion, StoreError};
-use crate::swarm::{Leadership, SwarmView};
-use crate::ticket::JoinCredentials;
+use crate::{
+    Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid,
+    CommitResult, Console, EffectError, Hosts, Inventory, JoinCredentials, Leadership,
+    MachineRequest, Outcome, Permissions, RevisionId, SecretStore, Snapshots, Spec, StateVersion,
+    StoreError, SwarmView, Versioned,
+};
 
 /// Final check of a provider before it sends a signed request. An error has the reason why the
 /// request must not be sent.

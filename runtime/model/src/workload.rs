@@ -2,15 +2,12 @@
 //! updates keep them up.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 
 use kit_graph::parse_percent;
 use serde::{Deserialize, Serialize};
 
-use crate::action::{Action, ServiceChange};
-use crate::identity::{Address, NodeId};
-use crate::spec::Amount;
+use crate::{Action, Address, Amount, NodeId, ServiceChange};
 
 /// Label of a service with its disruption budget: a number of tasks, or a percentage. With `100%`,
 /// Kit never waits for the service.
@@ -81,15 +78,18 @@ pub enum ServiceMode {
 }
 
 /// Reason why a drain can end a service permanently. Measured with Docker Engine 28.5.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum DrainHazard {
     /// Its update is paused after a failure. Docker replaces a working task by one of the new
     /// version.
+    #[display("its update is paused, so Docker replaces a drained task by the version that failed")]
     PausedUpdate,
     /// Its restart condition is `none`.
+    #[display("its restart condition is `none`, so Docker does not replace a drained task")]
     NoRestart,
     /// It has `max_attempts` without a `window`. Each drain counts as an attempt.
+    #[display("it has `max_attempts` without a `window`, and each drain counts as an attempt")]
     RestartLimit,
 }
 
@@ -247,22 +247,6 @@ fn parse_budget(text: &str) -> Option<Amount> {
             .ok()
             .filter(|count| *count > 0)
             .map(Amount::Count)
-    }
-}
-
-impl fmt::Display for DrainHazard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::PausedUpdate => {
-                "its update is paused, so Docker replaces a drained task by the version that failed"
-            }
-            Self::NoRestart => {
-                "its restart condition is `none`, so Docker does not replace a drained task"
-            }
-            Self::RestartLimit => {
-                "it has `max_attempts` without a `window`, and each drain counts as an attempt"
-            }
-        })
     }
 }
 

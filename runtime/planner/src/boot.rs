@@ -305,43 +305,38 @@ pub fn disk(
     bytes: u64,
     was_mounted: bool,
 ) -> DiskStep {
-    match found {
-        FoundDisk::Blank if was_mounted => DiskStep::Refuse(
-            "it is blank, but this machine mounted its file system before".to_owned(),
-        ),
+    let why = match found {
+        FoundDisk::Blank if was_mounted => {
+            "it is blank, but this machine mounted its file system before".to_owned()
+        }
         FoundDisk::Blank if disk.is_new && disk.bytes.is_some_and(|expected| expected != bytes) => {
             let expected = disk.bytes.unwrap_or_default();
-            DiskStep::Refuse(format!(
-                "it is blank and has {bytes} bytes; the disk of this member has {expected}"
-            ))
+            format!("it is blank and has {bytes} bytes; the disk of this member has {expected}")
         }
-        FoundDisk::Blank if disk.is_new => DiskStep::Format,
-        FoundDisk::Blank => {
-            DiskStep::Refuse("it is blank, but had the state of this member before".to_owned())
+        FoundDisk::Blank if disk.is_new => return DiskStep::Format,
+        FoundDisk::Blank => "it is blank, but had the state of this member before".to_owned(),
+        FoundDisk::Written => "it has data without a known file system".to_owned(),
+        FoundDisk::DamagedSuperblock { uuid } if *uuid == name.uuid => {
+            "its file system belongs to this member, but its first superblock is lost".to_owned()
         }
-        FoundDisk::Written => {
-            DiskStep::Refuse("it has data without a known file system".to_owned())
-        }
-        FoundDisk::DamagedSuperblock { uuid } if *uuid == name.uuid => DiskStep::Refuse(
-            "its file system belongs to this member, but its first superblock is lost".to_owned(),
-        ),
-        FoundDisk::DamagedSuperblock { .. } => DiskStep::Refuse(
+        FoundDisk::DamagedSuperblock { .. } => {
             "its ext4 file system does not belong to this member, and its first superblock is lost"
-                .to_owned(),
-        ),
+                .to_owned()
+        }
         FoundDisk::Signed { kind, uuid, .. } if *uuid == name.uuid && kind == "ext4" => {
-            DiskStep::Mount
+            return DiskStep::Mount;
         }
-        FoundDisk::Signed { kind, label, .. } if label.starts_with("kit-") => DiskStep::Refuse(
-            format!("it belongs to another member or cluster ({kind} with the label {label})"),
-        ),
+        FoundDisk::Signed { kind, label, .. } if label.starts_with("kit-") => {
+            format!("it belongs to another member or cluster ({kind} with the label {label})")
+        }
         FoundDisk::Signed { kind, label, .. } if label.is_empty() => {
-            DiskStep::Refuse(format!("it has {kind} data that Kit did not create"))
+            format!("it has {kind} data that Kit did not create")
         }
-        FoundDisk::Signed { kind, label, .. } => DiskStep::Refuse(format!(
-            "it has {kind} data with the label {label} that Kit did not create"
-        )),
-    }
+        FoundDisk::Signed { kind, label, .. } => {
+            format!("it has {kind} data with the label {label} that Kit did not create")
+        }
+    };
+    DiskStep::Refuse(why)
 }
 
 #[cfg(test)]

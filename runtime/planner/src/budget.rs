@@ -55,7 +55,12 @@ pub fn service_health<'a>(
 }
 
 fn count<T>(items: impl Iterator<Item = T>) -> u32 {
-    u32::try_from(items.count()).unwrap_or(u32::MAX)
+    saturating_count(items.count())
+}
+
+/// Converts a number of items to the type of the counts in a cluster.
+pub(crate) fn saturating_count(count: usize) -> u32 {
+    count.try_into().unwrap_or(u32::MAX)
 }
 
 impl<'a> ServiceHealth<'a> {
@@ -275,11 +280,7 @@ impl<'a> ServiceHealth<'a> {
             return Some(hazard.to_string());
         }
         let is_removed = |node: &Node| {
-            leaving.contains(&node.id)
-                && node
-                    .address
-                    .as_ref()
-                    .is_some_and(|it| spec.content_of(it).is_none())
+            leaving.contains(&node.id) && node.address.as_ref().is_some_and(|it| !spec.contains(it))
         };
         if let (ServiceMode::Replicated(replicas), Some(max)) =
             (self.service.mode, self.service.max_per_node)

@@ -7,10 +7,11 @@ use std::fmt;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Address, Approval, ClusterState, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
-    RevisionId, Role, Scaling, Spec, Token, VolumeSource, can_change, overlap,
+    RevisionId, Role, Scaling, Spec, VolumeSource, can_change, overlap,
 };
 
 use crate::plan::order_limit;
+use crate::repair::is_from_recovery;
 
 /// Number of earlier revisions that are kept for a rollback. More would need too much space in the
 /// cluster state.
@@ -20,9 +21,12 @@ pub const MAX_HISTORY: usize = 9;
 pub const MAX_PAUSE_REASON_CHARS: usize = 200;
 
 /// Reason why a change was refused.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeRefused {
     /// The cluster changed since the plan was made.
+    #[error(
+        "this was planned against revision {planned}, but revision {committed} is committed now"
+    )]
     BaseMoved {
         /// Revision of the plan.
         planned: RevisionId,
@@ -30,10 +34,13 @@ pub enum ChangeRefused {
         committed: RevisionId,
     },
     /// This revision is already committed.
+    #[error("this revision is already committed")]
     NothingChanged,
     /// The cluster is being destroyed.
+    #[error("the cluster is being destroyed; nothing can be committed")]
     Destroying,
     /// The new revision has another cluster name, provider or group of managers.
+    #[error("{what} is \"{committed}\" in the committed revision and \"{new}\" in this one")]
     OtherCluster {
         /// The difference, such as "the cluster's name".
         what: String,
@@ -43,12 +50,16 @@ pub enum ChangeRefused {
         new: String,
     },
     /// A member would get another IP address or volume.
+    #[error(
+        "{member}: this change of {what} is not possible, because a member keeps its IP address and volume for life"
+    )]
     Pairing {
         member: Address,
         /// The change, such as "the IP address from 10.0.0.1 to 10.0.0.2".
         what: String,
     },
     /// A new member would get the IP address of another one.
+    #[error("{member} cannot get {ip}: it belongs to {owner} in the committed revision")]
     IpCrossed {
         member: Address,
         /// Owner of the address.
@@ -57,6 +68,10 @@ pub enum ChangeRefused {
         ip: std::net::IpAddr,
     },
     /// The address pool of the overlay networks would change.
+    #[error(
+        "overlay_pool would change from {formed} to {new}; Docker fixes it when the Swarm is formed: \
+         write `overlay_pool = {formed}` in the group that leads"
+    )]
     OverlayPool {
         /// Pool of the Swarm.
         formed: IpNet,
@@ -64,20 +79,31 @@ pub enum ChangeRefused {
         new: IpNet,
     },
     /// A declared resource would change in a way that the provider does not support.
+    #[error("{field} of {address} would change, but it is fixed while the resource exists")]
     Resource {
         address: Address,
         /// The changed field.
         field: String,
     },
     /// A stateful service would get or lose members, and has no script for that.
+    #[error(
+        "the members of {group} would change, but its service has no script `{script}` that tells the other members; without it, \
+         the service could lose its data"
+    )]
     ServiceSize {
         group: String,
         /// The missing script.
         script: &'static str,
     },
     /// A group would get another role.
+    #[error(
+        "the role of {group} would change, but its machines were set up for the committed role"
+    )]
     GroupRole { group: String },
     /// Machines would move to a network in which they cannot reach the running ones.
+    #[error(
+        "{address} would be in {new}, but the cluster runs in {committed}: new machines could not reach the running ones"
+    )]
     Network {
         /// The group or member.
         address: String,
@@ -87,13 +113,16 @@ pub enum ChangeRefused {
         new: String,
     },
     /// The member or slot does not exist.
+    #[error("the committed revision has no member or slot {address}")]
     NoSuchAddress {
         /// Given address.
         address: Address,
     },
     /// An order cannot be carried out.
+    #[error("{address} cannot be replaced: {why}")]
     OrderImpossible { address: Address, why: &'static str },
     /// The history does not have the revision.
+    #[error("no revision {revision} in the history; it has {}", describe_history(.history))]
     NoSuchRevision {
         /// Given ID.
         revision: String,
@@ -101,102 +130,19 @@ pub enum ChangeRefused {
         history: Vec<RevisionId>,
     },
     /// Several revisions begin with the given ID.
+    #[error("several revisions begin with {revision}")]
     AmbiguousRevision {
         /// Given ID.
         revision: String,
     },
 }
 
-impl fmt::Display for ChangeRefused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::BaseMoved { planned, committed } => {
-                write!(
-                    f,
-                    "this was planned against revision {planned}, but revision {committed} is committed now"
-                )
-            }
-            Self::NothingChanged => write!(f, "this revision is already committed"),
-            Self::Destroying => write!(
-                f,
-                "the cluster is being destroyed; nothing can be committed"
-            ),
-            Self::OtherCluster {
-                what,
-                committed,
-                new,
-            } => {
-                write!(
-                    f,
-                    "{what} is \"{committed}\" in the committed revision and \"{new}\" in this one"
-                )
-            }
-            Self::Pairing { member, what } => {
-                write!(
-                    f,
-                    "{member}: this change of {what} is not possible, because a member keeps its IP address and volume for life"
-                )
-            }
-            Self::IpCrossed { member, owner, ip } => {
-                write!(
-                    f,
-                    "{member} cannot get {ip}: it belongs to {owner} in the committed revision"
-                )
-            }
-            Self::OverlayPool { formed, new } => write!(
-                f,
-                "overlay_pool would change from {formed} to {new}; Docker fixes it when the Swarm is formed: \
-                 write `overlay_pool = {formed}` in the group that leads"
-            ),
-            Self::Resource { address, field } => {
-                write!(
-                    f,
-                    "{field} of {address} would change, but it is fixed while the resource exists"
-                )
-            }
-            Self::ServiceSize { group, script } => write!(
-                f,
-                "the members of {group} would change, but its service has no script `{script}` that tells the other members; without it, \
-                 the service could lose its data"
-            ),
-            Self::GroupRole { group } => {
-                write!(
-                    f,
-                    "the role of {group} would change, but its machines were set up for the committed role"
-                )
-            }
-            Self::Network {
-                address,
-                committed,
-                new,
-            } => write!(
-                f,
-                "{address} would be in {new}, but the cluster runs in {committed}: new machines could not reach the running ones"
-            ),
-            Self::NoSuchAddress { address } => {
-                write!(f, "the committed revision has no member or slot {address}")
-            }
-            Self::OrderImpossible { address, why } => {
-                write!(f, "{address} cannot be replaced: {why}")
-            }
-            Self::NoSuchRevision { revision, history } => {
-                write!(f, "no revision {revision} in the history; it has ")?;
-                if history.is_empty() {
-                    return write!(f, "none before the current one");
-                }
-                for (index, known) in history.iter().enumerate() {
-                    write!(f, "{}{known}", if index == 0 { "" } else { ", " })?;
-                }
-                Ok(())
-            }
-            Self::AmbiguousRevision { revision } => {
-                write!(f, "several revisions begin with {revision}")
-            }
-        }
+fn describe_history(history: &[RevisionId]) -> String {
+    if history.is_empty() {
+        return "none before the current one".to_owned();
     }
+    Vec::from_iter(history.iter().map(RevisionId::as_str)).join(", ")
 }
-
-impl std::error::Error for ChangeRefused {}
 
 /// Parameters of [`resume`]. It resets the failures of each member that is named. Without any, it
 /// resets all failures and ends a pause.
@@ -374,7 +320,7 @@ pub fn resume(
     }
     for address in what.addresses() {
         // A removed node that waits for this approval has no record.
-        let known = spec.content_of(address).is_some()
+        let known = spec.contains(address)
             || (what.outages.contains(address) && state.last_good.get(address.group()).is_some())
             || spec.volume(address).is_some()
             || state.operations.contains_key(address)
@@ -415,10 +361,7 @@ pub fn resume(
             .map(Approval::ReplaceVolume),
     );
     for address in &what.outages {
-        if spec
-            .manager_group()
-            .is_some_and(|group| group.members.as_slice() == [address.clone()])
-        {
+        if spec.managers() == [address.clone()] {
             next.approvals.insert(Approval::Outage(address.clone()));
         } else {
             next.guard.may_end = true;
@@ -443,14 +386,12 @@ pub fn order(
     if state.destroying {
         return Err(ChangeRefused::Destroying);
     }
-    if spec.content_of(address).is_none() && source.and(spec.volume(address)).is_none() {
+    if !spec.contains(address) && source.and(spec.volume(address)).is_none() {
         return Err(ChangeRefused::NoSuchAddress {
             address: address.clone(),
         });
     }
-    let is_only_manager = spec
-        .manager_group()
-        .is_some_and(|group| group.members.as_slice() == [address.clone()]);
+    let is_only_manager = spec.managers() == [address.clone()];
     let why = match source {
         _ if is_only_manager => Some(
             "it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`",
@@ -526,16 +467,11 @@ pub fn destroy(state: &ClusterState, managers: &BTreeSet<MachineId>) -> ClusterS
 /// Returns the cluster state without the destruction, if an operator restarted the cluster on its
 /// volumes: neither the destruction nor a leader created `machine`, the leader's own one.
 pub(crate) fn restarted(state: &ClusterState, machine: &Machine) -> Option<ClusterState> {
-    let ownership = &machine.ownership;
-    let is_by_leader = ownership.token
-        == Token::of_generation(&ownership.uid, &ownership.address, ownership.generation);
-    (!is_by_leader && !state.ended.contains(&machine.id)).then(|| ClusterState {
+    (is_from_recovery(machine) && !state.ended.contains(&machine.id)).then(|| ClusterState {
         destroying: false,
         ..state.clone()
     })
 }
-
-impl ChangeRefused {}
 
 fn same_cluster(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     let none = || "none".to_owned();
@@ -780,27 +716,26 @@ fn same_pairing(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
         |ip: Option<std::net::IpAddr>| ip.map_or_else(|| "none".to_owned(), |ip| ip.to_string());
     for member in new.members.values() {
         if let Some(known) = committed.members.get(&member.address) {
+            let refuse = |what| {
+                Err(ChangeRefused::Pairing {
+                    member: member.address.clone(),
+                    what,
+                })
+            };
             if known.ip != member.ip {
                 let what = format!(
                     "the IP address from {} to {}",
                     text(known.ip),
                     text(member.ip)
                 );
-                return Err(ChangeRefused::Pairing {
-                    member: member.address.clone(),
-                    what,
-                });
+                return refuse(what);
             }
             // A removed interface stays until the cluster is destroyed, and keeps the member's IP
             // address.
             if known.machine.properties.get("interface")
                 != member.machine.properties.get("interface")
             {
-                let what = "its network interface".to_owned();
-                return Err(ChangeRefused::Pairing {
-                    member: member.address.clone(),
-                    what,
-                });
+                return refuse("its network interface".to_owned());
             }
             let what = match (&known.volume, &member.volume) {
                 (None, None) => None,
@@ -819,10 +754,7 @@ fn same_pairing(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
                 Some(format!("the {name} of its data volume"))
             });
             if let Some(what) = what {
-                return Err(ChangeRefused::Pairing {
-                    member: member.address.clone(),
-                    what,
-                });
+                return refuse(what);
             }
         } else if let Some(ip) = member.ip
             && let Some(owner) = committed

@@ -65,7 +65,7 @@ struct DriftList {
 }
 
 impl DriftList {
-    fn add(&mut self, address: Option<&Address>, kind: DriftKind, why: String) {
+    fn add(&mut self, address: Option<&Address>, kind: DriftKind, why: impl Into<String>) {
         let list = if matches!(kind, DriftKind::Stabilizing | DriftKind::Unknown) {
             &mut self.harmless
         } else {
@@ -74,7 +74,7 @@ impl DriftList {
         list.push(Drift {
             address: address.cloned(),
             kind,
-            why,
+            why: why.into(),
         });
     }
 
@@ -104,32 +104,19 @@ impl DriftList {
             self.add(
                 None,
                 DriftKind::NotReady,
-                "the provider returned an incomplete list of machines and volumes".to_owned(),
+                Condition::PartialListing.to_string(),
             );
         }
     }
 
     fn add_resources(&mut self, spec: &Spec, inventory: &Inventory) {
         for resource in &spec.resources {
-            match inventory
-                .resources
-                .iter()
-                .find(|live| live.address == resource.address)
-            {
-                None => self.add(
-                    Some(&resource.address),
-                    DriftKind::NotReady,
-                    "not created yet".to_owned(),
-                ),
-                Some(live) if !live.ready => {
-                    self.add(
-                        Some(&resource.address),
-                        DriftKind::NotReady,
-                        "is being created".to_owned(),
-                    );
-                }
-                Some(_) => {}
-            }
+            let why = match inventory.resource(&resource.address) {
+                None => "not created yet",
+                Some(live) if !live.ready => "is being created",
+                Some(_) => continue,
+            };
+            self.add(Some(&resource.address), DriftKind::NotReady, why);
         }
     }
 
@@ -170,11 +157,7 @@ impl DriftList {
                 } else if cluster_state
                     .is_some_and(|cluster_state| cluster_state.intent(address).is_some())
                 {
-                    self.add(
-                        Some(address),
-                        DriftKind::Stabilizing,
-                        "stabilizing".to_owned(),
-                    );
+                    self.add(Some(address), DriftKind::Stabilizing, "stabilizing");
                 } else if !seen
                     .nodes
                     .get(address)
@@ -182,11 +165,7 @@ impl DriftList {
                     .flatten()
                     .all(|node| has_labels_of(group, node))
                 {
-                    self.add(
-                        Some(address),
-                        DriftKind::Stabilizing,
-                        "labels are outdated".to_owned(),
-                    );
+                    self.add(Some(address), DriftKind::Stabilizing, "labels are outdated");
                 }
             }
         }
@@ -194,7 +173,7 @@ impl DriftList {
 
     fn add_removed_members(&mut self, spec: &Spec, seen: &Observed<'_>) {
         for (address, machines) in &seen.machines {
-            if spec.content_of(address).is_none() {
+            if !spec.contains(address) {
                 let ids: Vec<&str> = machines.iter().map(|machine| machine.id.as_str()).collect();
                 self.add(
                     Some(address),
@@ -203,16 +182,12 @@ impl DriftList {
                 );
             }
         }
-        for address in seen
-            .nodes
-            .keys()
-            .filter(|address| spec.content_of(address).is_none())
-        {
+        for address in seen.nodes.keys().filter(|address| !spec.contains(address)) {
             if !seen.machines.contains_key(address) {
                 self.add(
                     Some(address),
                     DriftKind::NotReady,
-                    "node is being removed from the Swarm".to_owned(),
+                    "node is being removed from the Swarm",
                 );
             }
         }
@@ -252,6 +227,10 @@ struct Observed<'a> {
     termination_reasons: BTreeMap<&'a Address, &'a str>,
 }
 
+fn not_ready(why: impl Into<String>) -> Option<(DriftKind, String)> {
+    Some((DriftKind::NotReady, why.into()))
+}
+
 impl<'a> Observed<'a> {
     fn of(inventory: &'a Inventory, swarm: Option<&'a SwarmView>) -> Self {
         let mut seen = Self {
@@ -263,11 +242,7 @@ impl<'a> Observed<'a> {
             is_complete: inventory.complete,
             termination_reasons: termination_reasons(inventory),
         };
-        for machine in inventory
-            .machines
-            .iter()
-            .filter(|machine| !machine.state.is_terminal())
-        {
+        for machine in inventory.live_machines() {
             seen.machines
                 .entry(&machine.ownership.address)
                 .or_default()
@@ -288,7 +263,6 @@ impl<'a> Observed<'a> {
     }
 
     fn drift_of(&self, spec: &Spec, role: Role, address: &Address) -> Option<(DriftKind, String)> {
-        let not_ready = |why: String| Some((DriftKind::NotReady, why));
         let machine = match self.machines.get(address).map(Vec::as_slice) {
             None | Some([]) if !self.is_complete => {
                 return Some((DriftKind::Unknown, Condition::PartialListing.to_string()));
@@ -320,22 +294,16 @@ impl<'a> Observed<'a> {
                 machine_state(machine.state)
             ));
         }
-        if let Some((actual, wanted)) = machine
-            .ip
-            .zip(spec.members.get(address).and_then(|member| member.ip))
+        if let Some((actual, wanted)) = machine.ip.zip(spec.ip_of(address))
             && actual != wanted
         {
             return not_ready(Condition::WrongIp { actual, wanted }.to_string());
         }
-        if spec
-            .members
-            .get(address)
-            .is_some_and(|member| member.volume.is_some())
-        {
+        if spec.has_volume(address) {
             let volumes = self.volumes.get(address).into_iter().flatten();
             let mut holders = volumes.filter_map(|volume| volume.holder());
             if !holders.any(|holder| holder.attached && holder.machine == machine.id) {
-                return not_ready("volume is not attached".to_owned());
+                return not_ready("volume is not attached");
             }
         }
         let found = match role {
@@ -384,7 +352,6 @@ impl<'a> Observed<'a> {
         address: &Address,
         machine: &Machine,
     ) -> Option<(DriftKind, String)> {
-        let not_ready = |why: String| Some((DriftKind::NotReady, why));
         if self.has_no_leader {
             return Some((
                 DriftKind::Unknown,
@@ -392,7 +359,7 @@ impl<'a> Observed<'a> {
             ));
         }
         let node = match self.nodes.get(address).map(Vec::as_slice) {
-            None | Some([]) => return not_ready("node has not joined the Swarm yet".to_owned()),
+            None | Some([]) => return not_ready("node has not joined the Swarm yet"),
             Some([node]) => *node,
             Some(_) if address.slot().is_some() && self.serves(address, machine) => {
                 return Some((
@@ -407,7 +374,7 @@ impl<'a> Observed<'a> {
             .generation
             .is_some_and(|generation| generation != machine.ownership.generation)
         {
-            return not_ready("node has not joined the Swarm yet".to_owned());
+            return not_ready("node has not joined the Swarm yet");
         }
         let is_unreachable = node
             .manager
@@ -419,13 +386,11 @@ impl<'a> Observed<'a> {
             ));
         }
         match role {
-            Role::Manager if node.manager.is_none() => {
-                not_ready("node is not a manager".to_owned())
-            }
+            Role::Manager if node.manager.is_none() => not_ready("node is not a manager"),
             Role::Manager if !node.is_healthy_voter() => {
-                not_ready("node is not a reachable manager".to_owned())
+                not_ready("node is not a reachable manager")
             }
-            Role::Worker if node.state != NodeState::Ready => not_ready("node is down".to_owned()),
+            Role::Worker if node.state != NodeState::Ready => not_ready("node is down"),
             Role::Manager | Role::Worker | Role::Plain | Role::Stateful => None,
         }
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use kit_model::{Address, Node, NodeId, Role, ServiceMode, Spec, SwarmService, SwarmView};
 use serde::Serialize;
 
-use crate::budget::{ServiceHealth, service_health};
+use crate::budget::{ServiceHealth, saturating_count, service_health};
 
 /// Number of services that the text names. JSON has all.
 const MAX_NAMED: usize = 10;
@@ -117,7 +117,7 @@ fn effect_on(
     let is_removed = |node: &Node| {
         node.address
             .as_ref()
-            .is_some_and(|address| spec.content_of(address).is_none())
+            .is_some_and(|address| !spec.contains(address))
     };
     // Whether a new node fits is known only once it exists. The controller checks that before the
     // drain.
@@ -156,8 +156,7 @@ fn effect_on(
         .filter(|node| !is_removed(node))
         .count()
         + usize::from(has_successors);
-    let room = u32::try_from(staying.saturating_sub(usize::from(!is_removed(fullest))))
-        .unwrap_or(u32::MAX);
+    let room = saturating_count(staying.saturating_sub(usize::from(!is_removed(fullest))));
     if health.service.starts_first()
         && room.saturating_mul(health.service.max_per_node.unwrap_or(u32::MAX)) >= health.wanted
     {
@@ -170,7 +169,7 @@ fn effect_on(
         ));
     }
     // The tasks of the first node crowd on the others, and a later drain takes them together.
-    let others = u32::try_from(staying.saturating_sub(1)).unwrap_or(u32::MAX);
+    let others = saturating_count(staying.saturating_sub(1));
     let crowded = if replaced().count() > 1 {
         health.most_per_node(others)
     } else {

@@ -89,12 +89,7 @@ struct LiveMachines<'a> {
 
 impl<'a> LiveMachines<'a> {
     fn from_inventory(inventory: &'a Inventory) -> Self {
-        let live = || {
-            inventory
-                .machines
-                .iter()
-                .filter(|machine| !machine.state.is_terminal())
-        };
+        let live = || inventory.live_machines();
         Self {
             by_ip: live()
                 .filter_map(|machine| Some((machine.ip?, machine)))

@@ -2,9 +2,9 @@
 //! tokens.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::IpAddr;
 
+use derive_more::Display;
 use kit_model::{
     Address, Approval, ClusterState, ClusterUid, Generation, Inventory, Machine, MachineState,
     Node, NodeRole, NodeState, NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec,
@@ -56,42 +56,56 @@ pub struct TicketAccepted {
 }
 
 /// Reason why a join ticket was rejected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
 pub enum TicketRejected {
     /// The ticket belongs to another cluster, machine or generation.
+    #[display("its join ticket belongs to another machine")]
     WrongTicket,
     /// The request does not come from the machine's IP address.
+    #[display("the request comes from another IP address")]
     OtherAddress,
     /// Another machine used the ticket.
+    #[display("its join ticket was already used")]
     OtherNonce,
     /// The listing is incomplete.
+    #[display("the provider returned an incomplete list")]
     PartialListing,
     /// The machine is not listed yet.
+    #[display("the provider does not list its machine yet")]
     NoMachine,
     /// Too many machines are joining.
+    #[display("too many machines are joining the Swarm")]
     TooMany,
     /// The cluster state is full.
+    #[display("too many operations are running")]
     JournalFull,
     /// The machine may not join.
     Denied(JoinDenied),
 }
 
 /// Reason why a machine may not join.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
 pub enum JoinDenied {
     /// The cluster is paused or being destroyed.
+    #[display("the cluster is paused or being destroyed")]
     Stopped,
     /// The machine does not run.
+    #[display("it does not run")]
     NotRunning,
     /// No operation creates a machine of this generation.
+    #[display("no operation expects this machine")]
     NotIntended,
     /// The ticket has expired.
+    #[display("it was created too long ago for the `start_timeout` of its group")]
     TooLate,
     /// The Swarm already lists its node.
+    #[display("its node is already in the Swarm")]
     Listed,
     /// Its volume has the state of a former node, which needs an approval.
+    #[display("its volume has held the state of a node")]
     Formed,
     /// The member's volume is not attached to it.
+    #[display("it does not hold its volume")]
     NoVolume,
 }
 
@@ -106,20 +120,6 @@ impl JoinDenied {
             Self::Formed => "formed",
             Self::NoVolume => "no-volume",
         }
-    }
-}
-
-impl fmt::Display for JoinDenied {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Stopped => "the cluster is paused or being destroyed",
-            Self::NotRunning => "it does not run",
-            Self::NotIntended => "no operation expects this machine",
-            Self::TooLate => "it was created too long ago for the `start_timeout` of its group",
-            Self::Listed => "its node is already in the Swarm",
-            Self::Formed => "its volume has held the state of a node",
-            Self::NoVolume => "it does not hold its volume",
-        })
     }
 }
 
@@ -147,21 +147,6 @@ impl TicketRejected {
             self,
             Self::WrongTicket | Self::OtherNonce | Self::Denied(TooLate | Formed)
         )
-    }
-}
-
-impl fmt::Display for TicketRejected {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::WrongTicket => "its join ticket belongs to another machine",
-            Self::OtherAddress => "the request comes from another IP address",
-            Self::OtherNonce => "its join ticket was already used",
-            Self::PartialListing => "the provider returned an incomplete list",
-            Self::NoMachine => "the provider does not list its machine yet",
-            Self::TooMany => "too many machines are joining the Swarm",
-            Self::JournalFull => "too many operations are running",
-            Self::Denied(why) => return why.fmt(f),
-        })
     }
 }
 
@@ -271,17 +256,11 @@ pub fn redeem(
         return Err(TicketRejected::PartialListing);
     }
     let address = &request.address;
-    let is_own = |machine: &&Machine| {
-        machine.ownership.generation == request.generation && !machine.state.is_terminal()
-    };
     let machine = inventory
-        .machines_of(address)
-        .find(is_own)
+        .live_machines_of(address)
+        .find(|machine| machine.ownership.generation == request.generation)
         .ok_or(TicketRejected::NoMachine)?;
-    let known = [
-        spec.members.get(address).and_then(|member| member.ip),
-        machine.ip,
-    ];
+    let known = [spec.ip_of(address), machine.ip];
     if !known.iter().flatten().all(|ip| *ip == request.from) || known == [None, None] {
         return Err(TicketRejected::OtherAddress);
     }

@@ -41,7 +41,7 @@ impl<'a> ObservedState<'a> {
         // Kit cannot terminate a host that does not answer. Once an operator removes it from the
         // file, it counts as gone.
         let is_given_up = |it: &Machine| {
-            inventory.is_unreachable(&it.id) && spec.content_of(&it.ownership.address).is_none()
+            inventory.is_unreachable(&it.id) && !spec.contains(&it.ownership.address)
         };
         for machine in inventory
             .machines
@@ -84,7 +84,7 @@ impl<'a> ObservedState<'a> {
         let removed = members
             .keys()
             .copied()
-            .filter(|address| spec.content_of(address).is_none())
+            .filter(|address| !spec.contains(address))
             .collect();
         Self {
             spec,
@@ -526,9 +526,7 @@ impl Specs {
             }
             // It is terminated before it has joined.
             OperationKind::Create => {
-                let mut live = inventory
-                    .machines_of(address)
-                    .filter(|machine| !machine.state.is_terminal());
+                let mut live = inventory.live_machines_of(address);
                 inventory
                     .volume_of(address)
                     .is_some_and(|volume| !volume.formed)

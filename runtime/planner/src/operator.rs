@@ -14,6 +14,7 @@ use kit_model::{
 };
 
 use crate::observed::ObservedState;
+use crate::plan::waits;
 use crate::quorum::majority;
 use crate::reconcile_state::RetryTracker;
 use crate::repair::{self, LostMachine, RepairStep, machine_request};
@@ -58,7 +59,7 @@ pub fn bootstrap(
     }
     if !inventory.complete {
         // A formed volume may be missing.
-        return only(Condition::PartialListing);
+        return waits(Condition::PartialListing);
     }
     let mut is_ready = true;
     for resource in &spec.resources {
@@ -72,11 +73,11 @@ pub fn bootstrap(
     // Without a network, an unmanaged resource with a member's IP address is in another one.
     let has_network = is_ready;
     let Some(seed) = spec.seed() else { return plan };
-    let managers = spec
-        .manager_group()
-        .into_iter()
-        .flat_map(|group| &group.members);
-    for member in managers.filter_map(|address| spec.members.get(address)) {
+    for member in spec
+        .managers()
+        .iter()
+        .filter_map(|address| spec.members.get(address))
+    {
         is_ready &= add(
             &mut plan,
             &member.address,
@@ -122,17 +123,6 @@ fn add(plan: &mut Plan, address: &Address, next: NextStep) -> bool {
     false
 }
 
-/// Returns a plan with only this condition.
-fn only(reason: Condition) -> Plan {
-    Plan {
-        blocked: vec![BlockedCondition {
-            address: None,
-            reason,
-        }],
-        ..Plan::default()
-    }
-}
-
 /// Plans the resources of a new revision, before it is committed: creates missing ones, and changes
 /// resources and volumes with another configuration. `committed` is the revision that it replaces.
 /// Changed volumes and tags are always part of the plan.
@@ -163,11 +153,7 @@ pub fn update_resources(
         }
     }
     let mut retagged: BTreeMap<_, Vec<MachineId>> = BTreeMap::new();
-    for machine in inventory
-        .machines
-        .iter()
-        .filter(|machine| !machine.state.is_terminal())
-    {
+    for machine in inventory.live_machines() {
         let address = &machine.ownership.address;
         let tags = changed_tags(committed, spec, address);
         if !tags.is_empty() {
@@ -191,10 +177,7 @@ pub fn update_resources(
         }
     }
     for resource in &spec.resources {
-        let live = inventory
-            .resources
-            .iter()
-            .find(|live| live.address == resource.address);
+        let live = inventory.resource(&resource.address);
         // It may have been deleted. A commit does not wait for it.
         let is_unreadable = committed.revision == spec.revision
             && inventory
@@ -235,7 +218,7 @@ pub fn changed_tags(
 ) -> BTreeMap<String, Option<String>> {
     let [before, after] =
         [committed, spec].map(|spec| spec.machine_of(address)?.properties.get("tags")?.as_map());
-    if before == after || spec.content_of(address).is_none() {
+    if before == after || !spec.contains(address) {
         return BTreeMap::new();
     }
     let names = before.into_iter().chain(after).flat_map(|tags| tags.keys());
@@ -262,13 +245,7 @@ fn resource_step(
     resource: &ResourceSpec,
     token: Token,
 ) -> NextStep {
-    let existing = |address: &Address| {
-        inventory
-            .resources
-            .iter()
-            .find(|live| live.address == *address)
-    };
-    let is_ready = |address: &Address| existing(address).is_some_and(|live| live.ready);
+    let is_ready = |address: &Address| inventory.resource(address).is_some_and(|live| live.ready);
     if is_ready(&resource.address) {
         return Ok(None);
     }
@@ -287,7 +264,7 @@ fn resource_step(
         });
     }
     // It may need several requests, and an earlier process may have sent the first ones.
-    let why = if existing(&resource.address).is_some() {
+    let why = if inventory.resource(&resource.address).is_some() {
         "not finished yet"
     } else {
         "none exists yet"
@@ -445,7 +422,7 @@ pub fn restart(
     now: Now,
 ) -> Plan {
     if !inventory.complete {
-        return only(Condition::PartialListing);
+        return waits(Condition::PartialListing);
     }
     // The last machine of the first manager distinguishes one restart from another.
     let swarm = SwarmView::default();
@@ -488,10 +465,10 @@ fn recover_after(
     now: Now,
 ) -> Plan {
     if !inventory.complete {
-        return only(Condition::PartialListing);
+        return waits(Condition::PartialListing);
     }
     if !is_formed(inventory) {
-        return only(Condition::NotFormed);
+        return waits(Condition::NotFormed);
     }
     let mut plan = Plan::default();
     let swarm = SwarmView::default();
@@ -504,11 +481,9 @@ fn recover_after(
             .volume()
             .is_some_and(|volume| volume.formed)
     };
-    let managers = spec
-        .manager_group()
-        .into_iter()
-        .flat_map(|group| &group.members);
-    let mut managers: Vec<&MemberSpec> = managers
+    let mut managers: Vec<&MemberSpec> = spec
+        .managers()
+        .iter()
         .filter_map(|address| spec.members.get(address))
         .collect();
     // Existing machines first.
@@ -585,7 +560,7 @@ pub fn outage(
     retries: &mut RetryTracker,
     now: Now,
 ) -> Option<Plan> {
-    let [address] = spec.manager_group()?.members.as_slice() else {
+    let [address] = spec.managers() else {
         return None;
     };
     let pending = &state.operations.get(address)?.pending_termination;
@@ -597,16 +572,13 @@ pub fn outage(
     // one.
     let is_other_manager = |other: &Address| other != address && other.group() == address.group();
     if inventory
-        .machines
-        .iter()
-        .any(|it| is_other_manager(&it.ownership.address) && !it.state.is_terminal())
+        .live_machines()
+        .any(|it| is_other_manager(&it.ownership.address))
     {
         return None;
     }
-    let mut machines = inventory.machines_of(address);
-    let Some(machine) =
-        machines.find(|machine| pending.contains(&machine.id) && !machine.state.is_terminal())
-    else {
+    let mut machines = inventory.live_machines_of(address);
+    let Some(machine) = machines.find(|machine| pending.contains(&machine.id)) else {
         return Some(recover_after(
             spec,
             uid,
@@ -640,15 +612,11 @@ pub fn plan_teardown(spec: &Spec, inventory: &Inventory) -> TeardownPlan {
     let mut plan = Plan::default();
     if !inventory.complete {
         return TeardownPlan {
-            blocked: only(Condition::PartialListing).blocked,
+            blocked: waits(Condition::PartialListing).blocked,
             ..TeardownPlan::default()
         };
     }
-    for machine in inventory
-        .machines
-        .iter()
-        .filter(|machine| !machine.state.is_terminal())
-    {
+    for machine in inventory.live_machines() {
         let next = match machine.state {
             MachineState::ShuttingDown => repair::check_running(machine).map(|()| None),
             _ => {

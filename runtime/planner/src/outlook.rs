@@ -177,10 +177,9 @@ impl Outlook {
     /// True if only `kitc recover` gives the Swarm a leader again.
     #[must_use]
     pub fn needs_recovery(&self) -> bool {
-        let mut reasons = self.conditions.iter().map(|blocked| &blocked.reason);
-        reasons.any(|reason| {
+        self.conditions.iter().any(|blocked| {
             matches!(
-                reason,
+                blocked.reason,
                 Condition::NeedsRecovery { .. } | Condition::RecoveryFailed { .. }
             )
         })

@@ -48,8 +48,8 @@ use std::time::Duration;
 use kit_model::{
     Action, Address, Approval, Availability, BlockedCondition, ClusterState, Condition,
     ControllerIdentity, GroupSpec, Inventory, Machine, MachineState, MemberSpec, Node, NodeId,
-    NodeState, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step, StoppedUpdate,
-    SwarmView, WaveStage,
+    NodeRole, NodeState, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step,
+    StoppedUpdate, SwarmView, WaveStage,
 };
 
 pub use self::node_settings::has_labels_of;
@@ -58,10 +58,10 @@ use self::state_update::{StateUpdate, WORKER_LIMIT};
 pub(crate) use self::state_update::{order_limit, state_limit};
 use crate::budget::ServiceHealth;
 use crate::change::restarted;
-use crate::observed::Specs;
-use crate::observed::{ObservedMember, ObservedState};
+use crate::observed::{ObservedMember, ObservedState, Specs};
 use crate::quorum::Voters;
 use crate::reconcile_state::{Absence, ReconcileState};
+use crate::repair::check_running;
 
 /// Number of operations that creations, updates and reboots of workers leave free for removals and
 /// small repairs, which they may wait for.
@@ -157,7 +157,7 @@ pub fn plan(
 }
 
 /// Returns a plan in which the whole cluster waits.
-fn waits(reason: Condition) -> Plan {
+pub(crate) fn waits(reason: Condition) -> Plan {
     Plan {
         blocked: vec![BlockedCondition {
             address: None,
@@ -251,6 +251,14 @@ pub(crate) fn plan_observed(
     planner.finish()
 }
 
+/// Returns the condition of a request that may still take effect for `left`.
+fn outcome_unknown(verb: &str, left: Duration) -> Condition {
+    Condition::OutcomeUnknown {
+        what: verb.to_owned(),
+        left,
+    }
+}
+
 impl PlanInput<'_> {
     /// Returns the time that is left of `duration`, and records it for [`Plan::next_timer`].
     fn timer(&self, duration: Duration, elapsed: Duration) -> Duration {
@@ -329,11 +337,7 @@ impl PlanInput<'_> {
 
     /// True if a machine uses the IP address of another member.
     fn uses_ip_of_another(&self, machine: &Machine) -> bool {
-        let own = self
-            .spec
-            .members
-            .get(&machine.ownership.address)
-            .and_then(|member| member.ip);
+        let own = self.spec.ip_of(&machine.ownership.address);
         machine
             .ip
             .is_some_and(|ip| own != Some(ip) && self.pinned_ips().contains(&ip))
@@ -364,6 +368,26 @@ impl PlanInput<'_> {
             Duration::ZERO => Ok(()),
             left => Err(Condition::AfterElection { left }),
         }
+    }
+
+    fn check_listing(&self) -> StepResult {
+        if self.inventory.complete {
+            Ok(())
+        } else {
+            Err(Condition::PartialListing)
+        }
+    }
+
+    /// Checks that a member or slot provably has no machine.
+    fn check_machine_absence(&self, address: &Address) -> StepResult {
+        self.check_absence(self.reconcile_state.absence(address))
+    }
+
+    /// Returns the last revision that `group` completely ran.
+    fn last_good(&self, group: &str) -> Option<&Spec> {
+        self.specs
+            .get(self.state.last_good.get(group)?)
+            .map(Arc::as_ref)
     }
 }
 
@@ -412,6 +436,29 @@ impl<'s> MemberContext<'s> {
             has_snapshots: self.member.is_some_and(|member| member.snapshots.is_some()),
         }
     }
+
+    /// Returns why the service on a machine is not healthy, if it has reported that.
+    fn service_failure(&self, machine: &Machine) -> Option<String> {
+        self.observed.service_on(machine)?.failure.clone()
+    }
+
+    /// Checks that the provider reports the state of each live machine.
+    fn check_machines_known(&self) -> StepResult {
+        self.observed
+            .live()
+            .filter(|machine| machine.state == MachineState::Unknown)
+            .try_for_each(check_running)
+    }
+
+    /// Checks that the Swarm reports the state of each node.
+    fn check_nodes_known(&self) -> StepResult {
+        match self.observed.nodes.iter().find(|node| node.is_unknown()) {
+            Some(node) => Err(Condition::NodeUnknown {
+                node: node.id.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
 }
 
 impl<'s> Planner<'s> {
@@ -422,6 +469,7 @@ impl<'s> Planner<'s> {
                 input.state,
                 input.spec.leader.as_deref(),
                 input.inventory,
+                input.policy,
                 input.now.wall,
             ),
             steps: Vec::new(),
@@ -520,8 +568,7 @@ impl<'s> Planner<'s> {
             policy.reset_failures_after
         };
         for address in input.state.failures.keys() {
-            let is_removed =
-                input.spec.content_of(address).is_none() && input.state.intent(address).is_none();
+            let is_removed = !input.spec.contains(address) && input.state.intent(address).is_none();
             let needed = if self.is_manager(address) {
                 policy.reset_failures_after
             } else {
@@ -541,7 +588,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         for approval in &input.state.approvals {
             let is_unused = match approval {
-                Approval::Rejoin(address) if input.spec.content_of(address).is_none() => {
+                Approval::Rejoin(address) if !input.spec.contains(address) => {
                     input.inventory.complete && input.observed.member(address).volumes.is_empty()
                 }
                 Approval::ReplaceVolume(address) | Approval::Rejoin(address) => match address
@@ -559,7 +606,7 @@ impl<'s> Planner<'s> {
                         .member(address)
                         .live()
                         .map(|machine| machine.ownership.generation);
-                    input.spec.content_of(address).is_none()
+                    !input.spec.contains(address)
                         || generations.min().is_some_and(|oldest| oldest >= *after)
                 }
                 Approval::Restore { address, .. } => input.spec.volume(address).is_none(),
@@ -806,8 +853,7 @@ impl<'s> Planner<'s> {
         if self.next_state.state().intent(address).is_some() {
             return Ok(());
         }
-        self.next_state
-            .start(address, kind, revision, reserved, self.input.policy)
+        self.next_state.start(address, kind, revision, reserved)
     }
 
     /// Makes sure that the cluster state has an operation for the repair of `address`.
@@ -815,9 +861,36 @@ impl<'s> Planner<'s> {
         self.start(address, OperationKind::Repair, &self.input.spec.revision, 0)
     }
 
+    /// True if the plan has a request for `address`.
+    fn has_step(&self, address: &Address) -> bool {
+        self.steps.iter().any(|it| it.address == *address)
+    }
+
+    /// Ends the operation of a member that has failed too often, and returns that condition.
+    fn give_up_after_failures(&mut self, address: &Address) -> StepResult {
+        self.check_failures(address)
+            .inspect_err(|_| self.give_up(address))
+    }
+
+    /// Requests another role for the node of a member.
+    fn set_role(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        role: NodeRole,
+        why: impl Into<String>,
+    ) -> StepResult {
+        let action = Action::SetRole {
+            node: node.id.clone(),
+            version: node.version,
+            role,
+        };
+        self.add_step(address, action, why)
+    }
+
     /// Ends the operation of `address`, unless this plan has a request for it.
     fn end(&mut self, address: &Address) {
-        if !self.steps.iter().any(|step| step.address == *address) {
+        if !self.has_step(address) {
             self.next_state.end(address);
         }
     }
@@ -843,7 +916,7 @@ impl<'s> Planner<'s> {
         let Some((availability, node)) = former.zip(drained) else {
             return self.end(address);
         };
-        if !self.steps.iter().any(|step| step.address == *address) {
+        if !self.has_step(address) {
             let result =
                 self.restore_availability(address, node, availability, "restore its availability");
             self.report(address, result);
@@ -885,7 +958,7 @@ impl<'s> Planner<'s> {
         let Some(former) = input
             .specs
             .get(last_good)
-            .filter(|former| former.content_of(address).is_some())
+            .filter(|former| former.contains(address))
         else {
             return current;
         };
@@ -910,14 +983,6 @@ impl<'s> Planner<'s> {
         } else {
             current
         }
-    }
-
-    /// Returns the last revision that `group` completely ran.
-    fn last_good(&self, group: &str) -> Option<&'s Spec> {
-        self.input
-            .specs
-            .get(self.input.state.last_good.get(group)?)
-            .map(Arc::as_ref)
     }
 
     /// The failure that stopped the update of `group` to this revision.

@@ -2,9 +2,10 @@
 //! evenly.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use kit_model::{DrainHazard, NodeId, ServiceChange, ServiceMode, SwarmService};
+use kit_model::{
+    DrainHazard, NodeId, ORDER_LABEL, START_FIRST, ServiceChange, ServiceMode, SwarmService,
+};
 
 use crate::budget::ServiceHealth;
 
@@ -17,15 +18,21 @@ pub struct UnevenService<'a> {
 }
 
 /// Reason why a service is not restarted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum RebalanceObstacle {
     /// It has one task, and does not start first.
+    #[display(
+        "its only task would be down; the label {ORDER_LABEL}={START_FIRST} lets two run at once"
+    )]
     SingleReplica,
     /// Some of its tasks do not run.
+    #[display("it lacks tasks")]
     LacksTasks,
     /// Docker rolls out an update of it.
+    #[display("an update of it is running")]
     Updating,
     /// Its last update is paused, so a restart would roll out the version that failed.
+    #[display("its last update is paused after a failure")]
     PausedUpdate,
 }
 
@@ -127,21 +134,5 @@ fn change_of(health: &ServiceHealth<'_>) -> Result<ServiceChange, RebalanceObsta
             parallelism: health.budget(),
             starts_first: service.starts_first(),
         }),
-    }
-}
-
-impl fmt::Display for RebalanceObstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::SingleReplica => write!(
-                f,
-                "its only task would be down; the label {}={} lets two run at once",
-                kit_model::ORDER_LABEL,
-                kit_model::START_FIRST
-            ),
-            Self::LacksTasks => write!(f, "it lacks tasks"),
-            Self::Updating => write!(f, "an update of it is running"),
-            Self::PausedUpdate => write!(f, "its last update is paused after a failure"),
-        }
     }
 }

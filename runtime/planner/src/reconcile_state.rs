@@ -265,7 +265,7 @@ impl ReconcileState {
             .collect();
         for address in watched {
             self.observe_health(&seen, address, observed);
-            if spec.content_of(address).is_none() {
+            if !spec.contains(address) {
                 self.observe_member(&seen, address, Role::Plain, false, observed.member(address));
             }
         }
@@ -319,13 +319,7 @@ impl ReconcileState {
                 .iter()
                 .any(|task| task.state == TaskState::Starting)
         }) {
-            let since = seen
-                .before
-                .starting
-                .get(&service.name)
-                .copied()
-                .unwrap_or(seen.now.boot);
-            self.starting.insert(service.name.clone(), since);
+            seen.keep_timer(&mut self.starting, &seen.before.starting, &service.name);
         }
     }
 
@@ -457,15 +451,9 @@ impl ReconcileState {
                 .filter(|it| it.ownership.generation >= wave.generation && member.serves(it, role))
             {
                 Some(successor) => {
-                    let since = seen
-                        .before
-                        .healthy
-                        .get(&address)
-                        .copied()
-                        .unwrap_or(seen.now.boot);
+                    seen.keep_timer(&mut self.healthy, &seen.before.healthy, &address);
                     self.healthy_machines
                         .insert(address.clone(), successor.id.clone());
-                    self.healthy.insert(address, since);
                 }
                 None => drop(self.healthy.remove(&address)),
             }
@@ -479,20 +467,15 @@ impl ReconcileState {
         swarm: &SwarmView,
     ) {
         for node in member.nodes.iter() {
-            let keep = |timers: &mut BTreeMap<NodeId, BootInstant>,
-                        before: &BTreeMap<NodeId, BootInstant>| {
-                timers.insert(
-                    node.id.clone(),
-                    before.get(&node.id).copied().unwrap_or(seen.now.boot),
-                );
-            };
             match node.availability {
                 Availability::Active => {}
-                Availability::Pause => keep(&mut self.paused, &seen.before.paused),
+                Availability::Pause => {
+                    seen.keep_timer(&mut self.paused, &seen.before.paused, &node.id)
+                }
                 Availability::Drain => {
-                    keep(&mut self.draining, &seen.before.draining);
+                    seen.keep_timer(&mut self.draining, &seen.before.draining, &node.id);
                     if swarm.workload.has_services() && node.running_tasks == 0 {
-                        keep(&mut self.emptied, &seen.before.emptied);
+                        seen.keep_timer(&mut self.emptied, &seen.before.emptied, &node.id);
                     }
                 }
             }
@@ -586,8 +569,7 @@ impl ReconcileState {
             return;
         }
         if is_running && matches!(node, NodeHealth::Down | NodeHealth::NotPromoted) {
-            let since = before.down.get(address).copied().unwrap_or(now.boot);
-            self.down.insert(address.clone(), since);
+            seen.keep_timer(&mut self.down, &before.down, address);
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();
         if is_new && (is_running || machine.state == MachineState::Pending) {
@@ -778,13 +760,8 @@ impl ReconcileState {
     pub(crate) fn joining_for(&self, address: &Address, machine: &MachineId, now: Now) -> Duration {
         self.joining
             .get(address)
-            .map_or(Duration::ZERO, |(id, since)| {
-                if id == machine {
-                    now.since(*since)
-                } else {
-                    Duration::ZERO
-                }
-            })
+            .filter(|(id, _)| id == machine)
+            .map_or(Duration::ZERO, |(_, since)| now.since(*since))
     }
 
     /// Time since the start of an operation, or of the present stage of its group's wave.
@@ -901,6 +878,19 @@ impl ReconcileState {
 }
 
 impl Observation<'_> {
+    /// Continues the timer of `key` from the observation before, or starts it now.
+    fn keep_timer<K: Ord + Clone>(
+        &self,
+        timers: &mut BTreeMap<K, BootInstant>,
+        before: &BTreeMap<K, BootInstant>,
+        key: &K,
+    ) {
+        timers.insert(
+            key.clone(),
+            before.get(key).copied().unwrap_or(self.now.boot),
+        );
+    }
+
     fn note_absence(
         &self,
         absences: &mut BTreeMap<Address, Absence>,
@@ -1130,8 +1120,7 @@ impl RetryTracker {
     /// Returns the token for a creation without a committed generation: `token`, or its first
     /// successor that is not lost. All processes arrive at the same one. The listing of `listed` is
     /// complete and does not show a result.
-    pub fn token(&mut self, address: &Address, token: Token, listed: Now) -> Token {
-        let mut token = token;
+    pub fn token(&mut self, address: &Address, mut token: Token, listed: Now) -> Token {
         for _ in 0..MAX_LOST_TOKENS {
             if self.is_lost(address, &token, listed) {
                 self.lost.insert(token.clone());

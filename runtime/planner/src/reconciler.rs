@@ -22,8 +22,7 @@ use self::quorum_recovery::QuorumLoss;
 pub use self::status::{ControllerRole, GroupStatus, MemberStatus, Status};
 use crate::identity::identify_observed;
 use crate::lease_guard::LeaseGuard;
-use crate::observed::Specs;
-use crate::observed::{ObservedMember, ObservedState};
+use crate::observed::{ObservedMember, ObservedState, Specs};
 use crate::plan::plan_observed;
 use crate::reconcile_state::ReconcileState;
 
@@ -435,8 +434,7 @@ impl Reconciler {
             self.reported = blocked.iter().map(key).collect();
         } else if steps.is_empty() && !self.reported.is_empty() {
             self.reported.clear();
-            let message = "nothing is pending".to_owned();
-            out.push(report(Level::Info, "resolved", None, message));
+            out.push(report(Level::Info, "resolved", None, "nothing is pending"));
         }
         self.last.plan = Plan {
             blocked,
@@ -448,12 +446,17 @@ impl Reconciler {
     }
 }
 
-fn report(level: Level, kind: &str, address: Option<Address>, message: String) -> Effect {
+fn report(
+    level: Level,
+    kind: &str,
+    address: Option<Address>,
+    message: impl Into<String>,
+) -> Effect {
     Effect::Report(Report {
         level,
         kind: kind.to_owned(),
         address,
-        message,
+        message: message.into(),
         reason: None,
     })
 }
@@ -543,7 +546,7 @@ impl Reconciler {
                     Level::Info,
                     "leads",
                     None,
-                    "elected as Swarm leader".to_owned(),
+                    "elected as Swarm leader",
                 ));
             }
             self.quorum_loss.reset(now);
@@ -558,7 +561,7 @@ impl Reconciler {
                 Level::Info,
                 "follows",
                 None,
-                "no longer Swarm leader".to_owned(),
+                "no longer Swarm leader",
             ));
         }
         if self.role != ControllerRole::Recovering {
@@ -723,7 +726,7 @@ impl Reconciler {
                 Level::Info,
                 "took-over",
                 None,
-                "this controller now manages the cluster".to_owned(),
+                "this controller now manages the cluster",
             ));
         }
         if self.stopping_engine.is_none() {
@@ -826,15 +829,8 @@ impl Reconciler {
         let Some(spec) = self.specs.get(&seen.state.value.revision) else {
             return;
         };
-        for address in spec
-            .manager_group()
-            .into_iter()
-            .flat_map(|group| &group.members)
-        {
-            if inventory
-                .machines_of(address)
-                .any(|machine| !machine.state.is_terminal())
-            {
+        for address in spec.managers() {
+            if inventory.live_machines_of(address).next().is_some() {
                 self.dead.remove(address);
                 continue;
             }
@@ -900,7 +896,7 @@ impl Reconciler {
             Level::Info,
             "forms",
             None,
-            "new cluster: writing the first cluster state".to_owned(),
+            "new cluster: writing the first cluster state",
         ));
         self.writing = Some(PendingWrite {
             effect,
@@ -981,7 +977,7 @@ impl Reconciler {
 /// Returns a log entry for each change that an operator made between two cluster states.
 fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
     let mut entries = Vec::new();
-    let mut add = |kind: &str, address, message: String| {
+    let mut add = |kind: &str, address, message: &str| {
         entries.push(report(Level::Info, kind, address, message))
     };
     // A commit, and a rollback too, puts the revision that it replaces into the history.
@@ -1005,15 +1001,11 @@ fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
             now.revision.short(),
             before.revision.short()
         );
-        add("committed", None, text);
+        add("committed", None, &text);
     }
     match (&before.paused, &now.paused) {
-        (Some(_), None) => add(
-            "resumed",
-            None,
-            "the cluster is no longer paused".to_owned(),
-        ),
-        (was, Some(why)) if was.as_ref() != Some(why) => add("paused", None, why.clone()),
+        (Some(_), None) => add("resumed", None, "the cluster is no longer paused"),
+        (was, Some(why)) if was.as_ref() != Some(why) => add("paused", None, why),
         _ => {}
     }
     for approval in now.approvals.difference(&before.approvals) {
@@ -1033,17 +1025,13 @@ fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
                 &format!("an operator wants its volume restored from {snapshot}")
             }
         };
-        add(
-            "approved",
-            Some(approval.address().clone()),
-            text.to_owned(),
-        );
+        add("approved", Some(approval.address().clone()), text);
     }
     if now.destroying && !before.destroying {
         add(
             "destroying",
             None,
-            "the cluster is being destroyed; repairs have ended".to_owned(),
+            "the cluster is being destroyed; repairs have ended",
         );
     }
     entries
@@ -1199,8 +1187,7 @@ impl Reconciler {
         let version = match result {
             CommitResult::Committed(version) => version,
             CommitResult::Stale => {
-                let text = "another controller changed the cluster state first; reading it again"
-                    .to_owned();
+                let text = "another controller changed the cluster state first; reading it again";
                 out.push(report(Level::Info, "stale", None, text));
                 return;
             }
@@ -1253,15 +1240,13 @@ impl Reconciler {
                 if now.boot < lease.not_after {
                     self.stop_engine(address, now, out);
                 } else {
-                    let text = "writing the cluster state took too long; checking the quorum again"
-                        .to_owned();
+                    let text = "writing the cluster state took too long; checking the quorum again";
                     out.push(report(Level::Warn, "late", Some(address), text));
                 }
             }
             AfterCommit::Send(steps) => {
                 if now.boot + self.policy.lease_margin >= lease.not_after {
-                    let text = "writing the cluster state took longer than the lease; trying again"
-                        .to_owned();
+                    let text = "writing the cluster state took longer than the lease; trying again";
                     out.push(report(Level::Warn, "late", None, text));
                     return;
                 }
@@ -1278,8 +1263,7 @@ impl Reconciler {
             started_at: now.boot,
         });
         let text =
-            "stopping its Docker Engine, so that another manager becomes leader and replaces it"
-                .to_owned();
+            "stopping its Docker Engine, so that another manager becomes leader and replaces it";
         out.push(report(Level::Info, "hand-over", Some(address), text));
         out.push(Effect::StopLocalEngine { id });
     }

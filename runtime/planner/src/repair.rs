@@ -283,6 +283,17 @@ pub fn machine_request(
     })
 }
 
+/// Returns the request with the idempotency token that a Swarm leader uses for this generation.
+pub(crate) fn leader_request(
+    uid: &ClusterUid,
+    spec: &Spec,
+    address: &Address,
+    generation: Generation,
+) -> Option<MachineRequest> {
+    let token = Token::of_generation(uid, address, generation);
+    machine_request(uid, spec, address, generation, token)
+}
+
 /// Returns the request with a changed boot document, and its new hash.
 pub(crate) fn with_boot(
     mut request: MachineRequest,

@@ -1,7 +1,6 @@
 //! Simulated cluster, and the revisions of it that an operator commits during a run.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use kit_graph::{
     Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Resource,
     Script, Value,
 };
-use kit_model::{Address, Inventory, Role, Spec, Wording};
+use kit_model::{Address, GroupSpec, Inventory, Role, Spec, Wording};
 
 use crate::fault::FaultKind;
 use crate::stack::StackService;
@@ -60,40 +59,21 @@ pub struct SimulatedCluster {
 }
 
 /// Graph that cannot be simulated.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SimulatedClusterError {
     /// The runtime cannot apply it.
+    #[error("the runtime cannot apply this cluster: {0}")]
     Spec(String),
     /// It has no managers, so nothing would repair it.
+    #[error("the cluster has no managers (`leader = managers`), so nothing would repair it")]
     NoLeader,
     /// It has more than [`MAX_MACHINES`].
+    #[error("the cluster has {0} machines; the maximum is {MAX_MACHINES}")]
     TooLarge(usize),
 }
 
-impl fmt::Display for SimulatedClusterError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Spec(why) => write!(f, "the runtime cannot apply this cluster: {why}"),
-            Self::NoLeader => {
-                write!(
-                    f,
-                    "the cluster has no managers (`leader = managers`), so nothing would repair it"
-                )
-            }
-            Self::TooLarge(machines) => {
-                write!(
-                    f,
-                    "the cluster has {machines} machines; the maximum is {MAX_MACHINES}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for SimulatedClusterError {}
-
-/// Changes of the cluster by an operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// Changes of the cluster by an operator. The default is the original cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClusterChanges {
     /// Number of changes of the image.
     pub(crate) image: u32,
@@ -105,17 +85,6 @@ pub(crate) struct ClusterChanges {
     pub(crate) resize: u32,
     /// True while the groups with a count have other names.
     pub(crate) is_renamed: bool,
-}
-
-impl ClusterChanges {
-    /// The original cluster.
-    pub(crate) const FIRST: Self = Self {
-        image: 0,
-        scale: 0,
-        resize: 0,
-        pinned: None,
-        is_renamed: false,
-    };
 }
 
 impl SimulatedCluster {
@@ -138,10 +107,7 @@ impl SimulatedCluster {
         };
         let spec = Spec::from_graph(&graph)
             .map_err(|error| SimulatedClusterError::Spec(error.to_string()))?;
-        if spec
-            .manager_group()
-            .is_none_or(|group| group.members.is_empty())
-        {
+        if spec.managers().is_empty() {
             return Err(SimulatedClusterError::NoLeader);
         }
         let mut cluster = Self {
@@ -161,16 +127,14 @@ impl SimulatedCluster {
                 cluster.edition(ClusterChanges {
                     scale: 1,
                     is_renamed,
-                    ..ClusterChanges::FIRST
+                    ..ClusterChanges::default()
                 })
             });
             let slots = larger
                 .iter()
                 .flat_map(|spec| spec.groups.values())
                 .filter(|group| group.members.is_empty());
-            let added = slots.flat_map(|group| {
-                (1..=group.count).map(|slot| Address::of_slot(&group.name, slot))
-            });
+            let added = slots.flat_map(GroupSpec::addresses);
             let added: Vec<Address> = added.filter(|address| !watched.contains(address)).collect();
             watched.extend(added);
             watched.push(Address::from(ADDED_MEMBER));
@@ -186,12 +150,12 @@ impl SimulatedCluster {
     /// When the runtime cannot apply one of them.
     pub fn shapes() -> Result<Vec<Self>, SimulatedClusterError> {
         let cluster = |&(managers, workers, members): &(u32, u32, u32)| {
-            let cluster = match WAVES.iter().find(|(count, ..)| *count == workers) {
-                Some(&(_, unavailable, surge)) => {
-                    Self::of_size(managers, workers)?.with_waves(unavailable, surge)?
-                }
-                None => Self::of_size(managers, workers)?,
-            };
+            let mut cluster = Self::of_size(managers, workers)?;
+            if let Some(&(_, unavailable, surge)) =
+                WAVES.iter().find(|(count, ..)| *count == workers)
+            {
+                cluster = cluster.with_waves(unavailable, surge)?;
+            }
             if members > 0 {
                 cluster.with_service(members)
             } else {
@@ -215,33 +179,15 @@ impl SimulatedCluster {
     /// # Errors
     /// When there are more than [`MAX_MACHINES`], or no manager.
     pub fn of_size(managers: u32, workers: u32) -> Result<Self, SimulatedClusterError> {
-        let instance = |kind: &str, fields: &[(&str, Value)]| Instance {
-            kind: kind.to_owned(),
-            properties: fields
-                .iter()
-                .map(|(name, value)| ((*name).to_owned(), value.clone()))
-                .collect(),
-        };
-        let text = |text: &str| Value::String(text.to_owned());
         let machine = instance(
             "sim.Machine",
-            &[
-                ("image", text("debian-13")),
-                ("type", text("small")),
+            [
+                ("image", "debian-13".into()),
+                ("type", "small".into()),
                 ("network", Value::Ref("net".to_owned())),
             ],
         );
-        let members = (1..=managers)
-            .map(|n| Member {
-                id: format!("m{n}"),
-                ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 16, 100).to_bits() + n).into()),
-                volume: Some(Arc::new(Properties::from_iter([(
-                    "size".to_owned(),
-                    text("20GiB"),
-                )]))),
-                machine: Properties::new(),
-            })
-            .collect();
+        let members = (1..=managers).map(|n| member("m", 16, 100, n)).collect();
         let group = |name: &str, role: Instance, population| Group {
             name: name.to_owned(),
             role,
@@ -254,21 +200,21 @@ impl SimulatedCluster {
             hash: String::new(),
             cluster: Cluster {
                 name: "demo".to_owned(),
-                provider: instance("sim.Provider", &[("region", text("sim-1"))]),
+                provider: simulated_provider(),
                 leader: Some("managers".to_owned()),
             },
             resources: vec![Resource {
                 address: "net".to_owned(),
                 kind: "sim.Network".to_owned(),
-                properties: Properties::from_iter([
-                    ("cidr".to_owned(), text("10.0.0.0/16")),
-                    ("subnet".to_owned(), text("10.0.16.0/20")),
+                properties: properties([
+                    ("cidr", "10.0.0.0/16".into()),
+                    ("subnet", "10.0.16.0/20".into()),
                 ]),
                 depends_on: Vec::new(),
             }],
             groups: vec![group(
                 "managers",
-                instance("swarm.Manager", &[]),
+                instance("swarm.Manager", []),
                 Population::Members(members),
             )],
             outputs: Properties::new(),
@@ -279,12 +225,11 @@ impl SimulatedCluster {
         if workers > 0 {
             graph.groups.push(group(
                 "workers",
-                instance("swarm.Worker", &[]),
+                instance("swarm.Worker", []),
                 Population::Count(workers),
             ));
         }
-        graph.hash = graph.content_hash();
-        Self::new(graph)
+        Self::new(graph.sealed())
     }
 
     /// Returns the same cluster with these limits for the updates of its workers.
@@ -297,16 +242,10 @@ impl SimulatedCluster {
         max_surge: i64,
     ) -> Result<Self, SimulatedClusterError> {
         let mut graph = Graph::clone(&self.graph);
-        let limits = [
-            ("max_unavailable", max_unavailable),
-            ("max_surge", max_surge),
-        ];
-        let update = Value::Map(
-            limits
-                .into_iter()
-                .map(|(name, limit)| (name.to_owned(), Value::Int(limit)))
-                .collect(),
-        );
+        let update = Value::Map(properties([
+            ("max_unavailable", Value::Int(max_unavailable)),
+            ("max_surge", Value::Int(max_surge)),
+        ]));
         for group in graph
             .groups
             .iter_mut()
@@ -355,28 +294,14 @@ impl SimulatedCluster {
     /// # Errors
     /// When it has more than [`MAX_MACHINES`].
     pub fn with_service(&self, members: u32) -> Result<Self, SimulatedClusterError> {
-        let script = || {
-            Value::Script(Box::new(Script {
-                text: "true".to_owned(),
-                variables: Properties::new(),
-            }))
-        };
-        let scripts =
-            ["run", "health", "promote", "remove"].map(|name| (name.to_owned(), script()));
-        let mut properties = Properties::from_iter(scripts);
-        properties.insert(
-            "data".to_owned(),
-            Value::String("/var/lib/store".to_owned()),
-        );
-        self.with_members(
-            "store",
-            Instance {
-                kind: "stateful.Member".to_owned(),
-                properties,
-            },
-            200,
-            members,
-        )
+        let fields = [
+            ("run", passing_script()),
+            ("health", passing_script()),
+            ("promote", passing_script()),
+            ("remove", passing_script()),
+            ("data", "/var/lib/store".into()),
+        ];
+        self.with_members("store", instance("stateful.Member", fields), 200, members)
     }
 
     /// Returns the same cluster with this number of workers that have a name, an IP address and a
@@ -385,11 +310,7 @@ impl SimulatedCluster {
     /// # Errors
     /// When it has more than [`MAX_MACHINES`].
     pub fn with_databases(&self, members: u32) -> Result<Self, SimulatedClusterError> {
-        let role = Instance {
-            kind: "swarm.Worker".to_owned(),
-            properties: Properties::new(),
-        };
-        self.with_members("db", role, 150, members)
+        self.with_members("db", instance("swarm.Worker", []), 150, members)
     }
 
     /// Adds a group whose members have volumes, and the IP addresses after 10.0.16.`host`.
@@ -401,18 +322,12 @@ impl SimulatedCluster {
         count: u32,
     ) -> Result<Self, SimulatedClusterError> {
         let mut graph = Graph::clone(&self.graph);
-        let Some(managers) = graph.groups.first().cloned() else {
-            return Err(SimulatedClusterError::NoLeader);
-        };
-        let members = (1..=count).map(|n| Member {
-            id: format!("s{n}"),
-            ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 16, host).to_bits() + n).into()),
-            volume: Some(Arc::new(Properties::from_iter([(
-                "size".to_owned(),
-                Value::String("20GiB".to_owned()),
-            )]))),
-            machine: Properties::new(),
-        });
+        let managers = graph
+            .groups
+            .first()
+            .ok_or(SimulatedClusterError::NoLeader)?
+            .clone();
+        let members = (1..=count).map(|n| member("s", 16, host, n));
         let population = Population::Members(members.collect());
         graph.groups.push(Group {
             name: name.to_owned(),
@@ -420,8 +335,7 @@ impl SimulatedCluster {
             population,
             ..managers
         });
-        graph.hash = graph.content_hash();
-        Self::new(graph)
+        Self::new(graph.sealed())
     }
 
     /// Creates a cluster of hosts that Kit cannot create. Every second one has a power command.
@@ -432,25 +346,19 @@ impl SimulatedCluster {
         let mut graph = Graph::clone(&Self::of_size(managers, workers)?.graph);
         HOSTS_PROVIDER.clone_into(&mut graph.cluster.provider.kind);
         graph.resources.clear();
-        let power = Value::Script(Box::new(Script {
-            text: "true".to_owned(),
-            variables: Properties::new(),
-        }));
         for (group, (prefix, subnet, count)) in graph
             .groups
             .iter_mut()
             .zip([("m", 16, managers), ("w", 64, workers)])
         {
             let host = |n: u32| Member {
-                id: format!("{prefix}{n}"),
-                ip: Some(
-                    Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, subnet, 100).to_bits() + n).into(),
-                ),
                 volume: Some(Arc::default()),
-                machine: (n % 2 == 1)
-                    .then(|| ("power".to_owned(), power.clone()))
-                    .into_iter()
-                    .collect(),
+                machine: if n % 2 == 1 {
+                    properties([("power", passing_script())])
+                } else {
+                    Properties::new()
+                },
+                ..member(prefix, subnet, 100, n)
             };
             group.population = Population::Members((1..=count).map(host).collect());
             group.machine.properties.remove("network");
@@ -515,22 +423,16 @@ impl SimulatedCluster {
 
     /// Managers, in the order of the file.
     pub(crate) fn managers(&self) -> &[Address] {
-        self.spec
-            .manager_group()
-            .map_or(&[], |group| &group.members)
+        self.spec.managers()
     }
 
     /// True if a listing shows no live machine of some manager.
     pub(crate) fn lacks_manager_in(&self, inventory: &Inventory) -> bool {
-        let live = || {
+        self.managers().iter().any(|manager| {
             inventory
-                .machines
-                .iter()
-                .filter(|machine| !machine.state.is_terminal())
-        };
-        self.managers()
-            .iter()
-            .any(|manager| !live().any(|machine| machine.ownership.address == *manager))
+                .machines_of(manager)
+                .all(|machine| machine.state.is_terminal())
+        })
     }
 
     /// Members and slots that are checked in each listing.
@@ -545,18 +447,7 @@ impl SimulatedCluster {
             .groups
             .values()
             .filter(|group| Some(group.name.as_str()) != leader)
-            .flat_map(|group| {
-                let slots = 1..=if group.members.is_empty() {
-                    group.count
-                } else {
-                    0
-                };
-                group
-                    .members
-                    .iter()
-                    .cloned()
-                    .chain(slots.map(|slot| Address::of_slot(&group.name, slot)))
-            })
+            .flat_map(GroupSpec::addresses)
             .collect()
     }
 
@@ -572,7 +463,7 @@ impl SimulatedCluster {
 
     /// Returns the desired state after an operator's changes.
     pub(crate) fn edition(&self, edition: ClusterChanges) -> Arc<Spec> {
-        if edition == ClusterChanges::FIRST {
+        if edition == ClusterChanges::default() {
             return Arc::clone(&self.spec);
         }
         let mut graph = Graph::clone(&self.graph);
@@ -640,8 +531,7 @@ impl SimulatedCluster {
                 ..counted.clone()
             });
         }
-        graph.hash = graph.content_hash();
-        Spec::from_graph(&graph).map_or_else(|_| Arc::clone(&self.spec), Arc::new)
+        Spec::from_graph(&graph.sealed()).map_or_else(|_| Arc::clone(&self.spec), Arc::new)
     }
 
     /// True if the cluster has a group with a count.
@@ -693,6 +583,38 @@ fn successor(removed: &Member, times: u32) -> Member {
     }
 }
 
+fn properties<const N: usize>(fields: [(&str, Value); N]) -> Properties {
+    Properties::from_iter(fields.map(|(name, value)| (name.to_owned(), value)))
+}
+
+fn instance<const N: usize>(kind: &str, fields: [(&str, Value); N]) -> Instance {
+    Instance {
+        kind: kind.to_owned(),
+        properties: properties(fields),
+    }
+}
+
+fn simulated_provider() -> Instance {
+    instance("sim.Provider", [("region", "sim-1".into())])
+}
+
+fn passing_script() -> Value {
+    Value::Script(Box::new(Script {
+        text: "true".to_owned(),
+        variables: Properties::new(),
+    }))
+}
+
+/// Returns member number `n` with a volume, at the `n`th IP address after 10.0.`subnet`.`host`.
+fn member(prefix: &str, subnet: u8, host: u8, n: u32) -> Member {
+    Member {
+        id: format!("{prefix}{n}"),
+        ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, subnet, host).to_bits() + n).into()),
+        volume: Some(Arc::new(properties([("size", "20GiB".into())]))),
+        machine: Properties::new(),
+    }
+}
+
 fn image_of(machine: &Instance) -> &str {
     machine
         .properties
@@ -715,13 +637,7 @@ fn with_fixed_counts(mut graph: Graph) -> Graph {
 
 /// Replaces the provider by the simulated one. Groups, members and addresses stay the same.
 fn with_simulated_provider(mut graph: Graph) -> Graph {
-    graph.cluster.provider = Instance {
-        kind: "sim.Provider".to_owned(),
-        properties: Properties::from_iter([(
-            "region".to_owned(),
-            Value::String("sim-1".to_owned()),
-        )]),
-    };
+    graph.cluster.provider = simulated_provider();
     // Simulated machines have one disk.
     for group in &mut graph.groups {
         group.machine.properties.remove("data_volume");
@@ -731,8 +647,7 @@ fn with_simulated_provider(mut graph: Graph) -> Graph {
                 .for_each(|member| drop(member.machine.remove("data_volume")));
         }
     }
-    graph.hash = graph.content_hash();
-    graph
+    graph.sealed()
 }
 
 #[cfg(test)]
@@ -742,14 +657,14 @@ mod tests {
     #[test]
     fn editions_change_image_and_size() {
         let cluster = SimulatedCluster::of_size(3, 2).expect("a cluster");
-        let first = cluster.edition(ClusterChanges::FIRST);
+        let first = cluster.edition(ClusterChanges::default());
         let rolled = cluster.edition(ClusterChanges {
             image: 1,
-            ..ClusterChanges::FIRST
+            ..ClusterChanges::default()
         });
         let scaled = cluster.edition(ClusterChanges {
             scale: 1,
-            ..ClusterChanges::FIRST
+            ..ClusterChanges::default()
         });
         assert_ne!(
             first.groups["workers"].content,
@@ -764,7 +679,7 @@ mod tests {
             cluster
                 .edition(ClusterChanges {
                     scale: 3,
-                    ..ClusterChanges::FIRST
+                    ..ClusterChanges::default()
                 })
                 .groups["workers"]
                 .count,
@@ -775,7 +690,7 @@ mod tests {
             cluster
                 .edition(ClusterChanges {
                     resize,
-                    ..ClusterChanges::FIRST
+                    ..ClusterChanges::default()
                 })
                 .groups["managers"]
                 .count

@@ -1,65 +1,14 @@
 //! Faults of a run and their notation: `kill leader@60s`, `cut managers.m2@1min+30s`.
 
-use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use derive_more::Display;
 use kit_graph::{format_duration, parse_duration};
 use kit_model::Address;
 
 /// Maximum time in a schedule.
 pub const MAX_FAULT_TIME: Duration = Duration::from_hours(24);
-
-/// Kind of a fault, or of a change by an operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum FaultKind {
-    Kill,
-    Stop,
-    FreezeMachine,
-    Freeze,
-    FreezeOnSend,
-    Crash,
-    CrashOnCommit,
-    CrashOnSend,
-    Cut,
-    Isolate,
-    LoseReply,
-    LoseCommit,
-    LoseCall,
-    DelayCall,
-    Throttle,
-    Capacity,
-    Lag,
-    PartialListing,
-    UnknownState,
-    LoseVolume,
-    Wipe,
-    Expire,
-    RotateCa,
-    StaleVoter,
-    Impersonate,
-    FalseReport,
-    UnmanagedResource,
-    ClockJump,
-    FailDocker,
-    FailWorkers,
-    SlowStart,
-    Promote,
-    Demote,
-    Leave,
-    RemoveNode,
-    RewriteDaemonJson,
-    Update,
-    Scale,
-    Pin,
-    Rename,
-    Resize,
-    Rollback,
-    Replace,
-    Restore,
-    Pause,
-    Deploy,
-}
 
 /// Parameters of a kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +39,12 @@ pub struct FaultInfo {
 
 macro_rules! faults {
     ($($kind:ident $name:literal $shape:ident $usual:literal $about:literal;)*) => {
+        /// Kind of a fault, or of a change by an operator.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum FaultKind {
+            $($kind,)*
+        }
+
         /// Every kind, in the order of help.
         pub const FAULTS: &[FaultInfo] = &[
             $(FaultInfo { kind: FaultKind::$kind, name: $name, shape: Shape::$shape, about: $about, usual_duration: Duration::from_secs($usual) },)*
@@ -147,11 +102,13 @@ faults! {
 }
 
 /// Target of a fault.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display)]
 pub enum Target {
     /// The Swarm leader at that time.
+    #[display("leader")]
     Leader,
     /// The first running manager that is not the leader.
+    #[display("follower")]
     Follower,
     /// A member or slot.
     Address(Address),
@@ -167,7 +124,10 @@ pub enum Origin {
 }
 
 /// Fault or change at a time.
-#[derive(Debug, Clone, PartialEq, Eq)]
+///
+/// It is displayed as the option that causes the same fault.
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("--{} {}", kind.info().name, self.argument())]
 pub struct Fault {
     pub kind: FaultKind,
     /// Target. None for faults of the whole cloud.
@@ -180,7 +140,8 @@ pub struct Fault {
 }
 
 /// Invalid notation of a fault.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("\"{text}\": {why} ({help})")]
 pub struct FaultError {
     pub text: String,
     pub why: String,
@@ -188,31 +149,27 @@ pub struct FaultError {
     pub help: String,
 }
 
-impl fmt::Display for FaultError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\": {} ({})", self.text, self.why, self.help)
-    }
-}
-
-impl std::error::Error for FaultError {}
-
 impl FaultKind {
     /// Returns the description.
     #[must_use]
     pub fn info(self) -> &'static FaultInfo {
-        // A test checks that the table has every kind.
-        FAULTS
-            .iter()
-            .find(|info| info.kind == self)
-            .unwrap_or(&FAULTS[0])
+        // The table defines the kinds, in the same order.
+        &FAULTS[self as usize]
     }
 
     /// True if a manager with this fault loses its Swarm state or its vote.
     pub(crate) const fn loses_state(self) -> bool {
         matches!(
             self,
-            Self::LoseVolume | Self::Wipe | Self::Expire | Self::StaleVoter | Self::Restore
-        ) || matches!(self, Self::Demote | Self::Leave | Self::RemoveNode)
+            Self::LoseVolume
+                | Self::Wipe
+                | Self::Expire
+                | Self::StaleVoter
+                | Self::Restore
+                | Self::Demote
+                | Self::Leave
+                | Self::RemoveNode
+        )
     }
 
     /// True if controllers may be unable to observe or to act while this fault lasts.
@@ -259,43 +216,38 @@ impl Fault {
     /// When a part is missing, unexpected or not a time.
     pub fn parse(kind: FaultKind, text: &str) -> Result<Self, FaultError> {
         let info = kind.info();
-        let error = |why: String| FaultError {
+        let error = |why: &str| FaultError {
             text: text.to_owned(),
-            why,
+            why: why.to_owned(),
             help: format!("for example --{} {}", info.name, info.example()),
         };
-        let (target, when) = match (info.shape, text.rsplit_once('@')) {
-            (Shape::At | Shape::For, Some((target, when))) => {
-                (Some(Target::parse(target).map_err(&error)?), when)
-            }
-            (Shape::At | Shape::For, None) => {
-                return Err(error("a member and a time are required".to_owned()));
-            }
-            (Shape::Everywhere | Shape::Operator, None) => (None, text),
-            (Shape::Everywhere | Shape::Operator, Some(_)) => {
-                return Err(error(
-                    "it affects the whole cluster and has no member".to_owned(),
-                ));
-            }
+        let has_target = matches!(info.shape, Shape::At | Shape::For);
+        let (target, when) = match text.rsplit_once('@') {
+            Some((target, when)) if has_target => (
+                Some(Target::parse(target).map_err(|why| error(&why))?),
+                when,
+            ),
+            Some(_) => return Err(error("it affects the whole cluster and has no member")),
+            None if has_target => return Err(error("a member and a time are required")),
+            None => (None, text),
         };
         let (from, when) = when
             .strip_prefix("boot+")
             .map_or((Origin::Ready, when), |when| (Origin::Boot, when));
         let (at, duration) = match when.split_once('+') {
             Some(_) if matches!(info.shape, Shape::At | Shape::Operator) => {
-                return Err(error("it has no duration".to_owned()));
+                return Err(error("it has no duration"));
             }
             Some((at, duration)) => (at, Some(duration)),
             None => (when, None),
         };
+        let time = |text| parse_time(text).map_err(|why| error(&why));
         Ok(Self {
             kind,
             target,
             from,
-            at: parse_time(at).map_err(&error)?,
-            duration: duration
-                .map_or(Ok(info.usual_duration), parse_time)
-                .map_err(&error)?,
+            at: time(at)?,
+            duration: duration.map_or(Ok(info.usual_duration), time)?,
         })
     }
 
@@ -317,13 +269,6 @@ impl Fault {
             ""
         };
         format!("{target}{from}{}{duration}", format_duration(self.at))
-    }
-}
-
-impl fmt::Display for Fault {
-    /// Writes the option that causes the same fault.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "--{} {}", self.kind.info().name, self.argument())
     }
 }
 
@@ -350,16 +295,6 @@ impl Target {
             other => Err(format!(
                 "\"{other}\" is not a member; expected leader, follower or an address such as managers.m1"
             )),
-        }
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Leader => f.write_str("leader"),
-            Self::Follower => f.write_str("follower"),
-            Self::Address(address) => address.fmt(f),
         }
     }
 }

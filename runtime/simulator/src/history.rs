@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, Approval, BlockedCondition, BootInstant, Call, ClusterState, Epoch, Generation,
-    Inventory, MachineId, NodeId, Outcome, Policy, RevisionId, Spec, SwarmView, Timestamp, Token,
-    VolumeId,
+    Address, Approval, Authority, BlockedCondition, BootInstant, Call, ClusterState, Epoch,
+    Generation, Intent, Inventory, Machine, MachineId, MachineState, Node, NodeId, Operation,
+    Outcome, Policy, RevisionId, Spec, SwarmView, Timestamp, Token, VolumeId,
 };
 
 /// Maximum number of cluster states and writes that are kept. Requests arrive at most 5 minutes
@@ -16,7 +16,7 @@ use kit_model::{
 const MAX_STATES: usize = 512;
 
 /// History of one run. Times are milliseconds of virtual time.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct History {
     pub(crate) policy: Policy,
     /// True if the machines are hosts that Kit cannot create.
@@ -103,6 +103,30 @@ pub(crate) struct View {
     pub(crate) absent_since: BTreeMap<Address, BootInstant>,
     /// Members and slots with only terminated machines in the last listing that showed any.
     pub(crate) seen_dead: BTreeSet<Address>,
+}
+
+impl View {
+    /// Returns the nodes in the last list of the Swarm.
+    pub(crate) fn nodes(&self) -> &[Node] {
+        self.swarm.as_ref().map_or(&[], |swarm| &swarm.nodes)
+    }
+
+    /// Returns those of a member or slot.
+    pub(crate) fn nodes_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Node> {
+        self.swarm.iter().flat_map(|swarm| swarm.nodes_of(address))
+    }
+
+    /// Returns the machines in the last listing.
+    pub(crate) fn machines(&self) -> impl Iterator<Item = &Machine> {
+        self.inventory
+            .iter()
+            .flat_map(|inventory| &inventory.machines)
+    }
+
+    /// Returns the listed state of a machine.
+    pub(crate) fn state_of(&self, id: &MachineId) -> Option<MachineState> {
+        Some(self.machines().find(|machine| machine.id == *id)?.state)
+    }
 }
 
 /// Manager that Kit stopped, rebooted, demoted or terminated.
@@ -193,42 +217,42 @@ pub(crate) enum Event<'a> {
 }
 
 impl History {
-    pub(crate) fn new(policy: Policy) -> Self {
-        Self {
-            policy,
-            has_hosts: false,
-            specs: BTreeMap::new(),
-            tasks: None,
-            state: None,
-            epochs: BTreeMap::new(),
-            writes: BTreeMap::new(),
-            tokens: BTreeMap::new(),
-            disruptions: BTreeMap::new(),
-            voter_since: BTreeMap::new(),
-            voter_down_since: BTreeMap::new(),
-            voter_back_at: BTreeMap::new(),
-            worker_down_since: BTreeMap::new(),
-            no_quorum: None,
-            no_answers: None,
-            majority_terminated_at: None,
-            formed_since: None,
-            created: BTreeSet::new(),
-            generations: BTreeMap::new(),
-            elected_at: Timestamp::ZERO,
-            leader: None,
-            creations: BTreeMap::new(),
-            released_volumes: BTreeSet::new(),
-            repeats: BTreeMap::new(),
-            promoted: BTreeSet::new(),
-            voters_changed_at: None,
-            may_rejoin: BTreeSet::new(),
-            rebooted: BTreeSet::new(),
-        }
-    }
-
     /// Returns the committed revision.
     pub(crate) fn spec(&self) -> Option<&Arc<Spec>> {
         self.specs.get(&self.state.as_ref()?.revision)
+    }
+
+    /// Returns the operation of a member or slot in the committed cluster state.
+    pub(crate) fn operation(&self, address: &Address) -> Option<&Operation> {
+        self.state.as_ref()?.operations.get(address)
+    }
+
+    /// Returns its operation or batch.
+    pub(crate) fn intent(&self, address: &Address) -> Option<Intent<'_>> {
+        self.state.as_ref()?.intent(address)
+    }
+
+    /// Returns the cluster state that opened the lease, if `authority` is a committed one.
+    pub(crate) fn leased_state(&self, authority: Authority) -> Option<&ClusterState> {
+        let Authority::Lease(epoch) = authority else {
+            return None;
+        };
+        Some(&self.epochs.get(&epoch)?.state)
+    }
+
+    /// Returns the write that opened the lease of a request, if a controller sends it under one.
+    pub(crate) fn lease_write(&self, sent: &SentCall) -> Option<&Write> {
+        match (&sent.by, sent.call.authority) {
+            (Actor::Controller { member, .. }, Authority::Lease(epoch)) => {
+                self.write(member, epoch)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the write of a cluster state by its lease holder.
+    pub(crate) fn write_of(&self, state: &ClusterState) -> Option<&Write> {
+        self.write(&state.holder.as_ref()?.member, state.epoch)
     }
 
     /// True if the committed cluster state has this approval.
@@ -289,13 +313,10 @@ impl History {
             self.repeats.clear();
         }
         // An approval resets the failures, also if the operator got no answer to its commit.
-        for approval in state
-            .approvals
-            .iter()
-            .filter(|approval| !self.is_approved(approval))
-            .collect::<Vec<_>>()
-        {
-            self.creations.remove(approval.address());
+        for approval in &state.approvals {
+            if !self.is_approved(approval) {
+                self.creations.remove(approval.address());
+            }
         }
         self.state = Some(state);
     }

@@ -207,11 +207,10 @@ impl ScheduleGenerator<'_> {
             .copied()
             .filter(|kind| *kind != FaultKind::Deploy)
             .collect();
-        let Some(kind) = self.random.pick(&kinds).copied() else {
-            return;
-        };
-        let at = self.time();
-        self.one(kind, at);
+        if let Some(&kind) = self.random.pick(&kinds) {
+            let at = self.time();
+            self.one(kind, at);
+        }
     }
 
     fn one(&mut self, kind: FaultKind, at: Duration) {
@@ -279,37 +278,35 @@ impl ScheduleGenerator<'_> {
     fn faults_during_update(&mut self) {
         let at = self.random.time_below(self.window / 4);
         self.add(FaultKind::Update, None, at, Duration::ZERO);
-        for _ in 0..self.random.within(0, 2) {
-            let at = at + self.random.time_below(Duration::from_mins(3));
-            self.any_of(
-                &[
-                    FaultKind::Kill,
-                    FaultKind::Cut,
-                    FaultKind::CrashOnSend,
-                    FaultKind::Freeze,
-                    FaultKind::Rollback,
-                ],
-                at,
-            );
-        }
+        self.some_of(
+            &[
+                FaultKind::Kill,
+                FaultKind::Cut,
+                FaultKind::CrashOnSend,
+                FaultKind::Freeze,
+                FaultKind::Rollback,
+            ],
+            0,
+            at,
+            Duration::from_mins(3),
+        );
     }
 
     /// Removes managers and adds them again, with a fault in between.
     fn shrink_and_grow(&mut self) {
         let mut at = self.random.time_below(self.window / 4);
         self.add(FaultKind::Resize, None, at, Duration::ZERO);
-        for _ in 0..self.random.within(0, 2) {
-            let at = at + self.random.time_below(Duration::from_mins(3));
-            self.any_of(
-                &[
-                    FaultKind::Kill,
-                    FaultKind::Stop,
-                    FaultKind::Crash,
-                    FaultKind::LoseReply,
-                ],
-                at,
-            );
-        }
+        self.some_of(
+            &[
+                FaultKind::Kill,
+                FaultKind::Stop,
+                FaultKind::Crash,
+                FaultKind::LoseReply,
+            ],
+            0,
+            at,
+            Duration::from_mins(3),
+        );
         at += self.random.time_below(Duration::from_mins(5));
         let back = if self.random.percent(50) {
             FaultKind::Resize
@@ -347,12 +344,12 @@ impl ScheduleGenerator<'_> {
 
     /// The first manager fails while the others join, or an operator commits a change.
     fn fault_during_creation(&mut self) {
-        let at = self.random.time_below(self.window);
+        let at = self.time();
         if self.random.percent(70) {
             self.add(FaultKind::Kill, Some(Target::Leader), at, Duration::ZERO);
         }
         if self.random.percent(50) {
-            let at = self.random.time_below(self.window);
+            let at = self.time();
             self.any_of(
                 &[FaultKind::Update, FaultKind::Scale, FaultKind::Resize],
                 at,
@@ -389,23 +386,22 @@ impl ScheduleGenerator<'_> {
             FaultKind::Stop
         };
         self.add(kind, Some(target), at, Duration::ZERO);
-        for _ in 0..self.random.within(1, 3) {
-            let at = at + self.random.time_below(Duration::from_mins(1));
-            self.any_of(
-                &[
-                    FaultKind::LoseReply,
-                    FaultKind::LoseCommit,
-                    FaultKind::LoseCall,
-                    FaultKind::DelayCall,
-                    FaultKind::CrashOnCommit,
-                    FaultKind::CrashOnSend,
-                    FaultKind::FreezeOnSend,
-                    FaultKind::Lag,
-                    FaultKind::PartialListing,
-                ],
-                at,
-            );
-        }
+        self.some_of(
+            &[
+                FaultKind::LoseReply,
+                FaultKind::LoseCommit,
+                FaultKind::LoseCall,
+                FaultKind::DelayCall,
+                FaultKind::CrashOnCommit,
+                FaultKind::CrashOnSend,
+                FaultKind::FreezeOnSend,
+                FaultKind::Lag,
+                FaultKind::PartialListing,
+            ],
+            1,
+            at,
+            Duration::from_mins(1),
+        );
     }
 
     /// The leader is frozen or partitioned during a repair, so that another one takes over.
@@ -427,6 +423,14 @@ impl ScheduleGenerator<'_> {
                 let at = at + self.random.time_below(Duration::from_secs(30));
                 self.add(FaultKind::Cut, Some(Target::Leader), at, duration);
             }
+        }
+    }
+
+    /// Adds at least `least` faults and up to two more, within `window` after `start`.
+    fn some_of(&mut self, kinds: &[FaultKind], least: u64, start: Duration, window: Duration) {
+        for _ in 0..self.random.within(least, least + 2) {
+            let at = start + self.random.time_below(window);
+            self.any_of(kinds, at);
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use kit_model::{Address, Autoscale, Condition, GroupSpec, HOOK_TIMEOUT, Scaling};
 
 use super::Planner;
+use crate::budget::saturating_count;
 
 impl<'s> Planner<'s> {
     /// Changes the counts in the cluster state. The next plan creates or removes the machines.
@@ -102,6 +103,6 @@ impl<'s> Planner<'s> {
         let unavailable = staying
             .filter(|address| !observed.is_healthy(address))
             .count();
-        allowed.saturating_sub(u32::try_from(unavailable).unwrap_or(u32::MAX))
+        allowed.saturating_sub(saturating_count(unavailable))
     }
 }

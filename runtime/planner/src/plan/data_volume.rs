@@ -1,15 +1,13 @@
 //! Second volume of a worker, with its own address: `database.db/data`. It has no Swarm state, so
 //! the node stays the same if it is replaced.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSource,
-    VolumeSpec,
+    Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSpec,
 };
 
-use super::{MemberContext, Planner, StepResult};
+use super::{MemberContext, Planner, StepResult, outcome_unknown};
 use crate::repair;
 
 impl<'s> Planner<'s> {
@@ -87,17 +85,11 @@ impl<'s> Planner<'s> {
         {
             // The tokens of this generation belong to the former volume.
             return match self.confirmation_wait(it) {
-                Duration::ZERO => self.next_state.start(
-                    &it.address,
-                    operation.kind,
-                    &operation.revision,
-                    0,
-                    input.policy,
-                ),
-                left => Err(Condition::OutcomeUnknown {
-                    what: "create volume".to_owned(),
-                    left,
-                }),
+                Duration::ZERO => {
+                    self.next_state
+                        .start(&it.address, operation.kind, &operation.revision, 0)
+                }
+                left => Err(outcome_unknown("create volume", left)),
             };
         }
         let token = Token::of_volume(&input.state.uid, address, operation.generation);
@@ -113,27 +105,13 @@ impl<'s> Planner<'s> {
                 None,
             );
         }
-        let source = restore.map(|(source, _)| source);
-        let action = Action::CreateVolume {
-            address: address.clone(),
-            generation: operation.generation,
-            properties: Arc::new(wanted.properties.clone()),
-            machine: Arc::clone(&wanted.member.machine),
-            ip: wanted.member.ip,
-            snapshot: source.as_ref().and_then(VolumeSource::snapshot).cloned(),
-            token,
-        };
-        self.add_volume_step(it, source, action, "it has no data volume")
+        self.add_volume_step(it, wanted, operation, token, "it has no data volume")
     }
 
     /// True if a former machine of the member had a data volume.
     fn had_data_volume(&self, it: &MemberContext<'s>, wanted: &VolumeSpec<'_>) -> bool {
         let input = self.input;
-        let last_good = input
-            .state
-            .last_good
-            .get(&it.group.name)
-            .and_then(|revision| input.specs.get(revision));
+        let last_good = input.last_good(&it.group.name);
         it.observed
             .machines
             .iter()

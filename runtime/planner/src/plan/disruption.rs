@@ -8,7 +8,8 @@ use kit_model::{
     NodeState, Operation, OperationKind, Role, Step,
 };
 
-use super::{MemberContext, Planner, StepResult};
+use super::{MemberContext, Planner, StepResult, outcome_unknown};
+use crate::budget::saturating_count;
 use crate::quorum::majority;
 
 impl<'s> Planner<'s> {
@@ -99,9 +100,8 @@ impl<'s> Planner<'s> {
     /// because the quorum must not depend on a machine that cannot return as its node.
     pub(super) fn check_only_managers_vote(&mut self) -> StepResult {
         let input = self.input;
-        let is_worker = |address: &&Address| {
-            !self.is_manager(address) && input.spec.content_of(address).is_some()
-        };
+        let is_worker =
+            |address: &&Address| !self.is_manager(address) && input.spec.contains(address);
         let mut voters = input.swarm.nodes.iter().filter(|node| node.may_vote());
         let Some((address, node)) =
             voters.find_map(|node| Some((node.address.as_ref().filter(is_worker)?, node)))
@@ -123,11 +123,6 @@ impl<'s> Planner<'s> {
         } else if let Err(condition) = self.check_wave_is_final(address) {
             Err(condition)
         } else {
-            let action = Action::SetRole {
-                node: node.id.clone(),
-                version: node.version,
-                role: NodeRole::Worker,
-            };
             (self
                 .input
                 .voters
@@ -136,9 +131,10 @@ impl<'s> Planner<'s> {
             // A batch records no demotion.
             .and_then(|()| self.next_state.operation(address).map(drop))
             .and_then(|()| {
-                self.add_step(
+                self.set_role(
                     address,
-                    action,
+                    node,
+                    NodeRole::Worker,
                     "it was promoted by hand, but is a worker in the file",
                 )
             })
@@ -273,11 +269,7 @@ impl<'s> Planner<'s> {
                 node: node.id.clone(),
             });
         }
-        let managers = input
-            .spec
-            .manager_group()
-            .into_iter()
-            .flat_map(|group| &group.members);
+        let managers = input.spec.managers().iter();
         // A manager that the revision removes again may have got its vote back a moment ago.
         let removed = self.other_operations(&it.address).map(|(other, _)| other);
         let managers = managers.chain(removed.filter(|other| input.observed.is_healthy(other)));
@@ -379,7 +371,7 @@ impl<'s> Planner<'s> {
         operation: &Operation,
     ) -> bool {
         let members = &self.input.spec.members;
-        if self.input.spec.content_of(&it.address).is_some() {
+        if self.input.spec.contains(&it.address) {
             return false;
         }
         if members.contains_key(other) {
@@ -426,7 +418,7 @@ impl<'s> Planner<'s> {
         self.input.inventory.complete
             && self.input.observed.member(address).live().next().is_none()
             && !self.input.reconcile_state.is_unconfirmed(address)
-            && !self.steps.iter().any(|step| step.address == *address)
+            && !self.has_step(address)
             && self
                 .blocked
                 .iter()
@@ -472,12 +464,7 @@ impl<'s> Planner<'s> {
                 && observed.nodes.is_empty()
                 && self.next_state.state().intent(address).is_none()
         };
-        input
-            .spec
-            .manager_group()?
-            .members
-            .iter()
-            .find(is_half_joined)
+        input.spec.managers().iter().find(is_half_joined)
     }
 
     /// Prepares the replacement of the leader's own machine: another manager must lead first.
@@ -504,10 +491,7 @@ impl<'s> Planner<'s> {
         if it.observed.live().any(is_pending) && input.swarm.nodes.iter().any(is_promoted) {
             // The request of an earlier leader could arrive during the demotion.
             let left = input.healthy_left(&it.address, input.policy.settle_time);
-            return Err(Condition::OutcomeUnknown {
-                what: "terminate machine".to_owned(),
-                left,
-            });
+            return Err(outcome_unknown("terminate machine", left));
         }
         self.check_only_managers_vote()?;
         let revision = self
@@ -603,7 +587,7 @@ impl<'s> Planner<'s> {
                     Some(OperationKind::Create) => input.observed.member(address).nodes.is_empty(),
                     // A slot that stays only loses its second machine.
                     Some(OperationKind::Remove) => {
-                        address.slot().is_none() || input.spec.content_of(address).is_none()
+                        address.slot().is_none() || !input.spec.contains(address)
                     }
                     Some(OperationKind::Update) => true,
                 }
@@ -624,7 +608,7 @@ impl<'s> Planner<'s> {
         let failed = failed
             .filter(|address| address.group() == it.group.name && !is_expected(address))
             .count();
-        let unhealthy = u32::try_from(failed).unwrap_or(u32::MAX);
+        let unhealthy = saturating_count(failed);
         let total = it.group.count;
         let is_mass = u64::from(unhealthy) * 100
             > u64::from(total) * u64::from(input.policy.mass_failure_percent);
@@ -648,14 +632,10 @@ impl<'s> Planner<'s> {
         }
         input.voters.may_demote(None)?;
         self.start(address, OperationKind::Repair, &input.state.revision, 0)?;
-        let action = Action::SetRole {
-            node: node.id.clone(),
-            version: node.version,
-            role: NodeRole::Worker,
-        };
-        self.add_step(
+        self.set_role(
             address,
-            action,
+            node,
+            NodeRole::Worker,
             format!(
                 "node {} was replaced at {address} and still counts as a voter",
                 node.id

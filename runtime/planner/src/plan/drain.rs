@@ -203,7 +203,7 @@ impl<'s> Planner<'s> {
     /// Adds a request for a service, unless this plan has one. A second one would name an outdated
     /// version.
     fn change_service(&mut self, address: &Address, action: Action, why: String) {
-        if !self.steps.iter().any(|step| step.address == *address) {
+        if !self.has_step(address) {
             let result = self.add_step(address, action, why);
             self.report(address, result);
         }

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
     Address, Approval, Availability, Batch, BootReport, Condition, GroupSpec, Inventory, Machine,
-    MachineState, OperationKind, RevisionId, Role, Spec, Token,
+    MachineState, OperationKind, RevisionId, Role, Spec,
 };
 
 use super::node_settings::has_wanted_settings;
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use crate::budget::saturating_count;
 use crate::observed::ObservedState;
 use crate::reconcile_state::ReconcileState;
-use crate::repair::machine_request;
+use crate::repair::leader_request;
 
 /// Number of slots of a group that report their own conditions. For more of them, the group reports
 /// how many are ready.
@@ -200,7 +201,7 @@ impl<'s> Planner<'s> {
         outdated: Vec<MemberContext<'s>>,
         unavailable: usize,
     ) {
-        let mut unavailable = u32::try_from(unavailable).unwrap_or(u32::MAX);
+        let mut unavailable = saturating_count(unavailable);
         let allowed = group.max_unavailable.of(group.count);
         let reported = self.blocked.len();
         for it in outdated {
@@ -350,7 +351,7 @@ impl<'s> Planner<'s> {
             .operations
             .keys()
             .filter(|address| address.group() == group.name);
-        let unavailable = unavailable.max(u32::try_from(operations.count()).unwrap_or(u32::MAX));
+        let unavailable = unavailable.max(saturating_count(operations.count()));
         let (ordinary, mut others): (Vec<_>, Vec<_>) =
             outdated.into_iter().partition(|it| self.fits_wave(it));
         if self.stopped_update(group).is_some() && others.len() > MAX_REPORTED_SLOTS {
@@ -390,7 +391,6 @@ impl<'s> Planner<'s> {
     ) -> Option<Batch> {
         let (input, first) = (self.input, &slots.first()?.address);
         let generation = self.next_state.generation();
-        let token = Token::of_generation(&input.state.uid, first, generation);
         Some(Batch {
             kind,
             stage: None,
@@ -398,12 +398,11 @@ impl<'s> Planner<'s> {
             slots: ranges(slots.iter().filter_map(|it| it.address.slot())),
             generation,
             revision: revision.clone(),
-            request: machine_request(
+            request: leader_request(
                 &input.state.uid,
                 input.specs.get(revision)?,
                 first,
                 generation,
-                token,
             )?
             .hash,
             request_slot: first.slot()?,
@@ -457,20 +456,12 @@ impl<'s> Planner<'s> {
             return Ok(());
         };
         let generation = self.next_state.generation();
-        let uid = &input.state.uid;
-        let request = |address: &Address| {
-            machine_request(
-                uid,
-                spec,
-                address,
-                generation,
-                Token::of_generation(uid, address, generation),
-            )
-        };
+        let request =
+            |address: &Address| leader_request(&input.state.uid, spec, address, generation);
         let Some(batch) = self.new_batch(group, kind, revision, &chosen) else {
             return Ok(());
         };
-        self.next_state.start_batch(batch, input.policy)?;
+        self.next_state.start_batch(batch)?;
         for request in chosen.iter().filter_map(|it| request(&it.address)) {
             let address = request.address.clone();
             let result = self.send_creation(&address, request, "none exists".to_owned());
@@ -487,7 +478,7 @@ impl<'s> Planner<'s> {
         {
             return Ok(());
         }
-        input.check_absence(input.reconcile_state.absence(&it.address))?;
+        input.check_machine_absence(&it.address)?;
         if it.observed.nodes.is_empty() {
             Ok(())
         } else {
@@ -504,8 +495,7 @@ impl<'s> Planner<'s> {
             .filter(|_| !state.operations.contains_key(address));
         batch.is_none_or(|batch| {
             let first = Address::of_slot(&batch.group, batch.request_slot);
-            let token = Token::of_generation(&state.uid, &first, batch.generation);
-            let request = machine_request(&state.uid, spec, &first, batch.generation, token);
+            let request = leader_request(&state.uid, spec, &first, batch.generation);
             request.is_some_and(|request| request.hash == batch.request)
         })
     }
@@ -524,7 +514,7 @@ impl<'s> Planner<'s> {
     /// services. `repeated` requests were counted before.
     fn free_slots(&self, group: &GroupSpec, repeated: usize) -> StepResult<usize> {
         let is_removed = |address: &&Address| {
-            address.group() == group.name && self.input.spec.content_of(address).is_none()
+            address.group() == group.name && !self.input.spec.contains(address)
         };
         let requested = || self.input.reconcile_state.unconfirmed().find(is_removed);
         let Some(surplus) = self.surplus(group).or_else(requested) else {

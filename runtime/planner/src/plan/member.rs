@@ -15,7 +15,7 @@ use kit_model::{
     OperationKind, Reachability, RevisionId, Role, Token, Volume,
 };
 
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult, outcome_unknown};
 use crate::observed::NodeHealth;
 use crate::repair::{self, RepairStep, machine_request, with_boot};
 
@@ -49,10 +49,8 @@ impl<'s> Planner<'s> {
             .as_ref()
             .is_some_and(|operation| operation.availability.is_some())
             && live.len() < 2
-            && let Err(condition) = self.check_failures(&it.address)
         {
-            self.give_up(&it.address);
-            return Err(condition);
+            self.give_up_after_failures(&it.address)?;
         }
         match live[..] {
             [] => self.replace_machine(it, operation.as_ref()),
@@ -162,12 +160,9 @@ impl<'s> Planner<'s> {
             && (it.group.role != Role::Plain || input.inventory.strong)
             && input.inventory.complete;
         if !is_terminated {
-            input.check_absence(input.reconcile_state.absence(address))?;
+            input.check_machine_absence(address)?;
         }
-        if let Err(condition) = self.check_failures(address) {
-            self.give_up(address);
-            return Err(condition);
-        }
+        self.give_up_after_failures(address)?;
         let Some(operation) = operation else {
             if !is_terminated {
                 self.check_mass_failure(it)?;
@@ -179,9 +174,7 @@ impl<'s> Planner<'s> {
                 // Kit terminated the machine of this operation, as after a removal that was taken
                 // back. Its token is used.
                 let wanted = self.wanted_revision(it, operation, Some(dead));
-                return self
-                    .next_state
-                    .start(address, operation.kind, wanted, 0, input.policy);
+                return self.next_state.start(address, operation.kind, wanted, 0);
             }
             return self.restart_creation(it, operation, &dead.id);
         }
@@ -202,8 +195,7 @@ impl<'s> Planner<'s> {
             || (input.state.wave_of(address).is_some()
                 && content(wanted) == content(&operation.revision));
         if !is_right && (is_unsent || self.confirmation_wait(it).is_zero()) {
-            self.next_state
-                .start(address, operation.kind, wanted, 0, input.policy)?;
+            self.next_state.start(address, operation.kind, wanted, 0)?;
             let restarted = self.next_state.state().operation(address);
             return restarted.map_or(Ok(()), |restarted| self.create_machine(it, &restarted));
         }
@@ -260,10 +252,7 @@ impl<'s> Planner<'s> {
         }
         let left = self.confirmation_wait(it);
         if is_new && !left.is_zero() && self.input.reconcile_state.is_unconfirmed(address) {
-            return Err(Condition::OutcomeUnknown {
-                what: "create machine".to_owned(),
-                left,
-            });
+            return Err(outcome_unknown("create machine", left));
         }
         let kind = if is_new {
             OperationKind::Create
@@ -327,7 +316,7 @@ impl<'s> Planner<'s> {
             if self.confirmation_wait(it).is_zero() {
                 let revision = self.repair_revision(it.group, address, None);
                 self.next_state
-                    .start(address, operation.kind, revision, 0, input.policy)?;
+                    .start(address, operation.kind, revision, 0)?;
             }
             return Err(Condition::CannotReproduce);
         }
@@ -335,7 +324,7 @@ impl<'s> Planner<'s> {
         if let Some(gone) = retries.created_machine(address, &request.token) {
             if it.observed.machine(gone).is_none() {
                 // A listing may lack a new machine that an earlier one showed.
-                input.check_absence(input.reconcile_state.absence(address))?;
+                input.check_machine_absence(address)?;
             }
             return self.restart_creation(it, operation, gone);
         }
@@ -349,10 +338,7 @@ impl<'s> Planner<'s> {
         }
         if retries.is_lost(address, &request.token, input.now) {
             // The next listing is late enough to decide.
-            return Err(Condition::OutcomeUnknown {
-                what: "create machine".to_owned(),
-                left: Duration::ZERO,
-            });
+            return Err(outcome_unknown("create machine", Duration::ZERO));
         }
         let hash = request.hash.clone();
         let why = it.observed.dead().map_or("none exists".to_owned(), |dead| {
@@ -441,7 +427,7 @@ impl<'s> Planner<'s> {
         }
         let wanted = self.wanted_revision(it, operation, it.observed.dead());
         self.next_state
-            .start(&it.address, operation.kind, wanted, 0, self.input.policy)
+            .start(&it.address, operation.kind, wanted, 0)
     }
 
     /// Counts a failed creation. Then it is repeated, or paused after too many failures. `machine`
@@ -475,18 +461,14 @@ impl<'s> Planner<'s> {
         if last_good.is_some() {
             self.next_state.stop_update(&it.group.name, address);
         }
-        if let Err(condition) = self.check_failures(address) {
-            self.give_up(address);
-            return Err(condition);
-        }
+        self.give_up_after_failures(address)?;
         let kind = if last_good.is_some() {
             OperationKind::Repair
         } else {
             operation.kind
         };
         let revision = last_good.unwrap_or_else(|| self.repair_revision(it.group, address, None));
-        self.next_state
-            .start(address, kind, revision, 0, input.policy)?;
+        self.next_state.start(address, kind, revision, 0)?;
         machine.map_or(Ok(()), |machine| self.mark_and_terminate(it, machine, why))
     }
 
@@ -603,15 +585,8 @@ impl<'s> Planner<'s> {
 
     /// Starts `operation` again in a new generation, with the committed revision.
     fn restart_operation(&mut self, address: &Address, operation: &Operation) -> StepResult {
-        let input = self.input;
-        self.next_state.start(
-            address,
-            operation.kind,
-            &input.spec.revision,
-            0,
-            input.policy,
-        )?;
-        Ok(())
+        self.next_state
+            .start(address, operation.kind, &self.input.spec.revision, 0)
     }
 
     /// Waits while a machine may still join. After that, counts a failure or reboots the machine.
@@ -643,10 +618,7 @@ impl<'s> Planner<'s> {
                 if has_reported && node.is_none() && operation.kind != OperationKind::Update =>
             {
                 if !self.is_outdated(it) {
-                    let why = it
-                        .observed
-                        .service_on(machine)
-                        .and_then(|service| service.failure.clone());
+                    let why = it.service_failure(machine);
                     return Err(Condition::ServiceNotStarted {
                         why: why.unwrap_or_default(),
                     });
@@ -670,11 +642,7 @@ impl<'s> Planner<'s> {
                 if operation.kind == OperationKind::Repair {
                     self.check_mass_failure(it)?;
                 }
-                let why = match it
-                    .observed
-                    .service_on(machine)
-                    .and_then(|service| service.failure.as_ref())
-                {
+                let why = match it.service_failure(machine) {
                     Some(why) => {
                         format!("its service did not become healthy within `start_timeout`: {why}")
                     }
@@ -746,7 +714,6 @@ impl<'s> Planner<'s> {
             OperationKind::Update,
             &self.input.spec.revision,
             0,
-            self.input.policy,
         )?;
         self.mark_and_terminate(it, machine, WHY)
     }
@@ -822,12 +789,12 @@ impl<'s> Planner<'s> {
             });
         }
         self.start_repair(&it.address)?;
-        let action = Action::SetRole {
-            node: node.id.clone(),
-            version: node.version,
-            role: NodeRole::Manager,
-        };
-        self.add_step(&it.address, action, "node is not a manager yet")
+        self.set_role(
+            &it.address,
+            node,
+            NodeRole::Manager,
+            "node is not a manager yet",
+        )
     }
 
     /// Demotes a manager that lost its state.
@@ -841,14 +808,10 @@ impl<'s> Planner<'s> {
         self.input
             .voters
             .may_demote(node.is_healthy_voter().then_some(&it.address))?;
-        let action = Action::SetRole {
-            node: node.id.clone(),
-            version: node.version,
-            role: NodeRole::Worker,
-        };
-        self.add_step(
+        self.set_role(
             &it.address,
-            action,
+            node,
+            NodeRole::Worker,
             format!(
                 "node {} lost its state and still counts as a voter",
                 node.id
@@ -1021,10 +984,7 @@ impl<'s> Planner<'s> {
 
 /// Returns the condition of a service that is not healthy yet.
 fn service_starts(it: &MemberContext<'_>, machine: &Machine) -> Condition {
-    let why = it
-        .observed
-        .service_on(machine)
-        .and_then(|service| service.failure.clone());
+    let why = it.service_failure(machine);
     let why = why.unwrap_or_else(|| "its machine has not reported yet".to_owned());
     Condition::ServiceDown {
         why,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kit_model::{Action, Address, Condition, Machine, OperationKind, Role};
 
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult, outcome_unknown};
 use crate::reconcile_state::Reboot;
 use crate::repair::is_from_recovery;
 
@@ -33,19 +33,13 @@ impl<'s> Planner<'s> {
         let grace_left = input.timer(self.grace(it, machine), down_for);
         if has_reported && !grace_left.is_zero() {
             let grace_left = self.time_to_repair(it, grace_left)?;
-            return Err(
-                match it
-                    .observed
-                    .service_on(machine)
-                    .and_then(|service| service.failure.clone())
-                {
-                    Some(why) => Condition::ServiceDown {
-                        why,
-                        grace_left: Some(grace_left),
-                    },
-                    None => Condition::NodeDown { grace_left },
+            return Err(match it.service_failure(machine) {
+                Some(why) => Condition::ServiceDown {
+                    why,
+                    grace_left: Some(grace_left),
                 },
-            );
+                None => Condition::NodeDown { grace_left },
+            });
         }
         input.check_election()?;
         self.check_failures(address)?;
@@ -130,10 +124,7 @@ impl<'s> Planner<'s> {
         match input.reconcile_state.reboot(address, input.now) {
             (Reboot::Unconfirmed { .. }, elapsed) if elapsed < input.policy.settle_time => {
                 let left = input.timer(input.policy.settle_time, elapsed);
-                Err(Condition::OutcomeUnknown {
-                    what: "reboot machine".to_owned(),
-                    left,
-                })
+                Err(outcome_unknown("reboot machine", left))
             }
             _ => Ok(()),
         }
@@ -176,10 +167,7 @@ impl<'s> Planner<'s> {
                 .was_healthy_with(&it.address, &machine.id)
         {
             self.next_state.fail(&it.address, why);
-            if let Err(condition) = self.check_failures(&it.address) {
-                self.give_up(&it.address);
-                return Err(condition);
-            }
+            self.give_up_after_failures(&it.address)?;
         }
         self.mark_and_terminate(it, machine, why)
     }

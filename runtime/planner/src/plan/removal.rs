@@ -14,7 +14,8 @@ use kit_model::{
     MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT,
 };
 
-use super::{MemberContext, PlanInput, Planner, StepResult};
+use super::{MemberContext, PlanInput, Planner, StepResult, outcome_unknown};
+use crate::budget::saturating_count;
 use crate::observed::{NodeHealth, ObservedMember};
 use crate::repair::{self, RepairStep};
 
@@ -96,8 +97,8 @@ impl<'s> Planner<'s> {
                 .resources
                 .iter()
                 .any(|resource| resource.address == *address);
-            if is_unused && !is_resource && input.spec.content_of(address).is_none() {
-                match input.check_absence(input.reconcile_state.absence(address)) {
+            if is_unused && !is_resource && !input.spec.contains(address) {
+                match input.check_machine_absence(address) {
                     Ok(()) if input.reconcile_state.is_unconfirmed(address) => {}
                     Ok(()) => self.next_state.end(address),
                     Err(condition) => self.wait(Some(address), condition),
@@ -112,7 +113,7 @@ impl<'s> Planner<'s> {
         {
             for address in batch
                 .addresses()
-                .filter(|address| input.spec.content_of(address).is_none())
+                .filter(|address| !input.spec.contains(address))
             {
                 // A machine that this plan terminates needs its operation.
                 if !self.next_state.state().operations.contains_key(&address) {
@@ -156,12 +157,12 @@ impl<'s> Planner<'s> {
         let mut groups =
             groups.filter(|group| !group.members.is_empty() || self.surplus(group).is_none());
         groups.find_map(|group| {
-            let former = self.last_good(&group.name);
+            let former = self.input.last_good(&group.name);
             let is_new = |address: &Address| {
                 // After a rollback, the last good revision also has workers that were removed
                 // since.
                 let observed = input.observed.member(address);
-                former.is_none_or(|former| former.content_of(address).is_none())
+                former.is_none_or(|former| !former.contains(address))
                     || input
                         .state
                         .intent(address)
@@ -182,17 +183,16 @@ impl<'s> Planner<'s> {
     /// removals of its group.
     fn needs_removals(&self, address: &Address) -> bool {
         let input = self.input;
-        let Some(ip) = input.spec.members.get(address).and_then(|member| member.ip) else {
+        let Some(ip) = input.spec.ip_of(address) else {
             return false;
         };
         let holders = input
             .inventory
-            .machines
-            .iter()
-            .filter(|it| it.ip == Some(ip) && !it.state.is_terminal());
+            .live_machines()
+            .filter(|it| it.ip == Some(ip));
         let staying = holders
             .map(|machine| &machine.ownership.address)
-            .filter(|it| input.spec.content_of(it).is_some());
+            .filter(|it| input.spec.contains(it));
         let mut groups = staying.filter_map(|holder| input.spec.group_of(holder));
         groups.any(|group| group.members.is_empty() && self.surplus(group).is_some())
     }
@@ -237,7 +237,7 @@ impl<'s> Planner<'s> {
             .filter(|address| address.group() == name)
             .count();
         let (unavailable, allowed) = (
-            u32::try_from(leaving).unwrap_or(u32::MAX),
+            saturating_count(leaving),
             group.max_unavailable.of(group.count),
         );
         if unavailable < allowed.max(1) {
@@ -252,7 +252,8 @@ impl<'s> Planner<'s> {
 
     /// Returns the last good settings of a group that the revision no longer has.
     fn removed_group(&self, name: &str) -> Option<&'s GroupSpec> {
-        self.last_good(name)?
+        self.input
+            .last_good(name)?
             .groups
             .get(name)
             .filter(|_| !self.input.spec.groups.contains_key(name))
@@ -293,10 +294,7 @@ impl<'s> Planner<'s> {
             && !left.is_zero()
         {
             // A machine that no listing shows yet could return as the node.
-            return Err(Condition::OutcomeUnknown {
-                what: "create machine".to_owned(),
-                left,
-            });
+            return Err(outcome_unknown("create machine", left));
         }
         // A recovery may still start it, and it would return as the node.
         let mut unfinished = input.inventory.unfinished.iter();
@@ -304,7 +302,7 @@ impl<'s> Planner<'s> {
             return self.discard(machine);
         }
         if it.observed.dead().is_none() {
-            input.check_absence(input.reconcile_state.absence(address))?;
+            input.check_machine_absence(address)?;
         }
         if let Some(node) = it
             .observed
@@ -342,13 +340,8 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         let waited = if operation.generation == machine.ownership.generation {
-            self.next_state.start(
-                address,
-                OperationKind::Remove,
-                &input.spec.revision,
-                0,
-                input.policy,
-            )?;
+            self.next_state
+                .start(address, OperationKind::Remove, &input.spec.revision, 0)?;
             Duration::ZERO
         } else {
             input.reconcile_state.operation_for(address, input.now)
@@ -385,18 +378,8 @@ impl<'s> Planner<'s> {
 
     /// Checks that the listing shows all machines of a member with their states.
     fn check_listed(&self, it: &MemberContext<'s>) -> StepResult {
-        if let Some(unknown) = it
-            .observed
-            .live()
-            .find(|machine| machine.state == MachineState::Unknown)
-        {
-            return repair::check_running(unknown);
-        }
-        if self.input.inventory.complete {
-            Ok(())
-        } else {
-            Err(Condition::PartialListing)
-        }
+        it.check_machines_known()?;
+        self.input.check_listing()
     }
 
     /// Plans the next step of the demotion of a removed voter. The leader demotes itself, too: the
@@ -436,7 +419,6 @@ impl<'s> Planner<'s> {
         self.start(address, OperationKind::Remove, &input.spec.revision, 0)?;
         // The slot leaves its wave, which records no demotion.
         self.next_state.operation(address)?;
-        let (node, version) = (voter.id.clone(), voter.version);
         if voter.role == NodeRole::Manager && !voter.is_recorded_as(address) {
             // The member may be added again before its node is removed, and only recorded nodes are
             // promoted.
@@ -444,15 +426,14 @@ impl<'s> Planner<'s> {
         }
         self.note_stopped(it);
         if voter.role == NodeRole::Worker {
-            return Err(Condition::Demoting { node });
+            return Err(Condition::Demoting {
+                node: voter.id.clone(),
+            });
         }
-        self.add_step(
+        self.set_role(
             address,
-            Action::SetRole {
-                node,
-                version,
-                role: NodeRole::Worker,
-            },
+            voter,
+            NodeRole::Worker,
             "removed from the revision",
         )
     }
@@ -467,13 +448,9 @@ impl<'s> Planner<'s> {
         let runs = live
             .iter()
             .any(|machine| machine.state == MachineState::Running);
-        if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown())
-            && (runs || !is_terminating)
-        {
-            // After an election its tasks may still run.
-            return Err(Condition::NodeUnknown {
-                node: node.id.clone(),
-            });
+        // After an election its tasks may still run.
+        if runs || !is_terminating {
+            it.check_nodes_known()?;
         }
         self.check_deregistered(it)?;
         if self.leave_stopped_wave(it)? {

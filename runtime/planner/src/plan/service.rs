@@ -18,7 +18,7 @@ use kit_model::{
     Spec, Volume,
 };
 
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult, outcome_unknown};
 use crate::observed::NodeHealth;
 use crate::repair;
 
@@ -49,11 +49,7 @@ pub fn membership(
         .filter(|member| member.stage != ServiceStage::Joining);
     // A member that has to leave still counts for the quorum of the service, so it must be able to
     // start.
-    let ip = spec
-        .members
-        .get(address)
-        .and_then(|member| member.ip)
-        .or(recorded.map(|member| member.ip))?;
+    let ip = spec.ip_of(address).or(recorded.map(|member| member.ip))?;
     let is_member = recorded.is_some();
     let others = members.iter().map(|(id, member)| (id.clone(), member.ip));
     let members = others.chain([(id.to_owned(), ip)]).collect();
@@ -182,6 +178,11 @@ pub(super) fn former_volume(volume: &Volume) -> Condition {
 }
 
 impl<'s> Planner<'s> {
+    /// Returns the members of a group's service in the next cluster state.
+    fn members_of(&self, group: &GroupSpec) -> Option<&BTreeMap<String, ServiceMember>> {
+        self.next_state.state().services.get(&group.name)
+    }
+
     /// Plans the next steps of a stateful service.
     pub(super) fn plan_service(&mut self, group: &'s GroupSpec) {
         self.record_members(group);
@@ -195,7 +196,7 @@ impl<'s> Planner<'s> {
                 self.report(address, result);
             }
         }
-        let members = self.next_state.state().services.get(&group.name);
+        let members = self.members_of(group);
         let has_changed = members.is_none_or(|members| {
             let changes = |member: &ServiceMember| {
                 member.stage == ServiceStage::Joining || member.removed_by.is_some()
@@ -211,7 +212,7 @@ impl<'s> Planner<'s> {
     /// until another one removed them.
     fn record_members(&mut self, group: &GroupSpec) {
         let input = self.input;
-        let Some(members) = self.next_state.state().services.get(&group.name) else {
+        let Some(members) = self.members_of(group) else {
             // If the group existed before, its volumes have the data of the service, and members
             // without one join it.
             let has_data = |address: &&Address| input.observed.member(address).volume().is_some();
@@ -299,7 +300,7 @@ impl<'s> Planner<'s> {
     /// Records which member removes which one next. Its machine gets the order once it is
     /// committed.
     fn order_removal(&mut self, group: &GroupSpec) {
-        let Some(members) = self.next_state.state().services.get(&group.name) else {
+        let Some(members) = self.members_of(group) else {
             return;
         };
         if members.iter().all(|(id, member)| stays(group, id, member)) {
@@ -336,10 +337,7 @@ impl<'s> Planner<'s> {
 
     /// Returns the record of a member in its service.
     pub(super) fn service_member(&self, it: &MemberContext<'s>) -> Option<ServiceMember> {
-        self.next_state
-            .state()
-            .services
-            .get(&it.group.name)?
+        self.members_of(it.group)?
             .get(it.address.within_group()?)
             .copied()
     }
@@ -347,10 +345,8 @@ impl<'s> Planner<'s> {
     /// Records that a member joins its service, or joins it again because its data is lost. If no
     /// other one has data, it starts the service.
     pub(super) fn join_service(&mut self, it: &MemberContext<'s>, since: Generation) {
-        let (Some(members), Some(id)) = (
-            self.next_state.state().services.get(&it.group.name),
-            it.address.within_group(),
-        ) else {
+        let (Some(members), Some(id)) = (self.members_of(it.group), it.address.within_group())
+        else {
             return;
         };
         let Some(ip) = it.member.and_then(|member| member.ip) else {
@@ -378,13 +374,7 @@ impl<'s> Planner<'s> {
     /// Records that a member does not join its service, because an operator gave it a volume with
     /// data.
     pub(super) fn keep_service_data(&mut self, it: &MemberContext<'s>) {
-        let Some(mut members) = self
-            .next_state
-            .state()
-            .services
-            .get(&it.group.name)
-            .cloned()
-        else {
+        let Some(mut members) = self.members_of(it.group).cloned() else {
             return;
         };
         if let Some(member) = it.address.within_group().and_then(|id| members.get_mut(id)) {
@@ -395,13 +385,7 @@ impl<'s> Planner<'s> {
 
     /// True if another member has the data of the service.
     fn others_have_data(&self, it: &MemberContext<'s>) -> bool {
-        let mut members = self
-            .next_state
-            .state()
-            .services
-            .get(&it.group.name)
-            .into_iter()
-            .flatten();
+        let mut members = self.members_of(it.group).into_iter().flatten();
         members.any(|(id, member)| {
             it.address.within_group() != Some(id) && member.stage == ServiceStage::Joined
         })
@@ -426,15 +410,12 @@ impl<'s> Planner<'s> {
             .is_some_and(|own| own.request_hash.is_some());
         let left = self.confirmation_wait(it);
         if has_requested && !left.is_zero() && it.observed.live().next().is_none() {
-            return Err(Condition::OutcomeUnknown {
-                what: "create machine".to_owned(),
-                left,
-            });
+            return Err(outcome_unknown("create machine", left));
         }
         let is_busy = |(address, operation): &(&Address, &Operation)| {
             // A member that must join again itself may still have an operation from before its
             // removal.
-            let members = self.next_state.state().services.get(&it.group.name);
+            let members = self.members_of(it.group);
             let is_member = members
                 .zip(address.within_group())
                 .is_some_and(|(members, id)| members.contains_key(id));
@@ -464,7 +445,6 @@ impl<'s> Planner<'s> {
             OperationKind::Create,
             revision,
             RESERVED_OPERATIONS,
-            self.input.policy,
         )?;
         self.join_service(it, self.next_state.generation());
         match former {
@@ -490,7 +470,7 @@ impl<'s> Planner<'s> {
 
     /// Another member of the service that is not healthy.
     fn unhealthy_member(&self, it: &MemberContext<'s>) -> Option<Address> {
-        let members = self.next_state.state().services.get(&it.group.name)?;
+        let members = self.members_of(it.group)?;
         let mut others = members
             .keys()
             .map(|id| Address::new(format!("{}.{id}", it.group.name)));

@@ -18,7 +18,8 @@ use kit_model::{
 };
 
 use super::groups::{MAX_RANGES, is_healthy_slot, limit_ranges, ranges};
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult, outcome_unknown};
+use crate::budget::saturating_count;
 use crate::repair::{self, machine_request};
 
 /// Slot of a wave with its machines that are not terminated.
@@ -59,10 +60,6 @@ impl<'s> WaveSlot<'s> {
     }
 }
 
-fn count(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
-}
-
 impl<'s> Planner<'s> {
     /// True if a wave can update this healthy slot. Others need an operation of their own, which
     /// records more.
@@ -99,11 +96,9 @@ impl<'s> Planner<'s> {
                 allowed,
             });
         }
-        if !input.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
+        input.check_listing()?;
         input.check_resources()?;
-        self.next_state.check_space_for_wave(input.policy)?;
+        self.next_state.check_space_for_wave()?;
         let reported = self.blocked.len();
         let mut chosen: Vec<&MemberContext<'s>> = Vec::new();
         for it in &outdated {
@@ -133,13 +128,10 @@ impl<'s> Planner<'s> {
             WaveStage::Drain
         };
         match self.new_batch(group, OperationKind::Update, &input.spec.revision, &chosen) {
-            Some(batch) => self.next_state.start_batch(
-                Batch {
-                    stage: Some(stage),
-                    ..batch
-                },
-                input.policy,
-            ),
+            Some(batch) => self.next_state.start_batch(Batch {
+                stage: Some(stage),
+                ..batch
+            }),
             None => Ok(()),
         }
     }
@@ -215,7 +207,7 @@ impl<'s> Planner<'s> {
             .filter(|slot| slot.former.is_none())
             .map(|slot| &slot.it)
         {
-            if self.input.spec.content_of(&it.address).is_some() && !is_healthy_slot(it) {
+            if self.input.spec.contains(&it.address) && !is_healthy_slot(it) {
                 self.plan_member(it);
                 has_changed |= self.next_state.state().wave_of(&it.address).is_none();
             }
@@ -280,7 +272,7 @@ impl<'s> Planner<'s> {
             .get(&wave.revision)
             .and_then(|spec| spec.groups.get(&wave.group));
         let is_odd = |slot: &WaveSlot<'s>| {
-            input.spec.content_of(&slot.it.address).is_none() || slot.it.observed.may_vote()
+            !input.spec.contains(&slot.it.address) || slot.it.observed.may_vote()
         };
         creates.is_none_or(|creates| creates.content != group.content)
             || (group.role == Role::Worker && input.state.guard.stopped.is_some())
@@ -297,9 +289,7 @@ impl<'s> Planner<'s> {
         unavailable: u32,
     ) -> StepResult {
         let input = self.input;
-        if !input.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
+        input.check_listing()?;
         let (mut refused, mut failed, mut is_waiting) = (Vec::new(), BTreeSet::new(), false);
         for slot in slots.iter().filter(|slot| slot.former.is_some()) {
             let address = &slot.it.address;
@@ -350,7 +340,7 @@ impl<'s> Planner<'s> {
             .max_unavailable
             .of(group.count)
             .saturating_sub(unavailable)
-            .saturating_sub(count(lost));
+            .saturating_sub(saturating_count(lost));
         let excess: BTreeSet<&Address> = refused
             .iter()
             .skip(room as usize)
@@ -440,10 +430,7 @@ impl<'s> Planner<'s> {
         }
         if retries.is_lost(address, &token, input.now) {
             // The next listing is late enough to decide.
-            return Err(Condition::OutcomeUnknown {
-                what: "create machine".to_owned(),
-                left: Duration::ZERO,
-            });
+            return Err(outcome_unknown("create machine", Duration::ZERO));
         }
         if let Some(why) = retries.lacks_capacity(address) {
             return Ok(Successor::Refused(why.to_owned()));
@@ -505,9 +492,7 @@ impl<'s> Planner<'s> {
         slots: &[WaveSlot<'s>],
     ) -> StepResult {
         let input = self.input;
-        if !input.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
+        input.check_listing()?;
         let mut is_empty = true;
         for slot in slots.iter().filter(|slot| slot.former.is_some()) {
             let result = self.empty_slot(slot);
@@ -534,16 +519,8 @@ impl<'s> Planner<'s> {
     /// Drains the former node of a slot. Returns true once its machine may be given up.
     fn empty_slot(&mut self, slot: &WaveSlot<'s>) -> StepResult<bool> {
         let (input, it) = (self.input, &slot.it);
-        let unknown = it
-            .observed
-            .live()
-            .filter(|machine| machine.state == MachineState::Unknown);
-        unknown.into_iter().try_for_each(repair::check_running)?;
-        if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown()) {
-            return Err(Condition::NodeUnknown {
-                node: node.id.clone(),
-            });
-        }
+        it.check_machines_known()?;
+        it.check_nodes_known()?;
         let Some(former) = slot
             .former
             .filter(|former| it.observed.serves(former, it.group.role))
@@ -562,7 +539,6 @@ impl<'s> Planner<'s> {
                 OperationKind::Remove,
                 revision,
                 RESERVED_OPERATIONS,
-                input.policy,
             )?;
             return Ok(false);
         }
@@ -605,10 +581,10 @@ impl<'s> Planner<'s> {
                     let result = self.terminate_former(&slot.it, former);
                     self.report(address, result);
                 }
-                None if input.spec.content_of(address).is_none() && input.inventory.complete => {
+                None if !input.spec.contains(address) && input.inventory.complete => {
                     self.next_state.end(address)
                 }
-                None if input.spec.content_of(address).is_none() => {}
+                None if !input.spec.contains(address) => {}
                 None if is_healthy_slot(&slot.it) => continue,
                 None => self.plan_member(&slot.it),
             }
@@ -671,9 +647,7 @@ impl<'s> Planner<'s> {
     /// Makes the former nodes active again, and ends the wave once none of its requests can arrive
     /// late.
     fn cancel_wave(&mut self, wave: &Batch, slots: &[WaveSlot<'s>]) -> StepResult {
-        if !self.input.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
+        self.input.check_listing()?;
         let mut is_restored = true;
         for slot in slots.iter().filter(|slot| !slot.is_ending) {
             let node = slot
@@ -695,17 +669,12 @@ impl<'s> Planner<'s> {
         let is_joining = |slot: &&WaveSlot<'s>| {
             slot.former.is_none() && slot.successor.is_some() && !slot.has_ready_successor()
         };
-        let is_wanted =
-            |slot: &&WaveSlot<'s>| self.input.spec.content_of(&slot.it.address).is_some();
-        let has_request = |slot: &WaveSlot<'s>| {
-            self.steps
-                .iter()
-                .any(|step| step.address == slot.it.address)
-        };
+        let is_wanted = |slot: &&WaveSlot<'s>| self.input.spec.contains(&slot.it.address);
+
         if !slots
             .iter()
             .filter(is_wanted)
-            .any(|slot| is_joining(&slot) || has_request(slot))
+            .any(|slot| is_joining(&slot) || self.has_step(&slot.it.address))
         {
             self.next_state.end_wave(&wave.group);
         }

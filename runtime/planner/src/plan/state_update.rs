@@ -78,6 +78,7 @@ pub(crate) struct StateUpdate<'a> {
     /// Name of the group of managers.
     managers: Option<&'a str>,
     inventory: &'a Inventory,
+    policy: &'a Policy,
     /// Size after all open operations have grown to their maximum. It is measured when the first
     /// one of this run starts.
     bytes: Option<usize>,
@@ -89,12 +90,14 @@ impl<'a> StateUpdate<'a> {
         state: &ClusterState,
         managers: Option<&'a str>,
         inventory: &'a Inventory,
+        policy: &'a Policy,
         now: Timestamp,
     ) -> Self {
         Self {
             state: state.clone(),
             managers,
             inventory,
+            policy,
             bytes: None,
             now,
         }
@@ -150,7 +153,6 @@ impl<'a> StateUpdate<'a> {
         kind: OperationKind,
         revision: &RevisionId,
         reserved: usize,
-        policy: &Policy,
     ) -> Result<(), Condition> {
         let mut operation = Operation::new(kind, self.generation(), revision.clone(), self.now);
         if !self.state.operations.contains_key(address) && !self.is_manager(address) {
@@ -160,7 +162,7 @@ impl<'a> StateUpdate<'a> {
                 .keys()
                 .filter(|other| !self.is_manager(other))
                 .count();
-            if open + reserved >= policy.max_open_operations {
+            if open + reserved >= self.policy.max_open_operations {
                 return Err(Condition::TooManyOperations);
             }
             self.reserve(OPERATION_BYTES, reserved * RESERVED_OPERATION_BYTES)?;
@@ -180,10 +182,7 @@ impl<'a> StateUpdate<'a> {
     fn own_operation(&self, address: &Address) -> Option<Operation> {
         let mut operation = self.state.operation(address)?;
         if self.state.wave_of(address).is_some() {
-            let live = self
-                .inventory
-                .machines_of(address)
-                .filter(|machine| !machine.state.is_terminal());
+            let live = self.inventory.live_machines_of(address);
             let pending = live.filter(|machine| {
                 self.state
                     .is_pending_termination(&machine.id, &machine.ownership)
@@ -209,8 +208,8 @@ impl<'a> StateUpdate<'a> {
     }
 
     /// Starts a batch, with the generation of this run.
-    pub(crate) fn start_batch(&mut self, batch: Batch, policy: &Policy) -> Result<(), Condition> {
-        if self.state.batches.len() >= policy.max_batches {
+    pub(crate) fn start_batch(&mut self, batch: Batch) -> Result<(), Condition> {
+        if self.state.batches.len() >= self.policy.max_batches {
             return Err(Condition::TooManyOperations);
         }
         self.reserve(
@@ -222,8 +221,8 @@ impl<'a> StateUpdate<'a> {
     }
 
     /// Checks that a wave of any size can start, and leaves space for repairs.
-    pub(crate) fn check_space_for_wave(&mut self, policy: &Policy) -> Result<(), Condition> {
-        if self.state.batches.len() + RESERVED_BATCHES >= policy.max_batches {
+    pub(crate) fn check_space_for_wave(&mut self) -> Result<(), Condition> {
+        if self.state.batches.len() + RESERVED_BATCHES >= self.policy.max_batches {
             return Err(Condition::TooManyOperations);
         }
         self.reserve(
@@ -522,7 +521,7 @@ mod tests {
             };
             state.redeemed.insert(address.clone(), redeemed);
         }
-        let mut update = StateUpdate::new(&state, None, &inventory, Timestamp::ZERO);
+        let mut update = StateUpdate::new(&state, None, &inventory, &policy, Timestamp::ZERO);
         update.end(&address);
         assert_eq!(
             update
@@ -533,9 +532,9 @@ mod tests {
                 .collect::<Vec<_>>(),
             [&other]
         );
-        let mut update = StateUpdate::new(&state, None, &inventory, Timestamp::ZERO);
+        let mut update = StateUpdate::new(&state, None, &inventory, &policy, Timestamp::ZERO);
         update
-            .start(&other, OperationKind::Repair, &revision, 0, &policy)
+            .start(&other, OperationKind::Repair, &revision, 0)
             .unwrap();
         assert_eq!(
             update

@@ -18,15 +18,8 @@ impl<'s> Planner<'s> {
         it: &MemberContext<'s>,
         live: &[&'s Machine],
     ) -> StepResult {
-        if let Some(unknown) = live
-            .iter()
-            .find(|machine| machine.state == MachineState::Unknown)
-        {
-            return repair::check_running(unknown);
-        }
-        if !self.input.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
+        it.check_machines_known()?;
+        self.input.check_listing()?;
         let Some(survivor) = self.kept_machine(it) else {
             return Ok(());
         };
@@ -62,7 +55,7 @@ impl<'s> Planner<'s> {
             let address = &machine.address;
             let is_idle = input.state.intent(address).is_none()
                 && self.next_state.state().intent(address).is_none()
-                && !self.steps.iter().any(|step| step.address == *address);
+                && !self.has_step(address);
             if is_idle {
                 // No member waits for this, so a pause between two attempts is no condition.
                 let _ = self.discard(machine);
@@ -116,11 +109,7 @@ impl<'s> Planner<'s> {
         surplus: &Machine,
     ) -> StepResult {
         let (input, address) = (self.input, &it.address);
-        if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown()) {
-            return Err(Condition::NodeUnknown {
-                node: node.id.clone(),
-            });
-        }
+        it.check_nodes_known()?;
         let operation = input.state.operation(address);
         let node = it.observed.node_of(surplus);
         let is_awaited = operation
@@ -157,7 +146,6 @@ impl<'s> Planner<'s> {
                 OperationKind::Remove,
                 revision,
                 RESERVED_OPERATIONS,
-                input.policy,
             )?;
         }
         if let Some(node) = ready {

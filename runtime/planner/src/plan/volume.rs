@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, BootReport, Condition, Generation, Machine, Node, Operation,
-    OperationKind, Role, ServiceStage, Token, Volume, VolumeSource,
+    OperationKind, Role, ServiceStage, Token, Volume, VolumeSource, VolumeSpec,
 };
 
 use super::service::former_volume;
-use super::{MemberContext, Planner, StepResult};
-use crate::repair::{self, machine_request, with_boot};
+use super::{MemberContext, Planner, StepResult, outcome_unknown};
+use crate::repair::{self, leader_request, with_boot};
 
 impl<'s> Planner<'s> {
     /// Prepares the volume for a new machine. Returns true once it is free.
@@ -33,20 +33,11 @@ impl<'s> Planner<'s> {
                 // before the order.
                 return self
                     .next_state
-                    .start(
-                        address,
-                        operation.kind,
-                        &operation.revision,
-                        0,
-                        input.policy,
-                    )
+                    .start(address, operation.kind, &operation.revision, 0)
                     .map(|()| false);
             }
             if !has_volume {
-                return Err(Condition::OutcomeUnknown {
-                    what: "create volume".to_owned(),
-                    left,
-                });
+                return Err(outcome_unknown("create volume", left));
             }
             // It may have created a machine already, which gets the former volume. The order
             // follows.
@@ -153,10 +144,7 @@ impl<'s> Planner<'s> {
 
     fn create_volume(&mut self, it: &MemberContext<'s>, operation: &Operation) -> StepResult {
         let input = self.input;
-        let Some((member, properties)) = it
-            .member
-            .and_then(|member| Some((member, member.volume.clone()?)))
-        else {
+        let Some(wanted) = input.spec.volume(&it.address) else {
             return Ok(());
         };
         if operation.request_hash.is_some() {
@@ -170,10 +158,7 @@ impl<'s> Planner<'s> {
                     .iter()
                     .all(|it| it.ownership.generation < operation.generation)
             {
-                return Err(Condition::OutcomeUnknown {
-                    what: "create machine".to_owned(),
-                    left,
-                });
+                return Err(outcome_unknown("create machine", left));
             }
             return self.count_failure(
                 it,
@@ -195,41 +180,42 @@ impl<'s> Planner<'s> {
                 None,
             );
         }
-        let source = self.restore_order(&it.address).map(|(source, _)| source);
-        let action = Action::CreateVolume {
-            address: it.address.clone(),
-            generation: operation.generation,
-            properties,
-            machine: Arc::clone(&member.machine),
-            ip: member.ip,
-            snapshot: source.as_ref().and_then(VolumeSource::snapshot).cloned(),
-            token,
-        };
-        if source.is_some() {
+        if self.restore_order(&it.address).is_some() {
             // Its Swarm state is as old as its data: a manager with an old Raft log could break the
             // promises of the quorum.
             self.next_state
                 .approve(Approval::Rejoin(it.address.clone()));
         }
-        self.add_volume_step(it, source, action, "none exists")
+        self.add_volume_step(it, &wanted, operation, token, "none exists")
     }
 
-    /// Requests a missing volume: the retired one if that is the `source`, or else the `creation`.
+    /// Requests a missing volume: the retired one if an operator wants it back, or else a new one.
     pub(super) fn add_volume_step(
         &mut self,
         it: &MemberContext<'s>,
-        source: Option<VolumeSource>,
-        creation: Action,
+        wanted: &VolumeSpec<'_>,
+        operation: &Operation,
+        token: Token,
         why: &str,
     ) -> StepResult {
-        match source {
-            Some(VolumeSource::Retired(volume)) => self.add_step(
-                &it.address,
-                Action::ReturnVolume { volume },
-                "an operator wants it back",
-            ),
-            _ => self.add_step(&it.address, creation, why),
-        }
+        let snapshot = match self.restore_order(&wanted.address) {
+            Some((VolumeSource::Retired(volume), _)) => {
+                let action = Action::ReturnVolume { volume };
+                return self.add_step(&it.address, action, "an operator wants it back");
+            }
+            Some((VolumeSource::Snapshot(snapshot), _)) => Some(snapshot),
+            None => None,
+        };
+        let action = Action::CreateVolume {
+            address: wanted.address.clone(),
+            generation: operation.generation,
+            properties: Arc::new(wanted.properties.clone()),
+            machine: Arc::clone(&wanted.member.machine),
+            ip: wanted.member.ip,
+            snapshot,
+            token,
+        };
+        self.add_step(&it.address, action, why)
     }
 
     /// Returns the data that an operator wants for a member, and the first generation of its new
@@ -263,8 +249,8 @@ impl<'s> Planner<'s> {
                         .timer(last.since_epoch(), since.since_epoch())
                         .is_zero()
                 });
-            let is_idle = self.next_state.state().intent(member).is_none()
-                && !self.steps.iter().any(|it| it.address == *address);
+            let is_idle =
+                self.next_state.state().intent(member).is_none() && !self.has_step(address);
             // An old snapshot may be the one that is wanted.
             if is_due
                 && is_idle
@@ -295,7 +281,8 @@ impl<'s> Planner<'s> {
 
     /// True if the member was healthy with a volume in the last good revision of its group.
     pub(super) fn had_volume(&self, it: &MemberContext<'s>) -> bool {
-        self.last_good(&it.group.name)
+        self.input
+            .last_good(&it.group.name)
             .is_some_and(|spec| spec.has_volume(&it.address))
     }
 
@@ -372,13 +359,8 @@ impl<'s> Planner<'s> {
             self.may_repair(it)?;
         }
         let revision = self.repair_revision(it.group, address, Some(machine));
-        self.next_state.start(
-            address,
-            OperationKind::Repair,
-            revision,
-            0,
-            self.input.policy,
-        )?;
+        self.next_state
+            .start(address, OperationKind::Repair, revision, 0)?;
         self.mark_and_terminate(it, machine, "replacing it was approved")
     }
 
@@ -435,10 +417,9 @@ impl<'s> Planner<'s> {
             return false;
         }
         let uid = &self.input.state.uid;
-        let token = Token::of_generation(uid, &it.address, operation.generation);
         let spec = self.input.specs.get(&operation.revision);
-        let request = spec
-            .and_then(|spec| machine_request(uid, spec, &it.address, operation.generation, token));
+        let request =
+            spec.and_then(|spec| leader_request(uid, spec, &it.address, operation.generation));
         let hash = request.map(|request| with_boot(request, |boot| boot.new_node = true).hash);
         hash == operation.request_hash
     }

@@ -104,11 +104,7 @@ impl<'s> PlanInput<'s> {
 
     /// True if the running update has given a member or slot its new machine.
     fn is_updated(&self, address: &Address) -> bool {
-        let former = self
-            .state
-            .last_good
-            .get(address.group())
-            .and_then(|revision| self.specs.get(revision));
+        let former = self.last_good(address.group());
         let wanted = self.spec.content_of(address);
         former.is_some_and(|former| former.content_of(address) != wanted)
             && self
@@ -151,7 +147,7 @@ impl<'s> PlanInput<'s> {
                 .nodes
                 .iter()
                 .any(|node| node.state == NodeState::Ready);
-            let must_end = if self.spec.content_of(address).is_some() {
+            let must_end = if self.spec.contains(address) {
                 !is_removal
             } else {
                 is_ready
@@ -288,7 +284,7 @@ impl<'s> Planner<'s> {
         if services.is_empty() {
             return Ok(());
         }
-        let is_removal = input.spec.content_of(&it.address).is_none();
+        let is_removal = !input.spec.contains(&it.address);
         // The update of a manager may wait for the member that needs this IP address.
         let is_in_the_way = it
             .observed
@@ -519,7 +515,7 @@ impl<'s> Planner<'s> {
         let state = self.next_state.state();
         let is_other = |(address, operation): (&Address, &Operation)| {
             *address != it.address
-                && self.input.spec.content_of(address).is_some()
+                && self.input.spec.contains(address)
                 && self.input.is_in_wave(address, operation)
         };
         let own_wave = state.wave_of(&it.address);
@@ -589,7 +585,7 @@ impl<'s> Planner<'s> {
         let Some(operation) = operation.filter(|_| it.ready_node().is_some()) else {
             return Ok(false);
         };
-        let is_removal = input.spec.content_of(&it.address).is_none();
+        let is_removal = !input.spec.contains(&it.address);
         let has_second_machine = it.ready_nodes().nth(1).is_some();
         let is_kept = it.observed.live().any(|machine| match is_removal {
             true => !operation.pending_termination.contains(&machine.id),

@@ -260,10 +260,7 @@ impl Reconciler {
             .specs
             .with_removed_voters(&state, &inventory, self.last.swarm.as_deref())
             .unwrap_or(spec);
-        let managers = spec
-            .manager_group()
-            .map(|group| group.members.as_slice())
-            .unwrap_or_default();
+        let managers = spec.managers();
         self.quorum_loss.note_absent(managers, &inventory, now);
         let input = RecoveryInput {
             state: &state,
@@ -506,7 +503,7 @@ impl Reconciler {
                 self.check_absence(address, inventory)?;
             }
         }
-        let ip = spec.members.get(address).and_then(|member| member.ip);
+        let ip = spec.ip_of(address);
         let (action, why) = match repair::next_step(member, ip, true, inventory)? {
             RepairStep::Done => return Ok(None),
             RepairStep::Send(action, why) => (action, why),

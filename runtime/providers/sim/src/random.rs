@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// SplitMix64 generator. Its numbers never change between versions, so a reported seed always gives
 /// the same run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Random(u64);
 

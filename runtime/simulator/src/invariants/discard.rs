@@ -1,6 +1,6 @@
 //! Nothing is discarded without an order: I23.
 
-use kit_model::{Action, Approval, Authority, ClusterState};
+use kit_model::{Action, Approval, ClusterState};
 
 use super::ownership::reported;
 use super::{CheckInput, CheckResult};
@@ -16,12 +16,9 @@ pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
             if !request.boot.new_node {
                 return Ok(());
             }
-            let committed = match sent.call.authority {
-                Authority::Lease(epoch) => input.history.epochs.get(&epoch),
-                Authority::Recovery | Authority::Operator => None,
-            };
+            let state = input.history.leased_state(sent.call.authority);
             let order = Approval::Rejoin(request.address.clone());
-            if committed.is_some_and(|committed| committed.state.approvals.contains(&order)) {
+            if state.is_some_and(|state| state.approvals.contains(&order)) {
                 return Ok(());
             }
             Err(format!(

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Authority, ClusterState, Epoch, LeaseState, MachineId,
+    Action, Address, Approval, Authority, ClusterState, Epoch, LeaseHolder, LeaseState, MachineId,
     MachineRequest, NodeRole, Timestamp, Token,
 };
 
 use super::ownership::reported;
 use super::{CheckInput, CheckResult};
-use crate::history::{Actor, Event, Purpose, SentCall, Span, Write};
+use crate::history::{Actor, Event, Purpose, SentCall, Span};
 
 /// Tolerance for clocks with different speeds during one lease.
 const CLOCK_TOLERANCE: Duration = Duration::from_millis(400);
@@ -152,21 +152,13 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
 /// Checks that no other controller that still runs may send requests under its lease.
 fn check_no_lease(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
     let history = input.history;
-    let Some(state) = history
-        .state
-        .as_ref()
-        .filter(|state| state.lease == LeaseState::Open)
-    else {
-        return Ok(());
-    };
-    let Some(holder) = state.holder.as_ref().map(|holder| &holder.member) else {
-        return Ok(());
-    };
-    let is_sender = matches!(&sent.by, Actor::Controller { member, .. } if member == holder);
-    let is_open = |write: &Write| sent.at < write.started_at + history.policy.lease_duration;
-    if !is_sender
+    if let Some(state) = &history.state
+        && state.lease == LeaseState::Open
+        && let Some(LeaseHolder { member: holder, .. }) = &state.holder
+        && !matches!(&sent.by, Actor::Controller { member, .. } if member == holder)
         && input.cloud.machine_runs(holder)
-        && history.write(holder, state.epoch).is_some_and(is_open)
+        && let Some(write) = history.write_of(state)
+        && sent.at < write.started_at + history.policy.lease_duration
     {
         return Err(format!("while the lease of {holder} is open"));
     }
@@ -215,11 +207,7 @@ fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> 
     {
         return Err("although the outage was not approved".to_owned());
     }
-    let operation = input
-        .history
-        .state
-        .as_ref()
-        .and_then(|state| state.operations.get(address));
+    let operation = input.history.operation(address);
     if !operation.is_some_and(|operation| operation.pending_termination.contains(machine)) {
         return Err(format!("although {machine} is not pending termination"));
     }
@@ -367,20 +355,12 @@ pub(crate) fn token_of(action: &Action) -> Option<(&Token, String)> {
 }
 
 pub(super) fn i13(input: &CheckInput<'_>) -> CheckResult {
-    let Event::Sending(sent) = input.event else {
-        return Ok(());
-    };
-    let Action::CreateMachine(request) = &sent.call.action else {
+    let Some((sent, Action::CreateMachine(request))) = input.request() else {
         return Ok(());
     };
     let state = match sent.call.authority {
-        Authority::Lease(epoch) => input
-            .history
-            .epochs
-            .get(&epoch)
-            .map(|committed| &committed.state),
-        Authority::Recovery => input.history.state.as_ref(),
-        Authority::Operator => None,
+        Authority::Recovery => input.history.state.as_deref(),
+        authority => input.history.leased_state(authority),
     };
     let Some(state) = state else { return Ok(()) };
     let (address, revision) = (&request.address, &request.boot.revision);

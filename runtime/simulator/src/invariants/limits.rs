@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, Authority, Availability, Batch, ClusterState, GroupSpec, MachineId,
-    MachineRequest, MachineState, Node, NodeState, OperationKind, Role, WaveStage,
+    MachineRequest, MachineState, Node, NodeState, OperationKind, Role, Spec, WaveStage,
 };
 use kit_sim::SimMachine;
 
@@ -32,9 +32,12 @@ pub(super) fn i15(input: &CheckInput<'_>) -> CheckResult {
             _ => Ok(()),
         },
         Event::Committed { old, new } => {
-            check_budget(input, old, new)?;
-            check_surge(input, old, new)?;
-            check_successors(input, old, new)
+            let Some(spec) = input.history.specs.get(&new.revision) else {
+                return Ok(());
+            };
+            check_budget(input, spec, old, new)?;
+            check_surge(input, spec, old, new)?;
+            check_successors(input, spec, old, new)
         }
         _ => Ok(()),
     }
@@ -48,14 +51,8 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> CheckResul
     let revisions = state
         .revisions()
         .filter(|it| **it == state.revision || !state.history.contains(it));
-    let groups = revisions.filter_map(|revision| {
-        input
-            .history
-            .specs
-            .get(revision)?
-            .groups
-            .get(address.group())
-    });
+    let groups =
+        revisions.filter_map(|revision| input.history.specs.get(revision)?.group_of(address));
     let wanted = groups.map(|group| group.count).max().unwrap_or(0);
     let is_gone = |state| matches!(state, MachineState::Terminated | MachineState::ShuttingDown);
     let counts =
@@ -76,7 +73,7 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> CheckResul
         input.history.tasks.is_none()
             || input
                 .planned_spec()
-                .is_some_and(|spec| spec.content_of(address).is_some())
+                .is_some_and(|spec| spec.contains(address))
     };
     let slots = machines
         .filter(counts)
@@ -98,6 +95,7 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> CheckResul
 /// Checks that a new wave and the second machines of other slots stay within `max_surge`.
 fn check_surge(
     input: &CheckInput<'_>,
+    spec: &Spec,
     old: Option<&ClusterState>,
     new: &ClusterState,
 ) -> CheckResult {
@@ -105,12 +103,7 @@ fn check_surge(
         .waves()
         .filter(|wave| wave.stage == Some(WaveStage::Surge) && stage_in(old, wave).is_none())
     {
-        let Some(group) = input
-            .history
-            .specs
-            .get(&new.revision)
-            .and_then(|spec| spec.groups.get(&wave.group))
-        else {
+        let Some(group) = spec.groups.get(&wave.group) else {
             continue;
         };
         let has_two = |address: &Address| {
@@ -143,11 +136,7 @@ fn stage_in(state: Option<&ClusterState>, wave: &Batch) -> Option<WaveStage> {
 /// Checks that a node was drained before an update or its removal.
 fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -> CheckResult {
     let address = &sent.call.address;
-    let operation = input
-        .history
-        .state
-        .as_ref()
-        .and_then(|state| state.intent(address));
+    let operation = input.history.intent(address);
     if !operation.is_some_and(|it| matches!(it.kind, OperationKind::Update | OperationKind::Remove))
     {
         return Ok(());
@@ -155,26 +144,17 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     let Some(mut node) = input.cloud.node_on(machine) else {
         return Ok(());
     };
-    let managers = input.planned_spec().and_then(|spec| spec.manager_group());
-    let is_manager = managers.is_some_and(|group| group.members.contains(address));
+    let is_manager = input
+        .planned_spec()
+        .is_some_and(|spec| spec.managers().contains(address));
+    let is_approved =
+        |kind: fn(Address) -> Approval| input.history.is_approved(&kind(address.clone()));
     match &input.history.tasks {
         // The only manager is not drained.
-        Some(_)
-            if input
-                .history
-                .is_approved(&Approval::Outage(address.clone())) =>
-        {
-            return Ok(());
-        }
+        Some(_) if is_approved(Approval::Outage) => return Ok(()),
         // Neither is a node that Kit cannot attribute to the member, and whose state an operator
         // has given up.
-        Some(_)
-            if input
-                .history
-                .is_approved(&Approval::Rejoin(address.clone())) =>
-        {
-            return Ok(());
-        }
+        Some(_) if is_approved(Approval::Rejoin) => return Ok(()),
         Some(tasks) => node.tasks = tasks.get(&node.id).copied().unwrap_or(0),
         // Without services, the tasks of the simulated cloud only make the drains of workers last.
         None if is_manager || node.votes => return Ok(()),
@@ -186,19 +166,14 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     }
     // A node that the Swarm reported as down may return while the request is on its way, and a new
     // one may join.
-    let mut seen = view_of(input, sent)
-        .swarm
-        .iter()
-        .flat_map(|swarm| &swarm.nodes);
+    let mut seen = view_of(input, sent).nodes().iter();
     if seen
         .find(|seen| seen.id == node.id)
         .is_none_or(|seen| seen.state == NodeState::Down)
     {
         return Ok(());
     }
-    let group = input
-        .planned_spec()
-        .and_then(|spec| spec.groups.get(address.group()));
+    let group = input.planned_spec().and_then(|spec| spec.group_of(address));
     let drain_timeout = group.map_or(Duration::ZERO, |group| group.drain_timeout);
     let drained_for = input.at - node.availability_since;
     let tasks = node.tasks;
@@ -220,27 +195,20 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
 /// Checks that an update does not make too many workers unavailable.
 fn check_budget(
     input: &CheckInput<'_>,
+    spec: &Spec,
     old: Option<&ClusterState>,
     new: &ClusterState,
 ) -> CheckResult {
-    let Some(spec) = input.history.specs.get(&new.revision) else {
-        return Ok(());
-    };
     let down_since = &input.history.worker_down_since;
     // The write of a leader that has lost its quorum may be committed minutes later.
-    let write = new
-        .holder
-        .as_ref()
-        .and_then(|holder| input.history.write(&holder.member, new.epoch));
+    let write = input.history.write_of(new);
     let planned_at = write.map_or(input.at, |write| write.started_at);
     for group in spec
         .groups
         .values()
         .filter(|group| group.role != Role::Manager)
     {
-        let of_group = |address: &&Address| {
-            address.group() == group.name && spec.content_of(address).is_some()
-        };
+        let of_group = |address: &&Address| address.group() == group.name && spec.contains(address);
         let updates = new
             .operations
             .iter()
@@ -263,13 +231,8 @@ fn check_budget(
         }
         updated.extend(&without_successors);
         let is_ready = |address: &Address| {
-            let mut live = input.cloud.live_machines_at(address);
-            live.any(|machine| {
-                input
-                    .cloud
-                    .node_on(&machine.id)
-                    .is_some_and(|node| node.healthy)
-            }) || input.cloud.service_of(address).is_some()
+            input.nodes_at(address).any(|node| node.healthy)
+                || input.cloud.service_of(address).is_some()
         };
         let down = down_since
             .iter()
@@ -326,12 +289,10 @@ fn slots_without_successors(
 /// yet.
 fn check_successors(
     input: &CheckInput<'_>,
+    spec: &Spec,
     old: Option<&ClusterState>,
     new: &ClusterState,
 ) -> CheckResult {
-    let Some(spec) = input.history.specs.get(&new.revision) else {
-        return Ok(());
-    };
     let starts = |address: &Address| old.is_some_and(|old| !old.operations.contains_key(address));
     let mut removed = new
         .operations
@@ -341,22 +302,15 @@ fn check_successors(
     if removed.peek().is_none() {
         return Ok(());
     }
-    let write = new
-        .holder
-        .as_ref()
-        .and_then(|holder| input.history.write(&holder.member, new.epoch));
+    let write = input.history.write_of(new);
     let Some(swarm) = write.and_then(|write| write.view.swarm.as_ref()) else {
         return Ok(());
     };
     // The slots of a group that shrinks wait for its removals.
     let shrinks = |group: &GroupSpec| {
-        let mut listed = write
-            .iter()
-            .flat_map(|write| &write.view.inventory)
-            .flat_map(|it| &it.machines);
+        let mut listed = write.iter().flat_map(|write| write.view.machines());
         listed.any(|it| {
-            it.ownership.address.group() == group.name
-                && spec.content_of(&it.ownership.address).is_none()
+            it.ownership.address.group() == group.name && !spec.contains(&it.ownership.address)
         })
     };
     let counted = spec
@@ -374,15 +328,12 @@ fn check_successors(
         let is_needed = |node: &Node| {
             node.manager.is_some() || node.ip.is_some_and(|ip| pinned_ips.contains(&ip))
         };
-        let mut live = input.cloud.live_machines_at(address);
-        live.any(|machine| {
-            input
-                .cloud
-                .node_on(&machine.id)
-                .is_some_and(|node| node.healthy && !node.impersonates)
-        }) && swarm
-            .nodes_of(address)
-            .any(|node| node.state == NodeState::Ready)
+        input
+            .nodes_at(address)
+            .any(|node| node.healthy && !node.impersonates)
+            && swarm
+                .nodes_of(address)
+                .any(|node| node.state == NodeState::Ready)
             && !swarm.nodes_of(address).any(is_needed)
     };
     match removed.find(serves) {
@@ -394,10 +345,7 @@ fn check_successors(
 }
 
 pub(super) fn i16(input: &CheckInput<'_>) -> CheckResult {
-    let Event::Sending(sent) = input.event else {
-        return Ok(());
-    };
-    let Action::CreateMachine(request) = &sent.call.action else {
+    let Some((sent, Action::CreateMachine(request))) = input.request() else {
         return Ok(());
     };
     let creations = input

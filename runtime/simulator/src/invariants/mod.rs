@@ -9,15 +9,12 @@ mod ownership;
 mod quorum;
 mod services;
 
-use std::fmt;
 use std::sync::Arc;
 
-use kit_model::{
-    Address, Authority, ClusterState, ClusterUid, MachineId, Spec, Timestamp, WaveStage,
-};
-use kit_sim::SimCloud;
+use kit_model::{Action, Address, ClusterState, ClusterUid, MachineId, Spec, Timestamp, WaveStage};
+use kit_sim::{SimCloud, SimNode};
 
-use crate::history::{Event, History};
+use crate::history::{Event, History, SentCall};
 
 pub(crate) use lease::token_of;
 pub(crate) use quorum::{disruption, may_depend_on_workers};
@@ -26,7 +23,7 @@ pub(crate) use quorum::{disruption, may_depend_on_workers};
 type CheckResult = Result<(), String>;
 
 /// Condition that must always hold.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub struct Invariant {
     /// Name, such as `I1`.
     pub name: &'static str,
@@ -45,7 +42,8 @@ pub(crate) struct CheckInput<'a> {
 }
 
 /// Broken invariant.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, derive_more::Display)]
+#[display("{invariant} (never: {never}): {what}")]
 pub struct InvariantViolation {
     /// Name of the invariant, such as `I1`.
     pub invariant: &'static str,
@@ -55,25 +53,6 @@ pub struct InvariantViolation {
     pub at: Timestamp,
     /// The observed event.
     pub what: String,
-}
-
-impl fmt::Display for InvariantViolation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} (never: {}): {}",
-            self.invariant, self.never, self.what
-        )
-    }
-}
-
-impl fmt::Debug for Invariant {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Invariant")
-            .field("name", &self.name)
-            .field("never", &self.never)
-            .finish_non_exhaustive()
-    }
 }
 
 macro_rules! invariants {
@@ -159,10 +138,9 @@ impl CheckInput<'_> {
     /// operator may commit during a lease.
     fn planned_state(&self) -> Option<&ClusterState> {
         if let Event::Sending(sent) = self.event
-            && let Authority::Lease(epoch) = sent.call.authority
-            && let Some(committed) = self.history.epochs.get(&epoch)
+            && let Some(state) = self.history.leased_state(sent.call.authority)
         {
-            return Some(&committed.state);
+            return Some(state);
         }
         self.history.state.as_deref()
     }
@@ -194,6 +172,21 @@ impl CheckInput<'_> {
                         .wave_of(address)
                         .is_some_and(|wave| wave.stage == Some(WaveStage::Terminate))
             }
+        }
+    }
+
+    /// Returns the nodes that the live machines of `address` run as.
+    fn nodes_at(&self, address: &Address) -> impl Iterator<Item = SimNode> {
+        self.cloud
+            .live_machines_at(address)
+            .filter_map(|machine| self.cloud.node_of_machine(machine))
+    }
+
+    /// Returns the request that is being sent and its action, if that is the event.
+    const fn request(&self) -> Option<(&SentCall, &Action)> {
+        match self.event {
+            Event::Sending(sent) => Some((sent, &sent.call.action)),
+            _ => None,
         }
     }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, ClusterState, Inventory, Machine, MachineId, MachineState, Node,
-    NodeState, Operation, OperationKind, Outcome, OwnershipTags, Timestamp, WaveStage,
+    NodeState, Operation, OperationKind, Outcome, Timestamp, WaveStage,
 };
 use kit_sim::SimMachine;
 
 use super::ownership::reported;
 use super::{CheckInput, CheckResult};
-use crate::history::{Actor, Event, SentCall, View, Write};
+use crate::history::{Event, SentCall, View, Write};
 
 /// Delay from which a request is late: longer than a lease.
 const LATE_AFTER: Duration = Duration::from_secs(10);
@@ -24,11 +24,7 @@ fn other_live_machine<'a>(input: &'a CheckInput<'_>, sent: &SentCall) -> Option<
     let Action::CreateMachine(request) = &sent.call.action else {
         return None;
     };
-    let operation = input
-        .history
-        .state
-        .as_deref()
-        .and_then(|state| state.operations.get(&request.address));
+    let operation = input.history.operation(&request.address);
     let wave = input
         .planned_state()
         .and_then(|state| state.wave_of(&request.address));
@@ -49,21 +45,10 @@ fn other_live_machine<'a>(input: &'a CheckInput<'_>, sent: &SentCall) -> Option<
 
 /// Returns the observation that a request is based on.
 pub(super) fn view_of<'a>(input: &'a CheckInput<'_>, sent: &'a SentCall) -> &'a View {
-    if let (Actor::Controller { member, .. }, Authority::Lease(epoch)) =
-        (&sent.by, sent.call.authority)
-        && let Some(write) = input.history.write(member, epoch)
-    {
-        return &write.view;
-    }
-    &sent.view
-}
-
-fn state_in(inventory: Option<&Inventory>, machine: &MachineId) -> Option<MachineState> {
-    inventory?
-        .machines
-        .iter()
-        .find(|found| found.id == *machine)
-        .map(|found| found.state)
+    input
+        .history
+        .lease_write(sent)
+        .map_or(&sent.view, |write| &write.view)
 }
 
 pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
@@ -121,12 +106,10 @@ pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
     let is_incomplete =
         view.listing_failed || inventory.is_some_and(|inventory| !inventory.complete);
     match other_live_machine(input, sent) {
-        Some(machine) if is_incomplete && state_in(inventory, &machine.id).is_none() => {
-            Err(format!(
-                "{} is created again after an incomplete listing without {}, which is {:?}",
-                sent.call.address, machine.id, machine.state
-            ))
-        }
+        Some(machine) if is_incomplete && view.state_of(&machine.id).is_none() => Err(format!(
+            "{} is created again after an incomplete listing without {}, which is {:?}",
+            sent.call.address, machine.id, machine.state
+        )),
         _ => Ok(()),
     }
 }
@@ -140,7 +123,7 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> CheckResult {
     let Some(machine) = other_live_machine(input, sent) else {
         return Ok(());
     };
-    match state_in(view_of(input, sent).inventory.as_deref(), &machine.id) {
+    match view_of(input, sent).state_of(&machine.id) {
         // I22 checks unknown states.
         Some(MachineState::Unknown) => Ok(()),
         // The new machine of a quorum recovery may not be listed yet. Its IP address prevents a
@@ -163,11 +146,8 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> CheckResult {
 }
 
 pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
-    let Event::Sending(sent) = input.event else {
+    let Some((sent, Action::RemoveNode { node })) = input.request() else {
         return reported(input, "I17");
-    };
-    let Action::RemoveNode { node } = &sent.call.action else {
-        return Ok(());
     };
     let Some(found) = input.cloud.node(node) else {
         return Ok(());
@@ -187,7 +167,7 @@ pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
     let address = &found.address;
     let is_removed = input
         .planned_spec()
-        .is_some_and(|spec| spec.content_of(address).is_none());
+        .is_some_and(|spec| !spec.contains(address));
     let is_silent = |seen: &Inventory| {
         seen.has_unreachable_host(address) || seen.machines_of(address).next().is_none()
     };
@@ -238,20 +218,12 @@ pub(super) fn i19(input: &CheckInput<'_>) -> CheckResult {
         return Ok(());
     }
     let address = &sent.call.address;
-    let operation = input
-        .history
-        .state
-        .as_deref()
-        .and_then(|state| state.operations.get(address));
+    let operation = input.history.operation(address);
     let harm = match &sent.call.action {
         Action::CreateMachine(request) => {
             // The former machine of a slot may run next to the successor that its wave or operation
             // still expects.
-            let intent = input
-                .history
-                .state
-                .as_deref()
-                .and_then(|state| state.intent(address));
+            let intent = input.history.intent(address);
             let is_expected = request.ip.is_none()
                 && intent.is_some_and(|it| it.generation == request.generation);
             let live = input.cloud.live_machines_at(address);
@@ -294,7 +266,7 @@ pub(super) fn i22(input: &CheckInput<'_>) -> CheckResult {
             let Some(machine) = other_live_machine(input, sent) else {
                 return Ok(());
             };
-            match state_in(view_of(input, sent).inventory.as_deref(), &machine.id) {
+            match view_of(input, sent).state_of(&machine.id) {
                 Some(MachineState::Unknown) => Err(format!(
                     "{} is created again while the state of {} is unknown",
                     sent.call.address, machine.id
@@ -303,15 +275,11 @@ pub(super) fn i22(input: &CheckInput<'_>) -> CheckResult {
             }
         }
         Event::Committed { old, new } => {
-            let Some(holder) = &new.holder else {
-                return Ok(());
-            };
-            let Some(write) = input.history.write(&holder.member, new.epoch) else {
+            let (Some(holder), Some(write)) = (&new.holder, input.history.write_of(new)) else {
                 return Ok(());
             };
             let leads = input.history.leader.as_ref() == Some(&holder.member);
-            let mut operations = new.operations.iter();
-            operations.try_for_each(|(address, operation)| {
+            new.operations.iter().try_for_each(|(address, operation)| {
                 let former = old.and_then(|old| old.operations.get(address));
                 let decision = Decision {
                     address,
@@ -324,7 +292,7 @@ pub(super) fn i22(input: &CheckInput<'_>) -> CheckResult {
                 // Only a repair depends on the health, and only of members that the revision still
                 // has.
                 let spec = input.history.specs.get(&new.revision);
-                let is_removed = spec.is_some_and(|spec| spec.content_of(address).is_none());
+                let is_removed = spec.is_some_and(|spec| !spec.contains(address));
                 if operation.kind != OperationKind::Repair || is_removed {
                     return Ok(());
                 }
@@ -358,9 +326,8 @@ impl Decision<'_> {
 
     /// Checks that no machine with an unknown state is terminated.
     fn check_machine_state(&self) -> CheckResult {
-        let inventory = self.write.view.inventory.as_deref();
         let is_unknown =
-            |machine: &&MachineId| state_in(inventory, machine) == Some(MachineState::Unknown);
+            |machine: &&MachineId| self.write.view.state_of(machine) == Some(MachineState::Unknown);
         match self.terminated().find(is_unknown) {
             Some(machine) => Err(format!(
                 "{machine} of {} is terminated in an unknown state",
@@ -389,7 +356,7 @@ impl Decision<'_> {
         let is_rebooted = operation.rebooted && !self.former.is_some_and(|former| former.rebooted);
         let terminated = self.terminated().next();
         let runs = terminated
-            .is_some_and(|machine| state_in(inventory, machine) == Some(MachineState::Running));
+            .is_some_and(|machine| write.view.state_of(machine) == Some(MachineState::Running));
         if !is_rebooted && (!runs || operation.rebooted) {
             return Ok(());
         }
@@ -445,11 +412,7 @@ impl Decision<'_> {
 
     /// Returns true if the writer saw nodes of `address`, and `is` holds for all of them.
     fn has_only_nodes(&self, address: &Address, is: fn(&Node) -> bool) -> bool {
-        let swarm = self.write.view.swarm.as_deref();
-        let mut nodes = swarm
-            .into_iter()
-            .flat_map(|swarm| swarm.nodes_of(address))
-            .peekable();
+        let mut nodes = self.write.view.nodes_of(address).peekable();
         nodes.peek().is_some() && nodes.all(is)
     }
 
@@ -463,28 +426,22 @@ impl Decision<'_> {
     ) -> CheckResult {
         let Self { address, write, .. } = self;
         let history = input.history;
-        let inventory = write.view.inventory.as_deref();
-        let swarm = write.view.swarm.as_deref();
         let spec = history.specs.get(&new.revision);
         let group = address.group();
         let total = spec
             .and_then(|spec| spec.groups.get(group))
             .map_or(0, |group| u64::from(group.count));
-        let machines = inventory.iter().flat_map(|inventory| &inventory.machines);
         // The node of a former machine says nothing about a new one that has not joined.
         let has_joined = |machine: &&Machine| {
-            let OwnershipTags {
-                address,
-                generation,
-                ..
-            } = &machine.ownership;
-            swarm.is_some_and(|swarm| {
-                swarm
-                    .nodes_of(address)
-                    .any(|node| node.generation == Some(*generation))
-            })
+            let tags = &machine.ownership;
+            write
+                .view
+                .nodes_of(&tags.address)
+                .any(|node| node.generation == Some(tags.generation))
         };
-        let running = machines
+        let running = write
+            .view
+            .machines()
             .filter(|machine| machine.state == MachineState::Running)
             .filter(has_joined);
         let running = running.map(|machine| &machine.ownership.address);
@@ -501,8 +458,7 @@ impl Decision<'_> {
         if is_updated(address) {
             return Ok(());
         }
-        let is_wanted =
-            |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
+        let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.contains(address));
         let running = running.filter(|address| is_wanted(address) && !is_updated(address));
         let is_down = |address: &&Address| {
             address.group() == group

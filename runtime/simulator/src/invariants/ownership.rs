@@ -1,16 +1,13 @@
 //! Machines, volumes and IP addresses belong to their members: I3 to I7, I9, I18.
 
-use kit_model::{Action, Approval, Authority, MachineId};
+use kit_model::{Action, Approval, MachineId};
 
 use super::{CheckInput, CheckResult, is_unmanaged, observations};
 use crate::history::Event;
 
 pub(super) fn i3(input: &CheckInput<'_>) -> CheckResult {
-    let Event::Sending(sent) = input.event else {
+    let Some((_, Action::ForceDetach { volume, machine })) = input.request() else {
         return reported(input, "I3");
-    };
-    let Action::ForceDetach { volume, machine } = &sent.call.action else {
-        return Ok(());
     };
     match input
         .cloud
@@ -81,14 +78,7 @@ pub(super) fn i5(input: &CheckInput<'_>) -> CheckResult {
                 return Ok(());
             };
             // The sender did not know the members of a later revision.
-            let Authority::Lease(epoch) = sent.call.authority else {
-                return Ok(());
-            };
-            let state = input
-                .history
-                .epochs
-                .get(&epoch)
-                .map(|committed| &committed.state);
+            let state = input.history.leased_state(sent.call.authority);
             let Some(spec) = state.and_then(|state| input.history.specs.get(&state.revision))
             else {
                 return Ok(());
@@ -118,10 +108,7 @@ pub(super) fn i5(input: &CheckInput<'_>) -> CheckResult {
 }
 
 pub(super) fn i6(input: &CheckInput<'_>) -> CheckResult {
-    let Event::Sending(sent) = input.event else {
-        return Ok(());
-    };
-    let Action::RetireVolume { volume } = &sent.call.action else {
+    let Some((_, Action::RetireVolume { volume })) = input.request() else {
         return Ok(());
     };
     let Some(found) = input.cloud.volume(volume) else {
@@ -154,8 +141,7 @@ pub(super) fn i7(input: &CheckInput<'_>) -> CheckResult {
 }
 
 pub(super) fn i18(input: &CheckInput<'_>) -> CheckResult {
-    if let Event::Sending(sent) = input.event
-        && let Action::AttachVolume { volume, machine } = &sent.call.action
+    if let Some((_, Action::AttachVolume { volume, machine })) = input.request()
         && let Some(owner) = input
             .cloud
             .volume(volume)
@@ -170,10 +156,9 @@ pub(super) fn i18(input: &CheckInput<'_>) -> CheckResult {
 }
 
 pub(super) fn i9(input: &CheckInput<'_>) -> CheckResult {
-    let Event::Sending(sent) = input.event else {
+    let Some((_, action)) = input.request() else {
         return reported(input, "I9");
     };
-    let action = &sent.call.action;
     let error = |id: &str| {
         Err(format!(
             "\"{}\" for {id}, which does not have this cluster's tags",

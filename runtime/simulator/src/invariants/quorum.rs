@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Authority, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId,
-    Node, NodeRole, Operation,
+    Action, Address, Approval, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId, Node,
+    NodeRole, Operation,
 };
 use kit_sim::SimNode;
 
@@ -89,10 +89,7 @@ fn has_just_returned(input: &CheckInput<'_>, address: &Address) -> bool {
     let (history, Event::Sending(sent)) = (input.history, input.event) else {
         return false;
     };
-    let mut seen = view_of(input, sent)
-        .swarm
-        .iter()
-        .flat_map(|swarm| swarm.nodes_of(address));
+    let mut seen = view_of(input, sent).nodes_of(address);
     history
         .voter_back_at
         .get(address)
@@ -139,27 +136,21 @@ pub(super) fn i1(input: &CheckInput<'_>) -> CheckResult {
     // The observation that the decision is based on.
     let (member, view) = match input.event {
         Event::TransferringLeadership { member, view } => (member, view),
-        Event::Sending(SentCall {
-            by: Actor::Controller { member, .. },
-            call,
-            ..
-        }) => {
+        Event::Sending(
+            sent @ SentCall {
+                by: Actor::Controller { member, .. },
+                ..
+            },
+        ) => {
             // I8 checks that the write exists.
-            let Authority::Lease(epoch) = call.authority else {
-                return Ok(());
-            };
-            let Some(write) = input.history.write(member, epoch) else {
+            let Some(write) = input.history.lease_write(sent) else {
                 return Ok(());
             };
             (member, &write.view)
         }
         _ => return Ok(()),
     };
-    let nodes = view
-        .swarm
-        .as_ref()
-        .map(|swarm| swarm.nodes.as_slice())
-        .unwrap_or_default();
+    let nodes = view.nodes();
     let healthy = nodes
         .iter()
         .filter(|node| node.is_healthy_voter() && node.address.as_ref() != Some(&address));
@@ -192,10 +183,10 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
         .iter()
         .all(|voter| voter.address != address || !voter.healthy)
         || has_just_returned(input, &address);
-    let operations = || history.state.iter().flat_map(|state| &state.operations);
-    let has_operation = |other: &Address| operations().any(|(address, _)| address == other);
+    let operations = history.state.iter().flat_map(|state| &state.operations);
+
     let is_repaired = |other: &Address| {
-        has_operation(other) && input.cloud.live_machines_at(other).next().is_some()
+        history.operation(other).is_some() && input.cloud.live_machines_at(other).next().is_some()
     };
     let must_wait = |other: &Address| !is_down || is_repaired(other);
     let leader = history.spec().and_then(|spec| spec.leader.as_deref());
@@ -213,7 +204,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
     let is_other = |other: &Address| {
         *other != address && leader == Some(other.group()) && is_manager(other) && must_wait(other)
     };
-    for (other, operation) in operations().filter(|(other, _)| is_other(other)) {
+    for (other, operation) in operations.filter(|(other, _)| is_other(other)) {
         if is_down && (what == "demoted" || operation.rebooted) {
             continue;
         }
@@ -322,9 +313,8 @@ pub(super) fn i25(input: &CheckInput<'_>) -> CheckResult {
     let managers = input
         .history
         .spec()
-        .and_then(|spec| spec.manager_group())
         .into_iter()
-        .flat_map(|it| &it.members);
+        .flat_map(|spec| spec.managers());
     let mut waiting =
         managers.filter(|manager| address.as_ref().is_none_or(|address| address == *manager));
     match waiting.find(|manager| input.cloud.live_machines_at(manager).next().is_none()) {

@@ -1,17 +1,13 @@
 //! Stateful services and their volumes: I23, I28.
 
-use kit_model::{Action, Address, Authority};
+use kit_model::{Action, Address};
 
 use super::ownership::reported;
 use super::{CheckInput, CheckResult};
-use crate::history::{Actor, Event, SentCall};
 
 /// A volume with data is retired only if the operator gave up this very volume.
 pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
-    let Event::Sending(sent) = input.event else {
-        return Ok(());
-    };
-    let Action::RetireVolume { volume } = &sent.call.action else {
+    let Some((_, Action::RetireVolume { volume })) = input.request() else {
         return Ok(());
     };
     match input.cloud.volume(volume) {
@@ -28,16 +24,10 @@ pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
 /// A member may only be stopped if the others have a majority, as far as the leader knew.
 pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
     reported(input, "I28")?;
-    let Event::Sending(SentCall {
-        by: Actor::Controller { member, .. },
-        call,
-        ..
-    }) = input.event
-    else {
+    let Some((sent, action)) = input.request() else {
         return Ok(());
     };
-    let (Action::TerminateMachine { machine } | Action::RebootMachine { machine }) = &call.action
-    else {
+    let (Action::TerminateMachine { machine } | Action::RebootMachine { machine }) = action else {
         return Ok(());
     };
     let Some(address) = input.member_of(machine) else {
@@ -49,20 +39,17 @@ pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
     if members == 1 || others > members / 2 {
         return Ok(());
     }
-    let Authority::Lease(epoch) = call.authority else {
-        return Ok(());
-    };
     let Some(swarm) = input
         .history
-        .write(member, epoch)
+        .lease_write(sent)
         .and_then(|write| write.view.swarm.as_ref())
     else {
         return Ok(());
     };
-    let operations = input.history.state.as_ref().map(|state| &state.operations);
     let is_ending = |other: &Address| {
-        operations
-            .and_then(|all| all.get(other))
+        input
+            .history
+            .operation(other)
             .is_some_and(|operation| !operation.pending_termination.is_empty())
     };
     let counts =
@@ -77,6 +64,6 @@ pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
     }
     Err(format!(
         "{} for {address} leaves {others} of {members} members of its service",
-        call.action.verb()
+        action.verb()
     ))
 }

@@ -11,6 +11,7 @@ use kit_model::{
 use kit_planner::{LeaseGuard, Reconciler, Specs, identify_nodes, identify_observed, plan};
 
 use super::idle::Polling;
+use crate::fault::FaultKind;
 use crate::history::{History, View};
 
 /// Wall clock at the start of a run: 2026-01-01.
@@ -54,17 +55,8 @@ impl Clocks {
     }
 }
 
-/// Fault that starts with the next write or request of a controller.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum PendingFault {
-    CrashOnCommit,
-    CrashOnSend,
-    FreezeOnSend { duration: Duration },
-    LoseReply,
-    LoseCommit,
-    LoseCall,
-    DelayCall { duration: Duration },
-}
+/// Fault that starts with the next write or request of a controller, and its duration.
+pub(super) type PendingFault = (FaultKind, Duration);
 
 /// Controller of a manager after the boot of its machine.
 #[derive(Debug, Clone)]
@@ -126,22 +118,15 @@ impl Running {
 
     /// Returns the last observation, for the invariants.
     pub(super) fn view(&self) -> View {
-        let swarm = self.nodes.as_ref().map(
-            |ListedNodes {
-                 inventory,
-                 swarm,
-                 services,
-                 identified,
-             }| {
-                let identify = || {
-                    Arc::new(SwarmView {
-                        services: services.clone(),
-                        ..identify_nodes(swarm, inventory)
-                    })
-                };
-                Arc::clone(identified.get_or_init(identify))
-            },
-        );
+        let swarm = self.nodes.as_ref().map(|nodes| {
+            let identify = || {
+                Arc::new(SwarmView {
+                    services: nodes.services.clone(),
+                    ..identify_nodes(&nodes.swarm, &nodes.inventory)
+                })
+            };
+            Arc::clone(nodes.identified.get_or_init(identify))
+        });
         View {
             swarm,
             ..self.listings.clone()
@@ -153,9 +138,12 @@ impl Controller {
     /// Removes and returns the first matching pending fault.
     pub(super) fn take_fault(
         &mut self,
-        matches: impl Fn(&PendingFault) -> bool,
+        matches: impl Fn(FaultKind) -> bool,
     ) -> Option<PendingFault> {
-        let index = self.pending_faults.iter().position(matches)?;
+        let index = self
+            .pending_faults
+            .iter()
+            .position(|(kind, _)| matches(*kind))?;
         Some(self.pending_faults.remove(index))
     }
 }
@@ -200,11 +188,10 @@ pub(super) fn check_determinism(
     };
     let status = decided.plan_status();
     let specs: Specs = history.specs.values().cloned().collect();
-    let uid = Some(state.value.uid.clone());
     let me = ControllerIdentity {
         member: status.member.clone(),
         boot_id: "".into(),
-        uid,
+        uid: Some(state.value.uid.clone()),
     };
     let swarm = identify_observed(&seen, swarm, inventory, &me.member);
     let state = ClusterState {

@@ -1,18 +1,13 @@
 //! Start and end of faults.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_model::{
-    Action, Address, Authority, BootInstant, Call, CallId, Level, Now, SnapshotId, Timestamp,
-    millis,
-};
-use kit_sim::{CloudFault, Engine, NodeChange, Sender};
+use kit_model::{Action, Address, Level, Now, SnapshotId, Timestamp, millis};
+use kit_sim::{CloudFault, Engine, NodeChange};
 
-use super::controller::PendingFault;
 use super::operator::{Change, ResumeOptions};
-use super::{Simulation, Task};
+use super::{ControllerTask, Simulation};
 use crate::fault::{Fault, FaultKind, Target};
 use crate::run::TimelineActor;
 use crate::stack::sample_stack;
@@ -144,70 +139,69 @@ impl Simulation {
             return;
         }
         let (duration, member) = (fault.duration, target.clone());
-        let pending = match fault.kind {
-            FaultKind::Kill => return self.inject(&CloudFault::Kill(member)),
-            FaultKind::Stop => return self.inject(&CloudFault::Stop(member)),
-            FaultKind::Cut => return self.inject(&CloudFault::Cut(member)),
-            FaultKind::Isolate => return self.inject(&CloudFault::Isolate(member)),
-            FaultKind::UnknownState => {
-                return self.inject(&CloudFault::UnknownState(member, duration));
-            }
-            FaultKind::Expire => return self.inject(&CloudFault::ExpireCertificate(member)),
-            FaultKind::StaleVoter => return self.inject(&CloudFault::RejoinWiped(member)),
-            FaultKind::Impersonate => return self.inject(&CloudFault::Impersonate(member)),
-            FaultKind::FalseReport => return self.liars.extend([member]),
-            FaultKind::Promote => return self.change_by_hand(target, NodeChange::Promote),
-            FaultKind::Demote => return self.change_by_hand(target, NodeChange::Demote),
-            FaultKind::Leave => return self.change_by_hand(target, NodeChange::Leave),
-            FaultKind::RemoveNode => return self.change_by_hand(target, NodeChange::Remove),
+        match fault.kind {
+            FaultKind::Kill => self.inject(&CloudFault::Kill(member)),
+            FaultKind::Stop => self.inject(&CloudFault::Stop(member)),
+            FaultKind::Cut => self.inject(&CloudFault::Cut(member)),
+            FaultKind::Isolate => self.inject(&CloudFault::Isolate(member)),
+            FaultKind::UnknownState => self.inject(&CloudFault::UnknownState(member, duration)),
+            FaultKind::Expire => self.inject(&CloudFault::ExpireCertificate(member)),
+            FaultKind::StaleVoter => self.inject(&CloudFault::RejoinWiped(member)),
+            FaultKind::Impersonate => self.inject(&CloudFault::Impersonate(member)),
+            FaultKind::FalseReport => self.liars.extend([member]),
+            FaultKind::Promote => self.change_by_hand(target, NodeChange::Promote),
+            FaultKind::Demote => self.change_by_hand(target, NodeChange::Demote),
+            FaultKind::Leave => self.change_by_hand(target, NodeChange::Leave),
+            FaultKind::RemoveNode => self.change_by_hand(target, NodeChange::Remove),
             FaultKind::RewriteDaemonJson => {
-                return self.change_by_hand(target, NodeChange::RemoveEngineLabels);
+                self.change_by_hand(target, NodeChange::RemoveEngineLabels)
             }
             FaultKind::FreezeMachine => {
                 self.inject(&CloudFault::Freeze(member));
-                return self.freeze(target, duration, "");
+                self.freeze(target, duration, "");
             }
             FaultKind::LoseVolume => {
                 self.volumes.remove(target);
-                return self.inject(&CloudFault::LoseVolume(member));
+                self.inject(&CloudFault::LoseVolume(member));
             }
             FaultKind::Wipe => {
                 self.volumes.remove(target);
                 self.inject(&CloudFault::WipeDisk(member.clone()));
-                return self.inject(&CloudFault::Reboot(member));
+                self.inject(&CloudFault::Reboot(member));
             }
-            FaultKind::Replace => return self.order(member, None),
+            FaultKind::Replace => self.order(member, None),
             FaultKind::Restore => {
                 self.volumes.remove(target);
-                let snapshot = self.take_snapshot(target);
-                return if snapshot.is_some() {
-                    self.order(member, snapshot)
-                };
+                if let Some(snapshot) = self.take_snapshot(target) {
+                    self.order(member, Some(snapshot));
+                }
             }
-            FaultKind::UnmanagedResource => return self.unmanaged_ips.extend(self.ip_of(target)),
+            FaultKind::UnmanagedResource => {
+                self.unmanaged_ips.extend(self.cluster.spec().ip_of(target))
+            }
             FaultKind::FailDocker => {
                 self.without_docker.insert(member);
-                return self.stop_docker();
+                self.stop_docker();
             }
-            FaultKind::Freeze => return self.freeze(target, duration, ""),
-            FaultKind::Crash => return self.crash(target, ""),
-            FaultKind::CrashOnCommit => PendingFault::CrashOnCommit,
-            FaultKind::CrashOnSend => PendingFault::CrashOnSend,
-            FaultKind::FreezeOnSend => PendingFault::FreezeOnSend { duration },
-            FaultKind::LoseReply => PendingFault::LoseReply,
-            FaultKind::LoseCommit => PendingFault::LoseCommit,
-            FaultKind::LoseCall => PendingFault::LoseCall,
-            FaultKind::DelayCall => PendingFault::DelayCall { duration },
+            FaultKind::Freeze => self.freeze(target, duration, ""),
+            FaultKind::Crash => self.crash(target, ""),
+            FaultKind::CrashOnCommit
+            | FaultKind::CrashOnSend
+            | FaultKind::FreezeOnSend
+            | FaultKind::LoseReply
+            | FaultKind::LoseCommit
+            | FaultKind::LoseCall
+            | FaultKind::DelayCall => {
+                if let Some(controller) = self.controllers.get_mut(target) {
+                    controller.pending_faults.push((fault.kind, duration));
+                }
+            }
             FaultKind::ClockJump => {
                 if let Some(controller) = self.controllers.get_mut(target) {
                     controller.clocks.wall_skew_ms += CLOCK_JUMP_MS;
                 }
-                return;
             }
-            _ => return,
-        };
-        if let Some(controller) = self.controllers.get_mut(target) {
-            controller.pending_faults.push(pending);
+            _ => {}
         }
     }
 
@@ -250,19 +244,10 @@ impl Simulation {
             since: Timestamp::ZERO,
             keep: 1,
         };
-        let (id, authority, address) = (CallId(0), Authority::Operator, member.clone());
-        let call = Call {
-            id,
-            address,
-            authority,
-            not_after: BootInstant::MAX,
-            action,
-        };
-        self.cloud
-            .execute(&Sender::Operator, &self.uid, &call, self.at);
+        self.execute_by_hand(member, action);
         let now = Now {
-            boot: BootInstant::from_millis(self.at.as_millis()),
             wall: self.at,
+            ..self.operator_now()
         };
         self.cloud
             .snapshots(&self.uid, member, now)
@@ -312,11 +297,7 @@ impl Simulation {
         if matches!(kind, FaultKind::Demote | FaultKind::RemoveNode) && !is_complete() {
             return false;
         }
-        if self
-            .faults
-            .iter()
-            .any(|fault| fault.kind == FaultKind::Resize)
-        {
+        if self.has_fault(FaultKind::Resize) {
             return false;
         }
         let is_rejoin = kind == FaultKind::StaleVoter;
@@ -353,11 +334,7 @@ impl Simulation {
                 .filter_map(|fault| self.lost_manager(fault)),
         );
         // With fewer managers, a single one may be too many.
-        let resizes = self
-            .faults
-            .iter()
-            .any(|fault| fault.kind == FaultKind::Resize);
-        let tolerated = if resizes {
+        let tolerated = if self.has_fault(FaultKind::Resize) {
             0
         } else {
             managers.len().saturating_sub(1) / 2
@@ -365,8 +342,9 @@ impl Simulation {
         self.cloud.leader().is_some() && lost.len() <= tolerated
     }
 
-    fn ip_of(&self, member: &Address) -> Option<IpAddr> {
-        self.cluster.spec().members.get(member)?.ip
+    /// True if the schedule has a fault of this kind.
+    pub(super) fn has_fault(&self, kind: FaultKind) -> bool {
+        self.faults.iter().any(|fault| fault.kind == kind)
     }
 
     /// Applies running faults to new machines and to IP addresses that have become free.
@@ -437,7 +415,7 @@ impl Simulation {
             (FaultKind::FalseReport, Some(target)) => _ = self.liars.remove(&target),
             (FaultKind::FreezeMachine, Some(target)) => self.inject(&CloudFault::Thaw(target)),
             (FaultKind::UnmanagedResource, Some(target)) => {
-                if let Some(ip) = self.ip_of(&target) {
+                if let Some(ip) = self.cluster.spec().ip_of(&target) {
                     self.unmanaged_ips.remove(&ip);
                     self.inject(&CloudFault::RemoveUnmanaged(ip));
                 }
@@ -484,12 +462,6 @@ impl Simulation {
             });
         }
         let start = self.at + self.random.latency(RESTART_TIME);
-        self.schedule(
-            start,
-            Task::StartController {
-                member: member.clone(),
-                process,
-            },
-        );
+        self.schedule_for(member, process, start, ControllerTask::Start);
     }
 }

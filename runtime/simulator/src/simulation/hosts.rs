@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Attachment, Authority, BootInstant, Call, CallError, CallId, ContentHash,
-    ErrorClass, Generation, HostProblem, Inventory, Machine, MachineId, MachineState, MemberSpec,
-    Now, Outcome, OwnershipTags, Timestamp, Token, Volume, VolumeId, VolumeState,
+    Action, Address, Attachment, Call, CallError, ContentHash, ErrorClass, Generation, HostProblem,
+    Inventory, Machine, MachineId, MachineState, MemberSpec, Outcome, OwnershipTags, Timestamp,
+    Token, Volume, VolumeId, VolumeState,
 };
 use kit_sim::{CloudFault, Sender, SimSettings, SimVolumeState};
 
@@ -68,12 +68,14 @@ pub(super) const fn use_host_settings(settings: &mut SimSettings) {
     settings.freed_permille = 1_000;
     // A host keeps the record of its last machine.
     settings.forget_after = Duration::from_millis(u64::MAX / 2);
-    settings.pending_time = Duration::from_millis(1);
-    settings.stop_time = Duration::from_millis(1);
-    settings.shutdown_time = Duration::from_millis(1);
-    settings.volume_time = Duration::from_millis(1);
-    settings.attach_time = Duration::from_millis(1);
-    settings.detach_time = Duration::from_millis(1);
+    [
+        settings.pending_time,
+        settings.stop_time,
+        settings.shutdown_time,
+        settings.volume_time,
+        settings.attach_time,
+        settings.detach_time,
+    ] = [Duration::from_millis(1); 6];
 }
 
 /// Returns the ID in the listing of a host that does not answer.
@@ -89,10 +91,10 @@ fn has_power(member: &MemberSpec) -> bool {
         .is_some_and(|power| *power != kit_graph::Value::Null)
 }
 
-fn refused(class: ErrorClass, message: &str) -> Outcome {
+pub(super) fn refused(class: ErrorClass, code: &str, message: &str) -> Outcome {
     Outcome::Refused(CallError {
         class,
-        code: "Host".to_owned(),
+        code: code.to_owned(),
         message: message.to_owned(),
     })
 }
@@ -132,7 +134,8 @@ impl Simulation {
     /// Lets the machines follow the power of their hosts, and gives new ones the host's disk.
     pub(super) fn update_hosts(&mut self) {
         let Some(hosts) = &self.hosts else { return };
-        for address in self.cluster.spec().members.keys() {
+        let (cluster, off) = (Arc::clone(&self.cluster), hosts.off.clone());
+        for address in cluster.spec().members.keys() {
             let Some(machine) = self.cloud.live_machines_at(address).last() else {
                 continue;
             };
@@ -141,7 +144,7 @@ impl Simulation {
                 .volumes_at(address)
                 .find(|volume| volume.state == SimVolumeState::Available);
             // The states are right for each of these, so none fails.
-            match (machine.state, hosts.off.contains_key(address), volume) {
+            match (machine.state, off.contains_key(address), volume) {
                 (MachineState::Running, true, _) => {
                     _ = self
                         .cloud
@@ -157,17 +160,7 @@ impl Simulation {
                         volume: volume.id.clone(),
                         machine: machine.id.clone(),
                     };
-                    let (id, authority, address) =
-                        (CallId(0), Authority::Operator, address.clone());
-                    let call = Call {
-                        id,
-                        address,
-                        authority,
-                        not_after: BootInstant::MAX,
-                        action,
-                    };
-                    self.cloud
-                        .execute(&Sender::Operator, &self.uid, &call, self.at);
+                    self.execute_by_hand(address, action);
                 }
                 _ => {}
             }
@@ -238,7 +231,7 @@ impl Simulation {
             volume.state = attachment.map_or(VolumeState::Available, VolumeState::Held);
         }
         let is_formed = kit_planner::is_formed(&inventory);
-        let spec = &self.operator.wanted;
+        let spec = &self.wanted;
         for member in spec
             .members
             .values()
@@ -288,15 +281,17 @@ impl Simulation {
                 self.run_power_command(address);
                 Some(Outcome::Done)
             }
-            _ if !self.host_answers(from, address) => {
-                Some(refused(ErrorClass::NotYet, "the host does not answer"))
-            }
+            _ if !self.host_answers(from, address) => Some(refused(
+                ErrorClass::NotYet,
+                "Host",
+                "the host does not answer",
+            )),
             Action::CreateMachine(request) => {
                 let last = self.cloud.machines_at(address).last()?;
                 let is_taken =
                     !last.state.is_terminal() || last.ownership.generation > request.generation;
                 (is_taken && last.ownership.token != request.token)
-                    .then(|| refused(ErrorClass::Conflict, "the host has another machine"))
+                    .then(|| refused(ErrorClass::Conflict, "Host", "the host has another machine"))
             }
             _ => None,
         }
@@ -323,10 +318,10 @@ impl Simulation {
         if self.hosts.as_ref()?.off.is_empty() && self.cloud.leader().is_some() {
             return Some(false);
         }
-        let inventory: Option<Arc<Inventory>> = self.list(&Sender::Operator, Now::default()).ok();
+        let inventory = self.list_as_operator();
         let outlook = self.outlook(inventory.as_deref());
         let needs_recovery = outlook.needs_recovery();
-        let wanted = Arc::clone(&self.operator.wanted);
+        let wanted = Arc::clone(&self.wanted);
         let at = self.at;
         let is_asked = |address: &Address, off: &HostOff| {
             let mut own = outlook

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kit_model::{Address, BootInstant, Effect, Timestamp, millis};
 
-use super::{Simulation, Task};
+use super::{ControllerTask, Simulation, Task};
 
 /// Time that most observations take. One that starts so shortly before a change is
 /// not skipped, because it may see a part of it.
@@ -70,15 +70,11 @@ impl Simulation {
         } else {
             self.at
         };
-        let Some(running) = self
-            .controllers
-            .get_mut(member)
-            .and_then(|it| it.running.as_mut())
-        else {
-            return;
-        };
-        running.polling.begun_at = self.at;
-        running.polling.unchanged_until = unchanged_until;
+        let at = self.at;
+        if let Some(running) = self.running_mut(member) {
+            running.polling.begun_at = at;
+            running.polling.unchanged_until = unchanged_until;
+        }
     }
 
     /// Returns the next time at which a controller may observe something else, as far as that is
@@ -159,16 +155,21 @@ impl Simulation {
             );
         }
         for (member, process, next) in woken {
-            self.wake_at(member, process, next);
+            self.wake_at(&member, process, next);
         }
     }
 
     /// Replaces the time at which a controller is woken.
-    pub(super) fn wake_at(&mut self, member: Address, process: u64, at: Timestamp) {
-        self.tasks.cancel(
-            |task| matches!(task, Task::WakeController { process: other, .. } if *other == process),
-        );
-        self.schedule(at, Task::WakeController { member, process });
+    pub(super) fn wake_at(&mut self, member: &Address, process: u64, at: Timestamp) {
+        self.tasks.cancel(|task| match task {
+            Task::Controller {
+                process: other,
+                task: ControllerTask::Wake,
+                ..
+            } => *other == process,
+            _ => false,
+        });
+        self.schedule_for(member, process, at, ControllerTask::Wake);
     }
 }
 

@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, BlockedCondition, CallId, ClusterState, ClusterUid, Effect, EffectId, Event, Level,
-    Observation, Outcome, Policy, StateVersion, Timestamp,
+    Action, Address, BlockedCondition, CallId, ClusterState, ClusterUid, Effect, EffectId, Event,
+    Level, Observation, Outcome, Policy, Spec, StateVersion, Timestamp,
 };
-use kit_sim::{SimCloud, SimSettings, Span};
+use kit_sim::{Sender, SimCloud, SimSettings, Span};
 
 use crate::cluster::SimulatedCluster;
 use crate::fault::{Fault, Origin, Shape};
@@ -29,9 +29,9 @@ use crate::history::{self, History, SentCall};
 use crate::invariants::{self, CheckInput, InvariantViolation};
 use crate::random::{Random, Stream};
 use crate::run::{CONVERGENCE_BOUND, Timeline, TimelineActor};
-use controller::{Controller, StateVolume};
+use controller::{Controller, Running, StateVolume};
 use hosts::{Hosts, use_host_settings};
-use operator::Operator;
+use operator::{Operator, operator_call};
 use queue::Queue;
 use scheduler::Scheduler;
 use status::StatusWatch;
@@ -50,56 +50,19 @@ const MAX_MANAGERS_TO_CHECK: usize = 9;
 enum Task {
     StartFault(usize),
     EndFault(usize),
-    /// A supervisor starts kitc.
-    StartController {
+    /// Work for one process of a controller. It is dropped if that process has ended.
+    Controller {
         member: Address,
         process: u64,
-    },
-    WakeController {
-        member: Address,
-        process: u64,
-    },
-    /// The next part of an observation is answered.
-    Observe {
-        member: Address,
-        process: u64,
-        id: EffectId,
-        part: Part,
-        full: bool,
-        seen: Box<Observation>,
-    },
-    /// A controller receives an event.
-    Receive {
-        member: Address,
-        process: u64,
-        event: Box<Event>,
+        task: ControllerTask,
     },
     /// A write of the cluster state arrives at the store.
-    Write {
-        member: Address,
-        process: u64,
-        id: EffectId,
-        base: Option<StateVersion>,
-        state: Box<ClusterState>,
-        started_at: Timestamp,
-    },
-    /// A controller sends its next request.
-    Send {
-        member: Address,
-        process: u64,
-    },
+    Write(PendingWrite),
     /// A request arrives. If its answer is lost, the sender knows nothing until `timeout`.
     Execute {
         sent: Box<SentCall>,
         process: u64,
         timeout: Option<Timestamp>,
-    },
-    /// A controller receives the result of a request.
-    Answer {
-        member: Address,
-        process: u64,
-        id: CallId,
-        outcome: Outcome,
     },
     /// The operator checks the cluster.
     Operator {
@@ -109,6 +72,42 @@ enum Task {
     ScheduleTasks,
     /// Ends the minimum duration of a run.
     Continue,
+}
+
+/// Event of a controller's process.
+#[derive(Debug, Clone)]
+enum ControllerTask {
+    /// A supervisor starts kitc.
+    Start,
+    Wake,
+    /// The next part of an observation is answered.
+    Observe(PendingObservation),
+    /// It receives an event.
+    Receive(Box<Event>),
+    /// It sends its next request.
+    Send,
+    /// It receives the result of a request.
+    Answer(CallId, Outcome),
+}
+
+/// Observation whose `part` is answered next.
+#[derive(Debug, Clone)]
+struct PendingObservation {
+    id: EffectId,
+    part: Part,
+    full: bool,
+    seen: Box<Observation>,
+}
+
+/// Write of the cluster state on its way to the store.
+#[derive(Debug, Clone)]
+struct PendingWrite {
+    member: Address,
+    process: u64,
+    id: EffectId,
+    base: Option<StateVersion>,
+    state: Box<ClusterState>,
+    started_at: Timestamp,
 }
 
 /// Part of an observation. Each one is answered at another time.
@@ -135,6 +134,8 @@ pub(crate) struct Simulation {
     /// Number of started processes.
     processes: u64,
     operator: Operator,
+    /// The revision that the cluster should have.
+    wanted: Arc<Spec>,
     faults: Vec<Fault>,
     faults_over_at: Timestamp,
     ready_at: Option<Timestamp>,
@@ -175,11 +176,12 @@ impl Simulation {
         timeline: Timeline,
     ) -> Self {
         let spec = Arc::clone(cluster.spec());
-        let mut history = History::new(policy.clone());
-        history.has_hosts = cluster.has_hosts();
-        history
-            .specs
-            .insert(spec.revision.clone(), Arc::clone(&spec));
+        let history = History {
+            policy: policy.clone(),
+            has_hosts: cluster.has_hosts(),
+            specs: [(spec.revision.clone(), Arc::clone(&spec))].into(),
+            ..History::default()
+        };
         let mut simulation = Self {
             cloud: SimCloud::new(settings_of(&cluster), seed),
             uid: ClusterUid::new(format!(
@@ -196,7 +198,8 @@ impl Simulation {
             controllers: BTreeMap::new(),
             volumes: BTreeMap::new(),
             processes: 0,
-            operator: Operator::new(spec),
+            operator: Operator::default(),
+            wanted: spec,
             faults: Vec::new(),
             faults_over_at: Timestamp::ZERO,
             ready_at: None,
@@ -328,6 +331,40 @@ impl Simulation {
         self.tasks.add(at.max(self.at), task);
     }
 
+    fn schedule_for(
+        &mut self,
+        member: &Address,
+        process: u64,
+        at: Timestamp,
+        task: ControllerTask,
+    ) {
+        let member = member.clone();
+        self.schedule(
+            at,
+            Task::Controller {
+                member,
+                process,
+                task,
+            },
+        );
+    }
+
+    /// Returns the process of a member's controller, if it runs.
+    fn running(&self, member: &Address) -> Option<&Running> {
+        self.controllers.get(member)?.running.as_ref()
+    }
+
+    fn running_mut(&mut self, member: &Address) -> Option<&mut Running> {
+        self.controllers.get_mut(member)?.running.as_mut()
+    }
+
+    /// Executes a request of a person, which no invariant checks.
+    fn execute_by_hand(&mut self, address: &Address, action: Action) {
+        let call = operator_call(CallId(0), address.clone(), action);
+        self.cloud
+            .execute(&Sender::Operator, &self.uid, &call, self.at);
+    }
+
     /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster
     /// that stays unhealthy breaks I21.
     pub(crate) fn run_until_converged(&mut self) {
@@ -366,24 +403,7 @@ impl Simulation {
         }
     }
 
-    fn execute(&mut self, task: Task) {
-        let (member, process) = match &task {
-            Task::WakeController {
-                member, process, ..
-            }
-            | Task::Observe {
-                member, process, ..
-            }
-            | Task::Receive {
-                member, process, ..
-            }
-            | Task::Send { member, process }
-            | Task::Answer {
-                member, process, ..
-            }
-            | Task::StartController { member, process } => (member, *process),
-            _ => return self.execute_outside(task),
-        };
+    fn execute_in_controller(&mut self, member: &Address, process: u64, task: ControllerTask) {
         let Some(controller) = self
             .controllers
             .get(member)
@@ -393,32 +413,18 @@ impl Simulation {
         };
         let frozen_until = controller.frozen_until;
         match task {
-            Task::StartController { member, .. } => self.start_controller(&member),
+            ControllerTask::Start => self.start_controller(member),
             // A frozen process handles everything at once when it continues.
-            _ if frozen_until > self.at => self.schedule(frozen_until, task),
-            Task::WakeController { member, .. } => self.handle(&member, Event::Tick),
-            Task::Observe {
-                member,
-                id,
-                part,
-                full,
-                seen,
-                ..
-            } => self.observe(member, process, id, part, full, seen),
-            Task::Receive { member, event, .. } => self.receive(&member, *event),
-            Task::Send { member, .. } => self.send_next(&member, process),
-            Task::Answer {
-                member,
-                id,
-                outcome,
-                ..
-            } => self.answer(&member, process, id, outcome),
-            _ => {}
+            _ if frozen_until > self.at => self.schedule_for(member, process, frozen_until, task),
+            ControllerTask::Wake => self.handle(member, Event::Tick),
+            ControllerTask::Observe(observation) => self.observe(member, process, observation),
+            ControllerTask::Receive(event) => self.receive(member, *event),
+            ControllerTask::Send => self.send_next(member, process),
+            ControllerTask::Answer(id, outcome) => self.answer(member, process, id, outcome),
         }
     }
 
-    /// Executes a task that does not need a controller.
-    fn execute_outside(&mut self, task: Task) {
+    fn execute(&mut self, task: Task) {
         if matches!(task, Task::StartFault(_) | Task::EndFault(_)) {
             self.wake_controllers();
         }
@@ -432,17 +438,13 @@ impl Simulation {
                 process,
                 timeout,
             } => self.execute_call(*sent, process, timeout),
-            Task::Write {
+            Task::Write(write) => self.execute_write(write),
+            Task::Controller {
                 member,
                 process,
-                id,
-                base,
-                state,
-                started_at,
-            } => {
-                self.execute_write(member, process, id, base, &state, started_at);
-            }
-            _ => self.touch(),
+                task,
+            } => self.execute_in_controller(&member, process, task),
+            Task::Continue => self.touch(),
         }
     }
 

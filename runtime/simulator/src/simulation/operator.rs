@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState, CommitResult,
-    Condition, Inventory, Leadership, MEMBER_LABEL, MachineState, Node, NodeState, Now, Outcome,
-    Plan, SnapshotId, Spec, Versioned,
+    Action, Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
+    CommitResult, Condition, Inventory, Leadership, MEMBER_LABEL, MachineState, Node, NodeState,
+    Now, Outcome, Plan, SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
     Resume, RetryTracker, Specs, bootstrap, commit_revision, order, outage, pause, recover, resume,
@@ -58,7 +58,7 @@ pub(super) struct ResumeOptions {
 }
 
 /// State of the operator.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Operator {
     edition: ClusterChanges,
     /// Changes to commit, in order.
@@ -78,29 +78,9 @@ pub(super) struct Operator {
     checks: u64,
     is_formed: bool,
     requests_in_flight: usize,
-    /// The revision that the cluster should have.
-    pub(super) wanted: Arc<Spec>,
 }
 
 impl Operator {
-    pub(super) fn new(wanted: Arc<Spec>) -> Self {
-        Self {
-            edition: ClusterChanges::FIRST,
-            changes: VecDeque::new(),
-            problems: BTreeMap::new(),
-            leaderless: 0,
-            is_recovering: false,
-            outage: None,
-            stopped_engine: None,
-            calls: 0,
-            retries: RetryTracker::default(),
-            checks: 0,
-            is_formed: false,
-            requests_in_flight: 0,
-            wanted,
-        }
-    }
-
     /// Changes the file of the cluster, and commits it.
     pub(super) fn change(&mut self, change: impl FnOnce(&mut ClusterChanges)) {
         change(&mut self.edition);
@@ -165,7 +145,7 @@ impl Simulation {
                 format!("claims the cluster name {cluster}")
             });
         }
-        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else {
+        let Some(inventory) = self.list_as_operator() else {
             return;
         };
         if inventory.complete && kit_planner::is_formed(&inventory) {
@@ -187,8 +167,12 @@ impl Simulation {
         }
     }
 
+    pub(super) fn list_as_operator(&mut self) -> Option<Arc<Inventory>> {
+        self.list(&Sender::Operator, Now::default()).ok()
+    }
+
     /// Time on the operator's machine.
-    fn operator_now(&self) -> Now {
+    pub(super) fn operator_now(&self) -> Now {
         Now {
             boot: BootInstant::from_millis(self.at.as_millis()),
             ..Now::default()
@@ -212,36 +196,22 @@ impl Simulation {
             self.log(TimelineActor::Operator, "step", Some(&step.address), || {
                 format!("{}: {}", step.action.verb(), step.why)
             });
-            let call = Call {
-                id: CallId(self.operator.calls),
-                address: step.address,
-                authority: Authority::Operator,
-                not_after: BootInstant::MAX,
-                action: step.action,
-            };
+            let call = operator_call(CallId(self.operator.calls), step.address, step.action);
             self.operator.retries.sent(&call, now, &self.policy);
             let view = View {
                 inventory: Some(Arc::clone(inventory)),
                 ..View::default()
             };
-            let sent = Box::new(SentCall {
+            let sent = SentCall {
                 at: self.at,
                 by: Actor::Operator(purpose),
                 step: self.cloud.next_step(&call.action, self.at),
                 call,
                 view,
-            });
+            };
             self.note_sent(&sent);
             self.operator.requests_in_flight += 1;
-            self.requests_in_flight += 1;
-            self.schedule(
-                arrival,
-                Task::Execute {
-                    sent,
-                    process: 0,
-                    timeout: None,
-                },
-            );
+            self.deliver(arrival, sent, 0, None);
         }
     }
 
@@ -265,8 +235,7 @@ impl Simulation {
 
     /// Reads the cluster state through a manager that reports itself as leader.
     fn read_state(&mut self) -> Option<(Address, Versioned<ClusterState>)> {
-        let cluster = Arc::clone(&self.cluster);
-        let mut managers = cluster.managers().iter();
+        let mut managers = self.cluster.managers().iter();
         let via =
             managers.find(|member| self.cloud.leadership(member, self.at) == Leadership::Leader)?;
         Some((via.clone(), self.cloud.cluster_state(via, self.at).ok()??))
@@ -309,7 +278,7 @@ impl Simulation {
         if let CommitResult::Committed(_) = self.cloud.update_state(&via, version, &next, self.at) {
             self.operator.changes.pop_front();
             if let Some(wanted) = wanted {
-                self.operator.wanted = wanted;
+                self.wanted = wanted;
             }
             match change {
                 Change::Resume(ResumeOptions {
@@ -336,7 +305,7 @@ impl Simulation {
                 let new = self.cluster.edition(*edition);
                 if state.revision == new.revision {
                     // It was committed, but the answer was lost.
-                    self.operator.wanted = new;
+                    self.wanted = new;
                     return None;
                 }
                 self.history
@@ -420,14 +389,11 @@ impl Simulation {
             .as_ref()
             .and_then(|state| state.holder.as_ref())
             .map(|holder| &holder.member);
-        let controller = leader
+        let running = leader
             .as_ref()
             .or(holder)
-            .and_then(|member| self.controllers.get(member));
-        let running = controller.and_then(|controller| controller.running.as_ref());
-        running
-            .map(|running| running.reconciler.blocked())
-            .unwrap_or_default()
+            .and_then(|member| self.running(member));
+        running.map_or(&[], |running| running.reconciler.blocked())
     }
 
     /// Resumes what has needed an operator for several checks.
@@ -439,12 +405,13 @@ impl Simulation {
             .stack()
             .iter()
             .any(|service| service.fails_on_new_machines)
-            && image(&self.operator.wanted) != image(self.cluster.spec());
+            && image(&self.wanted) != image(self.cluster.spec());
         let problem = |blocked: &BlockedCondition| {
-            let again = ResumeOptions {
-                address: blocked.address.clone(),
+            let resume = |address: Option<&Address>| ResumeOptions {
+                address: address.cloned(),
                 ..ResumeOptions::default()
             };
+            let again = resume(blocked.address.as_ref());
             match &blocked.reason {
                 Condition::NewNode {
                     keeps_disk: true, ..
@@ -462,22 +429,13 @@ impl Simulation {
                     outage: true,
                     ..again
                 }),
+                _ if !is_over => None,
                 Condition::PausedAfterFailures { failures: 0, .. }
                 | Condition::StateFull { .. }
-                    if is_over =>
-                {
-                    Some(ResumeOptions::default())
-                }
-                Condition::PausedAfterFailures { .. } if is_over => Some(again),
-                Condition::UpdateStopped { because, .. } if is_over => Some(ResumeOptions {
-                    address: Some(because.clone()),
-                    ..ResumeOptions::default()
-                }),
-                Condition::ServiceHarmed(harm) if is_over && !is_harmful => Some(ResumeOptions {
-                    address: Some(harm.address.clone()),
-                    ..ResumeOptions::default()
-                }),
-                Condition::Paused { .. } if is_over => Some(ResumeOptions::default()),
+                | Condition::Paused { .. } => Some(resume(None)),
+                Condition::PausedAfterFailures { .. } => Some(again),
+                Condition::UpdateStopped { because, .. } => Some(resume(Some(because))),
+                Condition::ServiceHarmed(harm) if !is_harmful => Some(resume(Some(&harm.address))),
                 _ => None,
             }
         };
@@ -548,10 +506,7 @@ impl Simulation {
     /// Removes a node that is down and that the status shows without a member: its slot lost the
     /// engine labels and the machine before Kit had recorded it.
     fn remove_unmanaged_node(&mut self) {
-        let is_rewritten = self
-            .faults
-            .iter()
-            .any(|fault| fault.kind == FaultKind::RewriteDaemonJson);
+        let is_rewritten = self.has_fault(FaultKind::RewriteDaemonJson);
         let Some(leader) = self
             .cloud
             .leader()
@@ -566,7 +521,7 @@ impl Simulation {
             let machine = self
                 .cloud
                 .node(&node.id)
-                .filter(|node| !self.operator.wanted.has_volume(&node.address));
+                .filter(|node| !self.wanted.has_volume(&node.address));
             machine.is_some_and(|node| {
                 node.machine.is_none_or(|id| {
                     self.cloud
@@ -596,7 +551,6 @@ impl Simulation {
     /// again.
     fn replace_only_manager(&mut self) {
         if self
-            .operator
             .wanted
             .manager_group()
             .is_none_or(|group| group.count > 1)
@@ -613,7 +567,7 @@ impl Simulation {
         let Some(spec) = self.history.specs.get(&state.revision).cloned() else {
             return;
         };
-        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else {
+        let Some(inventory) = self.list_as_operator() else {
             return;
         };
         let absent = self.absent_managers(&inventory);
@@ -677,7 +631,7 @@ impl Simulation {
         if !self.operator.is_recovering || self.operator.requests_in_flight > 0 {
             return;
         }
-        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else {
+        let Some(inventory) = self.list_as_operator() else {
             return;
         };
         let absent = self.absent_managers(&inventory);
@@ -700,6 +654,17 @@ impl Simulation {
             now,
         );
         self.send_as_operator(plan, &inventory, Purpose::Recover);
+    }
+}
+
+/// Returns a request of an operator, which has no deadline.
+pub(super) fn operator_call(id: CallId, address: Address, action: Action) -> Call {
+    Call {
+        id,
+        address,
+        authority: Authority::Operator,
+        not_after: BootInstant::MAX,
+        action,
     }
 }
 

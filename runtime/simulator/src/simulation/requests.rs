@@ -13,9 +13,10 @@ use kit_planner::service_reports;
 use kit_sim::{CallStep, CloudFault, Sender};
 
 use super::controller::{ListedNodes, PendingFault, Running};
-use super::{Part, Simulation, Task};
+use super::{ControllerTask, Part, PendingObservation, PendingWrite, Simulation, Task};
 use crate::cluster::SimulatedCluster;
-use crate::history::{self, Actor, Creation, Disruption, SentCall, Write};
+use crate::fault::FaultKind;
+use crate::history::{self, Actor, Creation, Disruption, SentCall, View, Write};
 use crate::invariants::{disruption, token_of};
 use crate::run::TimelineActor;
 
@@ -75,11 +76,7 @@ impl Simulation {
             }
             Effect::StopLocalEngine { id } => {
                 self.watch.note_step(member);
-                let running = self
-                    .controllers
-                    .get(member)
-                    .and_then(|controller| controller.running.as_ref());
-                let view = running.map(Running::view).unwrap_or_default();
+                let view = self.view_of(member);
                 self.check_invariants(history::Event::TransferringLeadership {
                     member,
                     view: &view,
@@ -117,7 +114,7 @@ impl Simulation {
                 };
                 let when = controller.clocks.when(at, self.at);
                 let when = self.skip_observations(member, when);
-                self.wake_at(member.clone(), process, when);
+                self.wake_at(member, process, when);
             }
         }
     }
@@ -149,15 +146,13 @@ impl Simulation {
             cluster_claim: None,
         });
         let at = self.at + self.random.latency(LOCAL_LATENCY);
-        let task = Task::Observe {
-            member: member.clone(),
-            process,
+        let observation = PendingObservation {
             id,
             part: Part::ClusterState,
             full,
             seen,
         };
-        self.schedule(at, task);
+        self.schedule_for(member, process, at, ControllerTask::Observe(observation));
     }
 
     fn load_revision(
@@ -194,32 +189,27 @@ impl Simulation {
     /// Sends an event to a controller.
     fn reply(&mut self, member: &Address, process: u64, latency: Duration, event: Event) {
         let at = self.at + self.random.latency(latency);
-        self.schedule(
+        self.schedule_for(
+            member,
+            process,
             at,
-            Task::Receive {
-                member: member.clone(),
-                process,
-                event: Box::new(event),
-            },
+            ControllerTask::Receive(Box::new(event)),
         );
     }
 
     /// Answers one part of an observation, and requests the next one.
     pub(super) fn observe(
         &mut self,
-        member: Address,
+        member: &Address,
         process: u64,
-        id: EffectId,
-        part: Part,
-        full: bool,
-        mut seen: Box<Observation>,
+        mut pending: PendingObservation,
     ) {
-        let at = self.at;
-        let next = match part {
+        let (at, seen) = (self.at, &mut pending.seen);
+        let next = match pending.part {
             Part::ClusterState => {
-                seen.leadership = self.cloud.leadership(&member, at);
-                seen.cluster_state = self.cloud.shared_state(&member, at);
-                full.then_some((Part::Inventory, PROVIDER_LATENCY))
+                seen.leadership = self.cloud.leadership(member, at);
+                seen.cluster_state = self.cloud.shared_state(member, at);
+                pending.full.then_some((Part::Inventory, PROVIDER_LATENCY))
             }
             Part::Inventory => {
                 seen.inventory = Some(self.list(&Sender::Member(member.clone()), seen.begun));
@@ -227,12 +217,10 @@ impl Simulation {
                 Some((Part::Swarm, LOCAL_LATENCY))
             }
             Part::Swarm => {
-                let running = self
-                    .controllers
-                    .get(&member)
-                    .and_then(|controller| controller.running.as_ref());
-                let reads_tasks = running.is_some_and(|running| running.reads_tasks);
-                let mut swarm = self.cloud.nodes(&member, at);
+                let reads_tasks = self
+                    .running(member)
+                    .is_some_and(|running| running.reads_tasks);
+                let mut swarm = self.cloud.nodes(member, at);
                 if reads_tasks {
                     self.relist_services();
                 }
@@ -240,32 +228,23 @@ impl Simulation {
                     .iter_mut()
                     .for_each(|swarm| self.scheduler.add_tasks(swarm, reads_tasks));
                 seen.swarm = Some(swarm.map(Arc::new).map_err(EffectError::new));
-                seen.boot_reports = self.cloud.boot_reports(&member, at);
-                self.order_services(&seen);
-                self.falsify_reports(&mut seen);
+                seen.boot_reports = self.cloud.boot_reports(member, at);
+                self.order_services(seen);
+                self.falsify_reports(seen);
                 None
             }
         };
         match next {
             Some((part, latency)) => {
                 let next_at = at + self.random.latency(latency);
-                self.schedule(
-                    next_at,
-                    Task::Observe {
-                        member,
-                        process,
-                        id,
-                        part,
-                        full,
-                        seen,
-                    },
-                );
+                pending.part = part;
+                self.schedule_for(member, process, next_at, ControllerTask::Observe(pending));
             }
             None => self.reply(
-                &member,
+                member,
                 process,
                 LOCAL_LATENCY / 2,
-                Event::Observed(id, seen),
+                Event::Observed(pending.id, pending.seen),
             ),
         }
     }
@@ -296,7 +275,6 @@ impl Simulation {
         started: Now,
     ) -> Result<Arc<Inventory>, EffectError> {
         let ips: Vec<IpAddr> = self
-            .operator
             .wanted
             .members
             .values()
@@ -318,12 +296,10 @@ impl Simulation {
             && let Some(running) = &mut controller.running
         {
             match &event {
-                Event::Observed(_, seen) => {
-                    note_view(running, seen, &self.cluster, &self.operator.wanted)
-                }
+                Event::Observed(_, seen) => note_view(running, seen, &self.cluster, &self.wanted),
                 Event::Committed(..)
                     if controller
-                        .take_fault(|fault| *fault == PendingFault::CrashOnCommit)
+                        .take_fault(|kind| kind == FaultKind::CrashOnCommit)
                         .is_some() =>
                 {
                     return self.crash(member, "after its write of the cluster state");
@@ -332,6 +308,11 @@ impl Simulation {
             }
         }
         self.handle(member, event);
+    }
+
+    /// Returns the last observation of a member's controller.
+    fn view_of(&self, member: &Address) -> View {
+        self.running(member).map(Running::view).unwrap_or_default()
     }
 
     fn start_write(
@@ -343,12 +324,8 @@ impl Simulation {
         state: Box<ClusterState>,
     ) {
         let started_at = self.at;
-        if let Some(controller) = self.controllers.get(member) {
-            let view = controller
-                .running
-                .as_ref()
-                .map(Running::view)
-                .unwrap_or_default();
+        if self.controllers.contains_key(member) {
+            let view = self.view_of(member);
             self.history.note_write(
                 member,
                 state.epoch,
@@ -362,63 +339,50 @@ impl Simulation {
         let at = started_at + self.random.slow_latency(WRITE_LATENCY, SLOWEST_WRITE);
         self.schedule(
             at,
-            Task::Write {
+            Task::Write(PendingWrite {
                 member: member.clone(),
                 process,
                 id,
                 base,
                 state,
                 started_at,
-            },
+            }),
         );
     }
 
     /// Executes a write, even if the controller has ended since.
-    pub(super) fn execute_write(
-        &mut self,
-        member: Address,
-        process: u64,
-        id: EffectId,
-        base: Option<StateVersion>,
-        state: &ClusterState,
-        started_at: Timestamp,
-    ) {
-        let mut result = match base {
-            None => self.cloud.create_state(&member, state, self.at),
-            Some(base) => self.cloud.update_state(&member, base, state, self.at),
+    pub(super) fn execute_write(&mut self, write: PendingWrite) {
+        let PendingWrite { member, state, .. } = &write;
+        let mut result = match write.base {
+            None => self.cloud.create_state(member, state, self.at),
+            Some(base) => self.cloud.update_state(member, base, state, self.at),
         };
         self.track_commits();
-        let controller = self.controllers.get_mut(&member);
+        let controller = self.controllers.get_mut(member);
         if controller.is_some_and(|it| {
-            it.take_fault(|fault| *fault == PendingFault::LoseCommit)
+            it.take_fault(|kind| kind == FaultKind::LoseCommit)
                 .is_some()
         }) {
             self.watch.note_disturbance(self.at);
             result = CommitResult::Unknown("the answer was lost".to_owned());
         }
         let answer_at = match result {
-            CommitResult::Unknown(_) => started_at + WRITE_TIMEOUT,
+            CommitResult::Unknown(_) => write.started_at + WRITE_TIMEOUT,
             CommitResult::Committed(_) | CommitResult::Stale => {
                 self.at + self.random.latency(WRITE_LATENCY)
             }
         };
-        let event = Box::new(Event::Committed(id, result));
-        self.schedule(
+        let event = Box::new(Event::Committed(write.id, result));
+        self.schedule_for(
+            member,
+            write.process,
             answer_at,
-            Task::Receive {
-                member,
-                process,
-                event,
-            },
+            ControllerTask::Receive(event),
         );
     }
 
     fn queue_call(&mut self, member: &Address, process: u64, call: Call) {
-        let Some(running) = self
-            .controllers
-            .get_mut(member)
-            .and_then(|it| it.running.as_mut())
-        else {
+        let Some(running) = self.running_mut(member) else {
             return;
         };
         running.calls.push_back(call);
@@ -430,13 +394,7 @@ impl Simulation {
 
     fn sign_next(&mut self, member: &Address, process: u64) {
         let at = self.at + self.random.slow_latency(SIGN_LATENCY, SLOWEST_SIGN);
-        self.schedule(
-            at,
-            Task::Send {
-                member: member.clone(),
-                process,
-            },
-        );
+        self.schedule_for(member, process, at, ControllerTask::Send);
     }
 
     /// Sends the next request after the final lease check.
@@ -454,11 +412,10 @@ impl Simulation {
             return;
         };
         let id = call.id;
-        let answer = |outcome| Task::Answer {
+        let answer = |outcome| Task::Controller {
             member: member.clone(),
             process,
-            id,
-            outcome,
+            task: ControllerTask::Answer(id, outcome),
         };
         if let Err(refusal) = running.lease_guard.admit(&call, &self.policy, now) {
             return self.schedule(at, answer(Outcome::NotSent(refusal.to_string())));
@@ -495,39 +452,51 @@ impl Simulation {
         let mut lost = None;
         sent.step = self.cloud.next_step(&sent.call.action, at);
         match self.take_send_fault(member, sent.step == CallStep::Create) {
-            Some(PendingFault::FreezeOnSend { duration }) => {
+            Some((FaultKind::FreezeOnSend, duration)) => {
                 self.freeze(member, duration, "between the lease check and the send");
                 arrival += duration;
             }
-            Some(PendingFault::LoseReply) => lost = Some(timeout),
-            Some(PendingFault::DelayCall { duration }) => {
+            Some((FaultKind::LoseReply, _)) => lost = Some(timeout),
+            Some((FaultKind::DelayCall, duration)) => {
                 arrival += match sent.step {
                     CallStep::Whole => duration,
                     _ => duration * NO_EXPIRY_FACTOR,
                 };
                 lost = Some(timeout);
             }
-            Some(PendingFault::LoseCall) => {
+            Some((FaultKind::LoseCall, _)) => {
                 self.watch.note_disturbance(timeout);
                 return self.schedule(
                     timeout,
                     answer(Outcome::Unknown("no answer in time".to_owned())),
                 );
             }
-            Some(PendingFault::CrashOnSend) => self.crash(member, "after it sent a request"),
+            Some((FaultKind::CrashOnSend, _)) => self.crash(member, "after it sent a request"),
             _ => {}
         }
         if lost.is_some() {
             // The controller waits for the answer.
             self.watch.note_disturbance(timeout);
         }
+        self.deliver(arrival, sent, process, lost);
+    }
+
+    /// Lets a request arrive at this time.
+    pub(super) fn deliver(
+        &mut self,
+        at: Timestamp,
+        sent: SentCall,
+        process: u64,
+        timeout: Option<Timestamp>,
+    ) {
         self.requests_in_flight += 1;
+        let sent = Box::new(sent);
         self.schedule(
-            arrival,
+            at,
             Task::Execute {
-                sent: Box::new(sent),
+                sent,
                 process,
-                timeout: lost,
+                timeout,
             },
         );
     }
@@ -541,13 +510,8 @@ impl Simulation {
     fn take_send_fault(&mut self, member: &Address, is_creation: bool) -> Option<PendingFault> {
         // Otherwise no fault would hit the last request of a creation.
         let is_spared = is_creation && self.random.percent(50);
-        let is_send_fault = |fault: &PendingFault| {
-            !is_spared
-                && !matches!(
-                    fault,
-                    PendingFault::CrashOnCommit | PendingFault::LoseCommit
-                )
-        };
+        let is_send_fault =
+            |kind| !is_spared && !matches!(kind, FaultKind::CrashOnCommit | FaultKind::LoseCommit);
         self.controllers.get_mut(member)?.take_fault(is_send_fault)
     }
 
@@ -639,15 +603,12 @@ impl Simulation {
             // The fault that delayed it, or lost its answer, takes effect only now.
             self.watch.note_disturbance(at);
         }
-        let is_waiting = |member| {
-            self.controllers
+        let has_sender = match &from {
+            Sender::Member(member) => self
+                .controllers
                 .get(member)
-                .is_some_and(|controller| controller.process == process)
-        };
-        let has_sender = if let Sender::Member(member) = &from {
-            is_waiting(member)
-        } else {
-            true
+                .is_some_and(|controller| controller.process == process),
+            Sender::Operator => true,
         };
         if lost.is_none() && has_sender && at < sent.at + self.policy.call_timeout {
             if sent.step == CallStep::Create && outcome == Outcome::Done {
@@ -683,14 +644,11 @@ impl Simulation {
             (None, outcome @ Outcome::Unknown(_)) => (sent.at + self.policy.call_timeout, outcome),
             (None, outcome) => (at + self.random.latency(PROVIDER_LATENCY / 2), outcome),
         };
-        self.schedule(
+        self.schedule_for(
+            &member,
+            process,
             answer_at,
-            Task::Answer {
-                member,
-                process,
-                id: sent.call.id,
-                outcome,
-            },
+            ControllerTask::Answer(sent.call.id, outcome),
         );
     }
 
@@ -701,28 +659,17 @@ impl Simulation {
         let Actor::Controller { member, .. } = sent.by.clone() else {
             sent.step = self.cloud.next_step(&sent.call.action, self.at);
             sent.at = at;
-            self.requests_in_flight += 1;
-            let task = Task::Execute {
-                sent: Box::new(sent),
-                process,
-                timeout: None,
-            };
-            return self.schedule(at, task);
+            return self.deliver(at, sent, process, None);
         };
-        let controller = self.controllers.get_mut(&member);
-        if let Some(running) = controller.and_then(|it| it.running.as_mut()) {
+        if let Some(running) = self.running_mut(&member) {
             running.calls.push_front(sent.call);
-            self.schedule(at, Task::Send { member, process });
+            self.schedule_for(&member, process, at, ControllerTask::Send);
         }
     }
 
     /// Gives the result of a request to its controller, which then sends the next one.
     pub(super) fn answer(&mut self, member: &Address, process: u64, id: CallId, outcome: Outcome) {
-        if let Some(running) = self
-            .controllers
-            .get_mut(member)
-            .and_then(|controller| controller.running.as_mut())
-        {
+        if let Some(running) = self.running_mut(member) {
             if running.calls.is_empty() {
                 running.in_flight = running.in_flight.saturating_sub(1);
             } else {

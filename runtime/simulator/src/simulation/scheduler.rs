@@ -9,12 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Amount, Availability, CallError, Constraint, DrainHazard, ErrorClass,
-    NODE_LABELS, Node, NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome,
-    ServiceChange, ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, WaveStage, Workload,
+    Action, Address, Amount, Availability, Constraint, DrainHazard, ErrorClass, NODE_LABELS, Node,
+    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, ServiceChange,
+    ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, WaveStage, Workload,
 };
 use kit_sim::{Sender, SimNode};
 
+use super::hosts::refused;
 use super::{Simulation, Task};
 use crate::history::Event;
 use crate::stack::{ServiceOutage, StackService};
@@ -107,6 +108,8 @@ struct Host {
     is_new_machine: bool,
 }
 
+type HostsById = BTreeMap<NodeId, Host>;
+
 impl Scheduler {
     pub(super) fn new(stack: &[StackService]) -> Self {
         let running = |(index, settings): (usize, &StackService)| RunningService {
@@ -139,26 +142,21 @@ impl Scheduler {
 
     /// Adds the tasks to a list of nodes, if the observer has asked for them.
     pub(super) fn add_tasks(&self, swarm: &mut SwarmView, reads_tasks: bool) {
-        if !self.is_empty() {
-            swarm.set_services(if reads_tasks {
-                Arc::clone(&self.listed)
-            } else {
-                Arc::default()
-            });
-            if !reads_tasks {
-                swarm.workload = Workload::NotRead;
-            }
+        if self.is_empty() {
+            return;
+        }
+        if reads_tasks {
+            swarm.set_services(Arc::clone(&self.listed));
+        } else {
+            swarm.set_services(Arc::default());
+            swarm.workload = Workload::NotRead;
         }
     }
 
     /// Returns a service with a task that starts for the first time.
     pub(super) fn starting_service(&self) -> Option<&str> {
         let starts = |service: &&RunningService| {
-            self.listed.is_empty()
-                || service
-                    .tasks
-                    .iter()
-                    .any(|task| task.state == TaskState::Starting)
+            self.listed.is_empty() || service.tasks_in(TaskState::Starting).next().is_some()
         };
         self.services
             .iter()
@@ -206,24 +204,12 @@ impl Simulation {
         self.deploy(Arc::clone(&self.cluster).stack());
         self.run_until_converged();
         for service in &mut self.scheduler.services {
-            let tasks = count(
-                service
-                    .tasks
-                    .iter()
-                    .filter(|task| task.state == TaskState::Running),
-            );
-            let unplaced_tasks = count(
-                service
-                    .tasks
-                    .iter()
-                    .filter(|task| task.state == TaskState::Unplaced),
-            );
-            let name = service.settings.name.clone();
+            let tasks = count(service.tasks_in(TaskState::Running));
             service.outage = Some(ServiceOutage {
-                service: name,
+                service: service.settings.name.clone(),
                 fewest_tasks: tasks,
                 first_tasks: tasks,
-                unplaced_tasks,
+                unplaced_tasks: count(service.tasks_in(TaskState::Unplaced)),
                 ..ServiceOutage::default()
             });
         }
@@ -315,12 +301,11 @@ impl Simulation {
         let Some(service) =
             services.find(|it| it.settings.name == *service && it.listed.version == *version)
         else {
-            let (code, message) = ("Unknown".to_owned(), "update out of sequence".to_owned());
-            return Some(Outcome::Refused(CallError {
-                class: ErrorClass::NotYet,
-                code,
-                message,
-            }));
+            return Some(refused(
+                ErrorClass::NotYet,
+                "Unknown",
+                "update out of sequence",
+            ));
         };
         service.listed.version += 1;
         match change {
@@ -342,7 +327,7 @@ impl Simulation {
         Some(Outcome::Done)
     }
 
-    fn hosts_of_tasks(&mut self) -> BTreeMap<NodeId, Host> {
+    fn hosts_of_tasks(&mut self) -> HostsById {
         let first = self.cluster.spec();
         let Scheduler {
             offers, services, ..
@@ -403,7 +388,7 @@ impl Simulation {
 
     /// Checks I26 for the nodes that Kit has drained since the last tick. It counts tasks by
     /// itself, without the planner's functions.
-    fn check_budgets(&mut self, hosts: &BTreeMap<NodeId, Host>) {
+    fn check_budgets(&mut self, hosts: &HostsById) {
         let at = self.at;
         let is_voluntary = |address: &Address| {
             let Some(state) = &self.history.state else {
@@ -412,7 +397,7 @@ impl Simulation {
             let is_removed = self
                 .history
                 .spec()
-                .is_some_and(|spec| spec.content_of(address).is_none());
+                .is_some_and(|spec| !spec.contains(address));
             // The drain of a machine that is pending termination only softens what is decided.
             let is_planned = |it: &kit_model::Operation| {
                 let is_change =
@@ -424,11 +409,7 @@ impl Simulation {
                     .wave_of(address)
                     .is_some_and(|wave| wave.stage == Some(WaveStage::Drain))
         };
-        let drained = || {
-            hosts
-                .values()
-                .filter(|host| host.listed.availability == Availability::Drain)
-        };
+        let drained = || hosts.values().filter(|host| host.is_drained());
         let is_new = |host: &&Host| !self.scheduler.drained.contains(&host.listed.id);
         let takes_tasks = |host: &&Host| host.actual.healthy && is_voluntary(&host.actual.address);
         let new: Vec<&Host> = drained().filter(is_new).filter(takes_tasks).collect();
@@ -441,7 +422,6 @@ impl Simulation {
                 .as_ref()
                 .is_some_and(|it| it.contains_key(&host.listed.id))
         };
-        let is_planned = |host: &Host| host.listed.availability == Availability::Drain;
         let is_removed_by_hand = self
             .history
             .tasks
@@ -451,7 +431,7 @@ impl Simulation {
         if is_removed_by_hand
             || hosts
                 .values()
-                .any(|host| is_unnoticed(host) && has_tasks(host) && !is_planned(host))
+                .any(|host| is_unnoticed(host) && has_tasks(host) && !host.is_drained())
         {
             self.scheduler.disturbed_at = Some(at);
         }
@@ -527,17 +507,27 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
 
+impl Host {
+    fn is_drained(&self) -> bool {
+        self.listed.availability == Availability::Drain
+    }
+}
+
 impl SimTask {
     fn is_wanted(&self) -> bool {
         !matches!(self.state, TaskState::Stopping | TaskState::Failed)
     }
 
-    fn host<'a>(&self, hosts: &'a BTreeMap<NodeId, Host>) -> Option<&'a Host> {
+    fn host<'a>(&self, hosts: &'a HostsById) -> Option<&'a Host> {
         hosts.get(self.node.as_ref()?)
     }
 }
 
 impl RunningService {
+    fn tasks_in(&self, state: TaskState) -> impl Iterator<Item = &SimTask> {
+        self.tasks.iter().filter(move |task| task.state == state)
+    }
+
     fn fits(&self, host: &Host) -> bool {
         host.offer.fits[self.index]
     }
@@ -573,20 +563,11 @@ impl RunningService {
 
     /// Checks that a service that starts first loses no task by the drains of `new`, if another
     /// node has long been able to take it.
-    fn check_no_gap(
-        &self,
-        new: &[&Host],
-        hosts: &BTreeMap<NodeId, Host>,
-        at: Timestamp,
-    ) -> Result<(), String> {
+    fn check_no_gap(&self, new: &[&Host], hosts: &HostsById, at: Timestamp) -> Result<(), String> {
         if !self.listed.starts_first() {
             return Ok(());
         }
-        let running = || {
-            self.tasks
-                .iter()
-                .filter(|task| task.state == TaskState::Running)
-        };
+        let running = || self.tasks_in(TaskState::Running);
         let is_stopped = |task: &&SimTask| {
             let is_taken = |host: &Host| new.iter().any(|new| new.listed.id == host.listed.id);
             task.host(hosts).is_some_and(|host| {
@@ -623,31 +604,16 @@ impl RunningService {
     fn take_tasks(
         &mut self,
         new: &[&Host],
-        hosts: &BTreeMap<NodeId, Host>,
+        hosts: &HostsById,
         is_disturbed: bool,
     ) -> Result<(), String> {
-        let is_running = |task: &&SimTask| task.state == TaskState::Running;
-        let running_on = |node: &NodeId| {
-            count(
-                self.tasks
-                    .iter()
-                    .filter(is_running)
-                    .filter(|task| task.node.as_ref() == Some(node)),
-            )
-        };
+        let running = || self.tasks_in(TaskState::Running);
+        let running_on =
+            |node: &NodeId| count(running().filter(|task| task.node.as_ref() == Some(node)));
         // A global service loses nothing by a task that starts on another node.
-        let is_replaced = |task: &SimTask| {
-            self.tasks
-                .iter()
-                .filter(is_running)
-                .any(|other| other.slot == task.slot)
-        };
-        let is_lost = |task: &&SimTask| {
-            task.state == TaskState::Starting
-                && matches!(task.slot, Slot::Replica(_))
-                && !is_replaced(task)
-        };
-        let starting = count(self.tasks.iter().filter(is_lost));
+        let is_replaced = |task: &SimTask| running().any(|other| other.slot == task.slot);
+        let is_lost = |task: &&SimTask| matches!(task.slot, Slot::Replica(_)) && !is_replaced(task);
+        let starting = count(self.tasks_in(TaskState::Starting).filter(is_lost));
         let now_taken: Vec<(NodeId, u32)> = new
             .iter()
             .map(|it| (it.listed.id.clone(), running_on(&it.listed.id)))
@@ -656,12 +622,7 @@ impl RunningService {
             task.host(hosts)
                 .is_some_and(|it| self.taken.contains_key(&it.listed.id))
         };
-        if starting == 0
-            && !self
-                .tasks
-                .iter()
-                .any(|task| task.state == TaskState::Stopping && is_leaving(task))
-        {
+        if starting == 0 && !self.tasks_in(TaskState::Stopping).any(is_leaving) {
             self.taken.clear();
         }
         let earlier = self.taken.len();
@@ -691,15 +652,13 @@ impl RunningService {
     }
 
     /// Lets tasks start, fail and stop.
-    fn advance(&mut self, hosts: &BTreeMap<NodeId, Host>, at: Timestamp) {
+    fn advance(&mut self, hosts: &HostsById, at: Timestamp) {
         self.failures
             .retain(|(_, failed_at)| at < *failed_at + FAULTY_NODE_FOR);
         for index in 0..self.tasks.len() {
             let task = &self.tasks[index];
             let host = task.host(hosts);
-            let is_evicted = host.is_some_and(|it| {
-                it.listed.availability == Availability::Drain || self.is_rejected(it)
-            });
+            let is_evicted = host.is_some_and(|it| it.is_drained() || self.is_rejected(it));
             let answers = host.is_some_and(|host| host.actual.healthy);
             let fails =
                 self.settings.fails_on_new_machines && host.is_some_and(|host| host.is_new_machine);
@@ -753,12 +712,7 @@ impl RunningService {
     }
 
     /// Gives each slot without a task a new one. `load` is the number of tasks on each node.
-    fn add_tasks(
-        &mut self,
-        hosts: &BTreeMap<NodeId, Host>,
-        load: &mut BTreeMap<NodeId, u32>,
-        at: Timestamp,
-    ) {
+    fn add_tasks(&mut self, hosts: &HostsById, load: &mut BTreeMap<NodeId, u32>, at: Timestamp) {
         let candidates: Vec<&NodeId> = hosts
             .values()
             .filter(|it| self.accepts(it))
@@ -847,11 +801,9 @@ impl RunningService {
     }
 
     /// Records how many tasks really serve.
-    fn measure(&mut self, hosts: &BTreeMap<NodeId, Host>, at: Timestamp) {
-        let serves = |task: &&SimTask| {
-            task.state == TaskState::Running && task.host(hosts).is_some_and(|it| it.actual.runs)
-        };
-        let serving = count(self.tasks.iter().filter(serves));
+    fn measure(&mut self, hosts: &HostsById, at: Timestamp) {
+        let serves = |task: &&SimTask| task.host(hosts).is_some_and(|it| it.actual.runs);
+        let serving = count(self.tasks_in(TaskState::Running).filter(serves));
         let Some(outage) = self.outage.as_mut().filter(|outage| outage.first_tasks > 0) else {
             return;
         };
@@ -867,7 +819,7 @@ impl RunningService {
     }
 
     /// Returns the service as Kit reads it from Docker.
-    fn list(&self, hosts: &BTreeMap<NodeId, Host>) -> SwarmService {
+    fn list(&self, hosts: &HostsById) -> SwarmService {
         let settings = &self.settings;
         let listed = |task: &SimTask| {
             let error = match task.state {

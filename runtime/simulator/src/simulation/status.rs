@@ -110,7 +110,7 @@ impl Simulation {
         outlook(
             self.cloud.leader().is_some(),
             &reports,
-            Some(&*self.operator.wanted).zip(inventory),
+            Some(&*self.wanted).zip(inventory),
         )
     }
 
@@ -222,11 +222,10 @@ impl Simulation {
         let addresses = spec.groups.values().flat_map(|group| group.addresses());
         let unhealthy =
             addresses.filter(|address| !(self.is_ready(address) && self.is_up_to_date(address)));
-        let since = |address: Address| {
-            let since = before.get(&address).copied().unwrap_or(self.at);
-            (address, since)
-        };
-        let unhealthy: BTreeMap<Address, Timestamp> = unhealthy.map(since).collect();
+        let since = |address: &Address| before.get(address).copied().unwrap_or(self.at);
+        let unhealthy: BTreeMap<Address, Timestamp> = unhealthy
+            .map(|address| (address.clone(), since(&address)))
+            .collect();
         let longest = unhealthy.iter().min_by_key(|(_, since)| **since);
         let what = longest
             .filter(|(_, since)| **since + MAX_UNNOTICED < self.at)
@@ -249,12 +248,7 @@ impl Simulation {
     /// True if the last observation on the Swarm leader makes the status Healthy.
     fn looks_healthy(&self) -> bool {
         let differences = || {
-            let view = self
-                .controllers
-                .get(&self.cloud.leader()?)?
-                .running
-                .as_ref()?
-                .view();
+            let view = self.running(&self.cloud.leader()?)?.view();
             let inventory = view.inventory.as_deref().filter(|_| !view.listing_failed)?;
             Some(drift(
                 self.history.spec()?,
@@ -269,7 +263,7 @@ impl Simulation {
     /// True if a member or slot has a running machine, and its node or service answers. It may be
     /// drained.
     fn is_ready(&self, address: &Address) -> bool {
-        let Some(group) = self.operator.wanted.group_of(address) else {
+        let Some(group) = self.wanted.group_of(address) else {
             return true;
         };
         let mut running = self
@@ -279,14 +273,10 @@ impl Simulation {
         running.any(|machine| match group.role {
             Role::Plain => true,
             Role::Stateful => self.cloud.service_of(address).is_some(),
-            Role::Worker => self
+            Role::Worker | Role::Manager => self
                 .cloud
-                .node_on(&machine.id)
-                .is_some_and(|node| node.healthy),
-            Role::Manager => self
-                .cloud
-                .node_on(&machine.id)
-                .is_some_and(|node| node.healthy && node.votes),
+                .node_of_machine(machine)
+                .is_some_and(|node| node.healthy && (node.votes || group.role == Role::Worker)),
         })
     }
 }

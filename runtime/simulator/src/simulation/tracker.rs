@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, Call, ControllerIdentity, Event, MachineId, MachineState,
-    NodeId, Outcome, Role, Spec, Timestamp, VolumeId,
+    NodeId, Outcome, Role, Timestamp, VolumeId,
 };
 use kit_planner::Reconciler;
 use kit_sim::{SimMachine, SimNode};
 
 use super::controller::{Clocks, Controller, Running};
-use super::{Simulation, Task};
+use super::{ControllerTask, Simulation};
 use crate::fault::Fault;
 use crate::history::{self, Disruption, Repeat, Span};
 use crate::run::{Recovery, Run, TimelineActor, Totals};
@@ -61,7 +61,7 @@ pub(super) struct Tracker {
 }
 
 /// Member with a fault.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct FaultedMember {
     faulted_at: Timestamp,
     healthy_at: Option<Timestamp>,
@@ -93,10 +93,8 @@ impl Tracker {
             .entry(target.clone())
             .or_insert_with(|| FaultedMember {
                 faulted_at: at,
-                healthy_at: None,
                 before,
-                after: Identity::default(),
-                was_unhealthy: false,
+                ..FaultedMember::default()
             });
     }
 
@@ -194,26 +192,19 @@ impl Simulation {
                 drift_ppm,
                 wall_skew_ms: error(MAX_SKEW_MS),
             };
-            let (running, frozen_until, pending_faults) = (None, Timestamp::ZERO, Vec::new());
             let controller = Controller {
                 machine,
                 boot,
                 boot_id,
                 clocks,
                 process,
-                running,
-                frozen_until,
-                pending_faults,
+                running: None,
+                frozen_until: Timestamp::ZERO,
+                pending_faults: Vec::new(),
             };
             self.controllers.insert(member.clone(), controller);
             let start = self.at + self.random.latency(START_TIME);
-            self.schedule(
-                start,
-                Task::StartController {
-                    member: member.clone(),
-                    process,
-                },
-            );
+            self.schedule_for(member, process, start, ControllerTask::Start);
         }
     }
 
@@ -222,11 +213,10 @@ impl Simulation {
         let Some(controller) = self.controllers.get_mut(member) else {
             return;
         };
-        let uid = Some(self.uid.clone());
         let identity = ControllerIdentity {
             member: member.clone(),
             boot_id: controller.boot_id.clone(),
-            uid,
+            uid: Some(self.uid.clone()),
         };
         let now = controller.clocks.now(self.at);
         let mut reconciler = Reconciler::new(identity, self.policy.clone());
@@ -294,7 +284,7 @@ impl Simulation {
                 history
                     .specs
                     .values()
-                    .any(|spec| spec.content_of(&voter.address).is_none())
+                    .any(|spec| !spec.contains(&voter.address))
             };
             let is_untagged = |voter: &SimNode| {
                 cloud
@@ -344,11 +334,9 @@ impl Simulation {
         let spec = self.history.spec().cloned();
         let state = self.history.state.as_deref();
         self.history.disruptions.retain(|member, disruption| {
-            let is_manager = |spec: &Spec| {
-                spec.manager_group()
-                    .is_some_and(|group| group.members.contains(member))
-            };
-            let is_removed = spec.as_deref().is_some_and(|spec| !is_manager(spec));
+            let is_removed = spec
+                .as_ref()
+                .is_some_and(|spec| !spec.managers().contains(member));
             if is_removed && !voters.iter().any(|voter| voter.address == *member) {
                 return false;
             }
@@ -462,14 +450,12 @@ impl Simulation {
     /// Records if a member serves: then its machine did not fail, and earlier requests had an
     /// effect.
     fn note_service(&mut self, address: &Address, serves: bool) {
-        if !serves
-            && self.history.creations.contains_key(address)
-            && self.has_ready_successor(address)
+        if serves
+            || (self.history.creations.contains_key(address) && self.has_ready_successor(address))
         {
             self.history.creations.remove(address);
         }
         if serves {
-            self.history.creations.remove(address);
             if self
                 .history
                 .repeats
@@ -552,7 +538,7 @@ impl Simulation {
                 .next()
                 .map(|volume| volume.id.clone()),
             node: machine
-                .and_then(|machine| self.cloud.node_on(&machine.id))
+                .and_then(|machine| self.cloud.node_of_machine(machine))
                 .map(|node| node.id),
             machine: machine.map(|machine| machine.id.clone()),
         }
@@ -564,7 +550,7 @@ impl Simulation {
     }
 
     pub(super) fn is_up_to_date(&self, address: &Address) -> bool {
-        let wanted = self.operator.wanted.content_of(address);
+        let wanted = self.wanted.content_of(address);
         self.cloud
             .live_machines_at(address)
             .any(|machine| Some(&machine.ownership.content) == wanted)
@@ -572,7 +558,7 @@ impl Simulation {
 
     /// True if a member or slot has one machine, with its IP address, its volume and a ready node.
     pub(super) fn serves(&self, address: &Address) -> bool {
-        let spec = &self.operator.wanted;
+        let spec = &self.wanted;
         let mut live = self.cloud.live_machines_at(address);
         let (Some(machine), None) = (live.next(), live.next()) else {
             return false;
@@ -580,7 +566,7 @@ impl Simulation {
         let Some(group) = spec.group_of(address) else {
             return false;
         };
-        let ip = spec.members.get(address).and_then(|member| member.ip);
+        let ip = spec.ip_of(address);
         if machine.state != MachineState::Running
             || (ip.is_some() && ip != machine.ip)
             || (spec.has_volume(address) && !self.cloud.has_own_volume(machine))
@@ -622,7 +608,7 @@ impl Simulation {
             text.push_str(&format!("; {address}: {}", blocked.reason));
         }
         let start = super::settings_of(&self.cluster).pending_time;
-        let groups = self.operator.wanted.groups.values();
+        let groups = self.wanted.groups.values();
         for group in groups.filter(|group| self.policy.start_timeout(group) <= start) {
             let start = kit_graph::format_duration(start);
             text.push_str(&format!(
@@ -637,7 +623,7 @@ impl Simulation {
         if !self.operator.is_done() {
             return Some("the operator is busy".to_owned());
         }
-        let wanted = &self.operator.wanted;
+        let wanted = &self.wanted;
         let Some(state) = self.history.state.as_deref() else {
             return Some("no cluster state exists".to_owned());
         };

@@ -2,7 +2,7 @@
 //! if it is new and blank, and then returns as the node on the disk, initializes the Swarm (first
 //! manager only), or joins with a ticket.
 
-use kit_model::{BootReport, NewNodeReason, NodeRole};
+use kit_model::{BootReport, MachineState, NewNodeReason};
 
 use super::{SimCloud, Timer};
 use crate::records::{DiskSwarm, Engine, Key};
@@ -20,21 +20,17 @@ impl SimCloud {
         let boots = machine.boots;
         machine.island_since = machine.island_since.min(now);
         if !machine.boot.has_volume || self.attached_volume(key).is_some() {
-            let boot = self.jitter(self.settings.boot_time);
-            self.schedule(boot, Timer::MachineBooted(key, boots));
+            self.schedule_with_jitter(self.settings.boot_time, Timer::MachineBooted(key, boots));
         }
     }
 
     /// Continues the boot of a machine that waits for a volume, after the volume was attached.
     pub(super) fn volume_arrived(&mut self, key: Key) {
         let waits = self.machines.get(&key).filter(|machine| {
-            machine.state == kit_model::MachineState::Running
-                && !machine.booted
-                && machine.boot.has_volume
+            machine.state == MachineState::Running && !machine.booted && machine.boot.has_volume
         });
         if let Some(boots) = waits.map(|machine| machine.boots) {
-            let boot = self.jitter(self.settings.boot_time);
-            self.schedule(boot, Timer::MachineBooted(key, boots));
+            self.schedule_with_jitter(self.settings.boot_time, Timer::MachineBooted(key, boots));
         }
     }
 
@@ -42,10 +38,7 @@ impl SimCloud {
         let Some(machine) = self.machines.get_mut(&key) else {
             return;
         };
-        if machine.state != kit_model::MachineState::Running
-            || machine.boots != boots
-            || machine.booted
-        {
+        if machine.state != MachineState::Running || machine.boots != boots || machine.booted {
             return;
         }
         // The volume was detached again, so the machine continues to wait.
@@ -63,6 +56,7 @@ impl SimCloud {
             Engine::Up
         };
         machine.finding = Some(finding.clone());
+        let is_seed = machine.boot.seed;
         if finding != BootReport::CanRejoin {
             self.forget_node(key);
         }
@@ -72,11 +66,7 @@ impl SimCloud {
             (BootReport::NewNode(_), _) if joins => {
                 // The real first manager knows a Swarm only from its disk, so it initializes a new
                 // one. `init_swarm` records if that was wrong.
-                if self
-                    .machines
-                    .get(&key)
-                    .is_some_and(|machine| machine.boot.seed)
-                {
+                if is_seed {
                     self.init_swarm(key);
                 } else {
                     self.wait_to_join(key);
@@ -90,6 +80,7 @@ impl SimCloud {
     /// Checks the disk, and formats it if it is blank, new and belongs to this machine.
     fn classify(&mut self, key: Key) -> (BootReport, Option<DiskSwarm>) {
         let new_node = |reason| (BootReport::NewNode(reason), None);
+        let refused = |why| (BootReport::Refused(why), None);
         let Some(machine) = self.machines.get(&key) else {
             return new_node(NewNodeReason::NoState);
         };
@@ -99,26 +90,20 @@ impl SimCloud {
                 .attached_volume(key)
                 .and_then(|volume| self.volumes.get_mut(&volume));
             let Some(volume) = attached_volume else {
-                return (
-                    BootReport::Refused("the volume is not attached".to_owned()),
-                    None,
-                );
+                return refused("the volume is not attached".to_owned());
             };
             if volume.ownership.uid != boot.uid || volume.ownership.address != boot.address {
                 let why = format!(
                     "volume {} belongs to {}, not to {}",
                     volume.id, volume.ownership.address, boot.address
                 );
-                return (BootReport::Refused(why), None);
+                return refused(why);
             }
             if volume.retired {
-                return (
-                    BootReport::Refused(format!(
-                        "volume {} is retired and cannot be used again",
-                        volume.id
-                    )),
-                    None,
-                );
+                return refused(format!(
+                    "volume {} is retired and cannot be used again",
+                    volume.id
+                ));
             }
             if !volume.disk.formatted {
                 // A blank volume that contained a node's state before means data loss, so it is not
@@ -129,7 +114,7 @@ impl SimCloud {
                         "volume {} is blank, but contained the state of a node before",
                         volume.id
                     );
-                    return (BootReport::Refused(why), None);
+                    return refused(why);
                 }
                 volume.disk.formatted = true;
             }
@@ -152,10 +137,7 @@ impl SimCloud {
         } else {
             machine.root.clone()
         };
-        let Some(disk) = disk else {
-            return new_node(NewNodeReason::NoState);
-        };
-        let Some(swarm) = &self.swarm else {
+        let (Some(disk), Some(swarm)) = (disk, &self.swarm) else {
             return new_node(NewNodeReason::NoState);
         };
         if disk.expired {
@@ -181,12 +163,9 @@ impl SimCloud {
             return false;
         }
         !machine.boot.has_volume
-            || self
-                .attached_volume(key)
-                .and_then(|volume| self.volumes.get(&volume))
-                .is_some_and(|volume| {
-                    (!volume.formed || machine.boot.new_node) && volume.disk.formatted
-                })
+            || self.volume_on(key).is_some_and(|volume| {
+                (!volume.formed || machine.boot.new_node) && volume.disk.formatted
+            })
     }
 
     /// Writes or erases the Swarm state on the machine's volume or root disk.
@@ -210,13 +189,5 @@ impl SimCloud {
             machine.root = state;
         }
         self.touch();
-    }
-
-    /// Returns the role in the boot document.
-    pub(crate) fn wanted_role(&self, key: Key) -> NodeRole {
-        match self.machines.get(&key) {
-            Some(machine) if machine.boot.manager => NodeRole::Manager,
-            _ => NodeRole::Worker,
-        }
     }
 }

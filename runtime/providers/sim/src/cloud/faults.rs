@@ -1,6 +1,5 @@
 //! Fault injection: faults of machines and of the cloud, and their repair.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -85,18 +84,17 @@ pub(super) struct CloudFaults {
 }
 
 /// Failed fault injection.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{why}")]
 pub struct CloudFaultError {
     pub why: String,
 }
 
-impl fmt::Display for CloudFaultError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.why)
+fn start_docker(machine: &mut SimMachine) {
+    if machine.may_run_engine() {
+        machine.engine = Engine::Up;
     }
 }
-
-impl std::error::Error for CloudFaultError {}
 
 fn cannot(why: String) -> CloudFaultError {
     CloudFaultError { why }
@@ -120,29 +118,17 @@ impl SimCloud {
                 let key = oldest
                     .and_then(|it| crate::records::machine_key(&it.id))
                     .map_or_else(|| self.machine_at(address), Ok)?;
-                if self
-                    .machines
-                    .get(&key)
-                    .is_some_and(|machine| machine.state != MachineState::ShuttingDown)
-                {
+                if self.state_of(key) != Some(MachineState::ShuttingDown) {
                     self.terminate_machine(key);
                 }
             }
-            CloudFault::Stop(address) => {
-                let key = self.in_state(address, MachineState::Running)?;
-                self.stop_machine(key);
-            }
+            CloudFault::Stop(address) => self.stop_machine(self.running_at(address)?),
             CloudFault::Start(address) => {
-                let key = self.in_state(address, MachineState::Stopped)?;
-                self.start_machine(key);
+                self.start_machine(self.in_state(address, MachineState::Stopped)?)
             }
-            CloudFault::Reboot(address) => {
-                let key = self.in_state(address, MachineState::Running)?;
-                self.reboot_machine(key);
-            }
+            CloudFault::Reboot(address) => self.reboot_machine(self.running_at(address)?),
             CloudFault::Freeze(address) => {
-                let key = self.in_state(address, MachineState::Running)?;
-                self.with_machine(key, |machine| machine.frozen = true);
+                self.with_machine(self.running_at(address)?, |machine| machine.frozen = true);
             }
             CloudFault::Thaw(address) => {
                 let key = self.machine_at(address)?;
@@ -157,10 +143,7 @@ impl SimCloud {
                 let key = self.machine_at(address)?;
                 self.move_to_island(key, key.max(1), true);
             }
-            CloudFault::Mend(address) => {
-                let key = self.machine_at(address)?;
-                self.mend(key);
-            }
+            CloudFault::Mend(address) => self.mend(self.machine_at(address)?),
             CloudFault::MendAll => {
                 let keys: Vec<Key> = self
                     .machines
@@ -173,7 +156,14 @@ impl SimCloud {
             CloudFault::WipeDisk(address) => self.wipe_disk(address)?,
             CloudFault::LoseVolume(address) => self.lose_volume(address)?,
             CloudFault::ExpireCertificate(address) => {
-                self.with_disk(address, |disk| disk.expired = true)?;
+                let disk =
+                    self.swarm_state(self.volume_of_member(address), self.machine_of(address));
+                let missing = || {
+                    cannot(format!(
+                        "the disk of {address} does not contain Swarm state"
+                    ))
+                };
+                disk.ok_or_else(missing)?.expired = true;
                 // The other nodes reject it immediately.
                 if let Some(key) = self.machine_of(address) {
                     self.with_machine(key, |machine| machine.broken = Some(EXPIRED.to_owned()));
@@ -181,8 +171,8 @@ impl SimCloud {
             }
             CloudFault::RotateCa => self.rotate_ca(),
             CloudFault::RejoinWiped(address) => {
-                let key = self.in_state(address, MachineState::Running)?;
-                self.rejoin_wiped(key).map_err(cannot)?;
+                self.rejoin_wiped(self.running_at(address)?)
+                    .map_err(cannot)?;
             }
             CloudFault::Impersonate(address) => self.impersonate(address)?,
             CloudFault::ByHand(address, change) => {
@@ -191,16 +181,12 @@ impl SimCloud {
                 self.change_by_hand(key, *change).ok_or_else(refused)?;
             }
             CloudFault::FailDocker(address) => {
-                let key = self.in_state(address, MachineState::Running)?;
-                self.with_machine(key, |machine| machine.engine = Engine::Dead);
+                self.with_machine(self.running_at(address)?, |machine| {
+                    machine.engine = Engine::Dead
+                });
             }
             CloudFault::StartDocker(address) => {
-                let key = self.in_state(address, MachineState::Running)?;
-                self.with_machine(key, |machine| {
-                    if machine.may_run_engine() {
-                        machine.engine = Engine::Up;
-                    }
-                });
+                self.with_machine(self.running_at(address)?, start_docker);
             }
             CloudFault::UnmanagedResource(ip) => {
                 if self.ips.contains_key(ip) {
@@ -235,12 +221,7 @@ impl SimCloud {
     /// # Errors
     /// When the machine does not run.
     pub fn stop_engine(&mut self, via: &Address, now: Timestamp) -> Result<(), String> {
-        self.advance(now);
-        let Some(key) = self.machine_of(via).filter(|_| self.machine_runs(via)) else {
-            return Err(format!("the machine of {via} is not running"));
-        };
-        self.with_machine(key, |machine| machine.engine = Engine::Dead);
-        Ok(())
+        self.change_engine(via, now, |machine| machine.engine = Engine::Dead)
     }
 
     /// Starts Docker on `via`, as the machine's supervisor does. No effect if it runs.
@@ -248,15 +229,20 @@ impl SimCloud {
     /// # Errors
     /// When the machine does not run.
     pub fn start_engine(&mut self, via: &Address, now: Timestamp) -> Result<(), String> {
+        self.change_engine(via, now, start_docker)
+    }
+
+    fn change_engine(
+        &mut self,
+        via: &Address,
+        now: Timestamp,
+        change: fn(&mut SimMachine),
+    ) -> Result<(), String> {
         self.advance(now);
         let Some(key) = self.machine_of(via).filter(|_| self.machine_runs(via)) else {
             return Err(format!("the machine of {via} is not running"));
         };
-        self.with_machine(key, |machine| {
-            if machine.may_run_engine() {
-                machine.engine = Engine::Up;
-            }
-        });
+        self.with_machine(key, change);
         Ok(())
     }
 
@@ -290,13 +276,16 @@ impl SimCloud {
             .ok_or_else(|| cannot(format!("{address} has no running or stopped machine")))
     }
 
+    fn running_at(&self, address: &Address) -> Result<Key, CloudFaultError> {
+        self.in_state(address, MachineState::Running)
+    }
+
     fn in_state(&self, address: &Address, state: MachineState) -> Result<Key, CloudFaultError> {
         let key = self.machine_at(address)?;
-        match self.machines.get(&key) {
-            Some(machine) if machine.state == state => Ok(key),
-            Some(machine) => Err(cannot(format!(
-                "the machine of {address} is in state {:?}",
-                machine.state
+        match self.state_of(key) {
+            Some(actual) if actual == state => Ok(key),
+            Some(actual) => Err(cannot(format!(
+                "the machine of {address} is in state {actual:?}"
             ))),
             None => Err(cannot(format!("{address} has no machine"))),
         }
@@ -353,41 +342,20 @@ impl SimCloud {
             .map(|(key, _)| *key)
     }
 
-    fn with_disk(
-        &mut self,
-        address: &Address,
-        change: impl FnOnce(&mut DiskSwarm),
-    ) -> Result<(), CloudFaultError> {
-        let volume = self.volume_of_member(address);
-        let machine = self.machine_of(address);
-        let disk = match volume {
-            Some(volume) => self
-                .volumes
-                .get_mut(&volume)
-                .and_then(|volume| volume.disk.swarm.as_mut()),
-            None => machine
-                .and_then(|key| self.machines.get_mut(&key))
-                .and_then(|machine| machine.root.as_mut()),
-        };
-        let disk = disk.ok_or_else(|| {
-            cannot(format!(
-                "the disk of {address} does not contain Swarm state"
-            ))
-        })?;
-        change(disk);
-        Ok(())
+    /// Returns the Swarm state on a volume, or without one on the root disk of a machine.
+    fn swarm_state(&mut self, volume: Option<Key>, machine: Option<Key>) -> Option<&mut DiskSwarm> {
+        match volume {
+            Some(volume) => self.volumes.get_mut(&volume)?.disk.swarm.as_mut(),
+            None => self.machines.get_mut(&machine?)?.root.as_mut(),
+        }
     }
 
     fn lose_volume(&mut self, address: &Address) -> Result<(), CloudFaultError> {
         let volume = self
             .volume_of_member(address)
             .ok_or_else(|| cannot(format!("{address} has no volume")))?;
-        let holder = match self.volumes.get(&volume).map(|volume| volume.state) {
-            Some(SimVolumeState::Attached(machine)) => Some(machine),
-            _ => None,
-        };
-        self.volumes.remove(&volume);
-        if let Some(machine) = holder {
+        let lost = self.volumes.remove(&volume);
+        if let Some(SimVolumeState::Attached(machine)) = lost.map(|volume| volume.state) {
             self.with_machine(machine, |machine| {
                 machine.broken = Some("its volume was deleted".to_owned());
                 machine.engine = Engine::Dead;
@@ -413,13 +381,9 @@ impl SimCloud {
                 .get(&key)
                 .is_some_and(|machine| machine.boot.has_volume);
             let disk = if has_volume {
-                self.attached_volume(key)
-                    .and_then(|volume| self.volumes.get_mut(&volume))
-                    .and_then(|volume| volume.disk.swarm.as_mut())
+                self.swarm_state(self.attached_volume(key), None)
             } else {
-                self.machines
-                    .get_mut(&key)
-                    .and_then(|machine| machine.root.as_mut())
+                self.swarm_state(None, Some(key))
             };
             if let Some(disk) = disk {
                 disk.ca = ca;

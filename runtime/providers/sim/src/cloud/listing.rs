@@ -1,7 +1,7 @@
 //! Listings: all resources with a cluster's tags, possibly delayed, and unmanaged resources at its
 //! IP addresses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -20,10 +20,6 @@ use crate::records::{
 
 /// Share of resources missing in an incomplete listing, in percent.
 const MISSING_PERCENT: u64 = 40;
-
-fn failed(code: &str, message: impl Into<String>) -> ProviderError {
-    ProviderError::new(code, message)
-}
 
 impl SimCloud {
     /// Returns the claim on the cluster name `cluster`, if any.
@@ -68,7 +64,7 @@ impl SimCloud {
                 self.touch();
                 Ok(())
             }
-            Some(cluster_claim) => Err(failed(
+            Some(cluster_claim) => Err(ProviderError::new(
                 "AnchorConflict",
                 format!("cluster name {cluster} is claimed by {}", cluster_claim.uid),
             )),
@@ -92,7 +88,10 @@ impl SimCloud {
         self.check_reachable(from)?;
         let now = self.now;
         if now < self.faults.throttled_until {
-            return Err(failed("RequestLimitExceeded", "too many requests"));
+            return Err(ProviderError::new(
+                "RequestLimitExceeded",
+                "too many requests",
+            ));
         }
         let complete = self.faults.partial_listings == 0;
         let mut draws = 0;
@@ -102,7 +101,8 @@ impl SimCloud {
             self.touch();
         }
         let is_listed = |key: Key| complete || mix(key ^ draws) % 100 >= MISSING_PERCENT;
-        let lag = |key: Key, since: Timestamp| self.lags(key, since);
+        // True if a change at `since` is not visible in listings yet.
+        let lag = |key: Key, since: Timestamp| now < self.visible_at(key, since);
         let listed_machines = self
             .machines
             .iter()
@@ -146,17 +146,11 @@ impl SimCloud {
             resources,
             unmanaged: unmanaged.collect(),
             complete,
-            unclear: Vec::new(),
             strong: self.settings.strong_listings,
             creates_in_steps: self.settings.creates_in_steps,
-            self_reported: false,
-            ending: BTreeSet::new(),
-            load_balancers: BTreeMap::new(),
             snapshots: self.last_snapshots(uid, at),
-            problems: BTreeMap::new(),
-            busy: BTreeMap::new(),
-            details: BTreeMap::new(),
             at,
+            ..Inventory::default()
         })
     }
 
@@ -211,10 +205,9 @@ impl SimCloud {
             .volumes
             .values()
             .filter(|volume| volume.ownership.uid == *uid);
-        let mut last = BTreeMap::new();
-        last.extend(
-            volumes.map(|volume| (volume.id.clone(), self.wall_time(volume.created_at, at))),
-        );
+        let mut last: BTreeMap<_, _> = volumes
+            .map(|volume| (volume.id.clone(), self.wall_time(volume.created_at, at)))
+            .collect();
         for snapshot in self.snapshots.values() {
             if let Some(newest) = last.get_mut(&snapshot.volume) {
                 *newest = self.wall_time(snapshot.at, at).max(*newest);
@@ -232,44 +225,32 @@ impl SimCloud {
     /// on them.
     #[must_use]
     pub fn details(&self, uid: &ClusterUid, at: Now) -> BTreeMap<String, Details> {
-        let created = |created_at: Timestamp| Some(self.wall_time(created_at, at));
-        let machines = self
-            .machines
-            .values()
-            .filter(|machine| machine.ownership.uid == *uid)
-            .map(|machine| {
-                let (type_name, created_at) =
-                    (machine.type_name.clone(), created(machine.created_at));
-                (
-                    machine.id.to_string(),
-                    Details {
-                        type_name,
-                        created_at,
-                        ..Details::default()
-                    },
-                )
-            });
-        let volumes = self
-            .volumes
-            .values()
-            .filter(|volume| volume.ownership.uid == *uid)
-            .map(|volume| {
-                let (size, created_at) = (volume.size.clone(), created(volume.created_at));
-                (
-                    volume.id.to_string(),
-                    Details {
-                        size,
-                        created_at,
-                        ..Details::default()
-                    },
-                )
-            });
-        machines.chain(volumes).collect()
-    }
-
-    /// Returns true if a change at `since` is not visible in listings yet.
-    fn lags(&self, key: Key, since: Timestamp) -> bool {
-        self.now < self.visible_at(key, since)
+        let created = |time| Details {
+            created_at: Some(self.wall_time(time, at)),
+            ..Details::default()
+        };
+        let mut details = BTreeMap::new();
+        for machine in self.machines().filter(|it| it.ownership.uid == *uid) {
+            let type_name = machine.type_name.clone();
+            details.insert(
+                machine.id.to_string(),
+                Details {
+                    type_name,
+                    ..created(machine.created_at)
+                },
+            );
+        }
+        for volume in self.volumes().filter(|it| it.ownership.uid == *uid) {
+            let size = volume.size.clone();
+            details.insert(
+                volume.id.to_string(),
+                Details {
+                    size,
+                    ..created(volume.created_at)
+                },
+            );
+        }
+        details
     }
 
     /// Returns the time from which listings show a change at `since`.
@@ -322,15 +303,12 @@ impl SimCloud {
         let Sender::Member(member) = sender else {
             return Ok(());
         };
-        let why = match self
-            .machine_of(member)
-            .and_then(|key| self.machines.get(&key))
-        {
+        let why = match self.newest_machine(member) {
             Some(machine) if machine.runs() && !machine.cloud_cut => return Ok(()),
             Some(machine) if machine.runs() => format!("{member} cannot reach the cloud"),
             _ => format!("the machine of {member} is not running"),
         };
-        Err(failed("EndpointUnreachable", why))
+        Err(ProviderError::new("EndpointUnreachable", why))
     }
 
     /// Removes a resource.
@@ -340,7 +318,7 @@ impl SimCloud {
     pub fn remove_resource(
         &mut self,
         uid: &ClusterUid,
-        address: &kit_model::Address,
+        address: &Address,
         now: Timestamp,
     ) -> Result<(), ProviderError> {
         self.advance(now);
@@ -356,7 +334,7 @@ impl SimCloud {
             .values()
             .any(|machine| machine.ownership.uid == *uid && !machine.state.is_terminal())
         {
-            return Err(failed(
+            return Err(ProviderError::new(
                 "DependencyViolation",
                 format!("{address} is still used by machines"),
             ));
@@ -377,27 +355,17 @@ impl SimCloud {
         now: Timestamp,
     ) -> Result<(), ProviderError> {
         self.advance(now);
-        let found = volume_key(volume).filter(|key| {
-            self.volumes
-                .get(key)
-                .is_some_and(|stored| stored.ownership.uid == *uid)
-        });
-        let Some(key) = found else {
-            return Err(failed(
+        let found = volume_key(volume).zip(self.volume(volume));
+        let Some((key, found)) = found.filter(|(_, found)| found.ownership.uid == *uid) else {
+            return Err(ProviderError::new(
                 "InvalidVolume.NotFound",
                 format!("volume {volume} does not exist in this cluster"),
             ));
         };
-        if let Some(holder) = self
-            .volumes
-            .get(&key)
-            .and_then(|stored| stored.state.holder())
-            && self
-                .machines
-                .get(&holder)
-                .is_some_and(|machine| !machine.state.is_terminal())
+        if let Some(holder) = found.state.holder()
+            && self.is_live(holder)
         {
-            return Err(failed(
+            return Err(ProviderError::new(
                 "VolumeInUse",
                 format!("volume {volume} is attached to {}", machine_id(holder)),
             ));

@@ -15,11 +15,27 @@ impl SimCloud {
     /// Returns the newest machine of `member` that is not terminated.
     pub(crate) fn machine_of(&self, member: &Address) -> Option<Key> {
         let keys = self.by_address.get(member)?;
-        keys.iter().rev().copied().find(|key| {
-            self.machines
-                .get(key)
-                .is_some_and(|machine| !machine.state.is_terminal())
-        })
+        keys.iter().copied().rfind(|key| self.is_live(*key))
+    }
+
+    /// Returns the record of [`Self::machine_of`].
+    pub(crate) fn newest_machine(&self, member: &Address) -> Option<&SimMachine> {
+        self.machines.get(&self.machine_of(member)?)
+    }
+
+    pub(super) fn state_of(&self, key: Key) -> Option<MachineState> {
+        Some(self.machines.get(&key)?.state)
+    }
+
+    pub(super) fn is_live(&self, key: Key) -> bool {
+        self.state_of(key).is_some_and(|state| !state.is_terminal())
+    }
+
+    /// Returns a machine if Docker answers on it.
+    pub(crate) fn machine_with_engine(&self, key: Key) -> Option<&SimMachine> {
+        self.machines
+            .get(&key)
+            .filter(|machine| machine.engine_runs())
     }
 
     pub(super) fn add_machine(
@@ -75,27 +91,21 @@ impl SimCloud {
         if let Some(ip) = ip {
             self.ips.insert(ip, IpHolder::Machine(key));
         }
-        let pending = self.jitter(self.settings.pending_time);
-        self.schedule(pending, Timer::MachineRuns(key));
+        self.schedule_with_jitter(self.settings.pending_time, Timer::MachineRuns(key));
         key
     }
 
     pub(super) fn set_state(&mut self, key: Key, state: MachineState) {
-        let now = self.now;
         if let Some(machine) = self.machines.get_mut(&key) {
             machine.before = Some(machine.state);
             machine.state = state;
-            machine.since = now;
+            machine.since = self.now;
         }
         self.touch();
     }
 
     pub(super) fn machine_runs_now(&mut self, key: Key) {
-        if self
-            .machines
-            .get(&key)
-            .is_some_and(|machine| machine.state == MachineState::Pending)
-        {
+        if self.state_of(key) == Some(MachineState::Pending) {
             self.set_state(key, MachineState::Running);
             self.begin_boot(key);
         }
@@ -104,8 +114,7 @@ impl SimCloud {
     /// Starts a stopped machine.
     pub(super) fn start_machine(&mut self, key: Key) {
         self.set_state(key, MachineState::Pending);
-        let pending = self.jitter(self.settings.pending_time);
-        self.schedule(pending, Timer::MachineRuns(key));
+        self.schedule_with_jitter(self.settings.pending_time, Timer::MachineRuns(key));
     }
 
     /// Boots a running machine again.
@@ -117,15 +126,13 @@ impl SimCloud {
     pub(super) fn stop_machine(&mut self, key: Key) {
         self.power_off(key);
         self.set_state(key, MachineState::Stopping);
-        let stopping = self.jitter(self.settings.stop_time);
-        self.schedule(stopping, Timer::MachineStopped(key));
+        self.schedule_with_jitter(self.settings.stop_time, Timer::MachineStopped(key));
     }
 
     pub(super) fn terminate_machine(&mut self, key: Key) {
         self.power_off(key);
         self.set_state(key, MachineState::ShuttingDown);
-        let shutdown = self.jitter(self.settings.shutdown_time);
-        self.schedule(shutdown, Timer::MachineTerminated(key));
+        self.schedule_with_jitter(self.settings.shutdown_time, Timer::MachineTerminated(key));
     }
 
     /// Ends all processes of the machine.
@@ -145,11 +152,7 @@ impl SimCloud {
     }
 
     pub(super) fn machine_stopped(&mut self, key: Key) {
-        if self
-            .machines
-            .get(&key)
-            .is_some_and(|machine| machine.state == MachineState::Stopping)
-        {
+        if self.state_of(key) == Some(MachineState::Stopping) {
             self.set_state(key, MachineState::Stopped);
         }
     }
@@ -215,32 +218,37 @@ impl SimCloud {
             disk,
         };
         self.volumes.insert(key, volume);
-        let creating = self.jitter(self.settings.volume_time);
-        self.schedule(creating, Timer::VolumeSettles(key, 0));
+        self.schedule_with_jitter(self.settings.volume_time, Timer::VolumeSettles(key, 0));
         key
     }
 
     fn set_volume_state(&mut self, key: Key, state: SimVolumeState) {
-        let now = self.now;
         if let Some(volume) = self.volumes.get_mut(&key) {
             volume.before = Some(std::mem::replace(&mut volume.state, state));
-            volume.since = now;
+            volume.since = self.now;
             volume.turn += 1;
         }
         self.touch();
     }
 
     pub(super) fn attach(&mut self, volume: Key, machine: Key) {
-        let attaching = self.jitter(self.settings.attach_time);
-        self.begin_volume_change(volume, SimVolumeState::Attaching(machine), attaching);
+        self.begin_volume_change(
+            volume,
+            SimVolumeState::Attaching(machine),
+            self.settings.attach_time,
+        );
     }
 
     pub(super) fn detach(&mut self, volume: Key, machine: Key) {
-        let detaching = self.jitter(self.settings.detach_time);
-        self.begin_volume_change(volume, SimVolumeState::Detaching(machine), detaching);
+        self.begin_volume_change(
+            volume,
+            SimVolumeState::Detaching(machine),
+            self.settings.detach_time,
+        );
     }
 
-    fn begin_volume_change(&mut self, key: Key, state: SimVolumeState, duration: Duration) {
+    fn begin_volume_change(&mut self, key: Key, state: SimVolumeState, base: Duration) {
+        let duration = self.jitter(base);
         self.set_volume_state(key, state);
         if let Some(turn) = self.volumes.get(&key).map(|volume| volume.turn) {
             self.schedule(duration, Timer::VolumeSettles(key, turn));
@@ -270,6 +278,11 @@ impl SimCloud {
             .iter()
             .filter(|(_, volume)| volume.state.holder() == Some(machine));
         attached.map(|(key, _)| *key).collect()
+    }
+
+    /// Returns the record of [`Self::attached_volume`].
+    pub(crate) fn volume_on(&self, machine: Key) -> Option<&SimVolume> {
+        self.volumes.get(&self.attached_volume(machine)?)
     }
 
     /// Returns the volume that is attached to `machine`.

@@ -36,7 +36,7 @@ use truth::History;
 ///
 /// It has no clock: every request has its time. The same seed and the same requests give the same
 /// state.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct SimCloud {
     pub(crate) settings: SimSettings,
     pub(crate) random: Random,
@@ -108,28 +108,7 @@ impl SimCloud {
             settings,
             random: Random::new(seed),
             seed,
-            created: 0,
-            now: Timestamp::ZERO,
-            changes: 0,
-            timers: BTreeSet::new(),
-            claims: BTreeMap::new(),
-            machines: BTreeMap::new(),
-            by_address: BTreeMap::new(),
-            live_machines: 0,
-            unfinished: BTreeMap::new(),
-            generations: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            snapshots: BTreeMap::new(),
-            resources: BTreeMap::new(),
-            ips: BTreeMap::new(),
-            pinned_ips: BTreeSet::new(),
-            islands: BTreeMap::new(),
-            ip_cursor: BTreeMap::new(),
-            tokens: BTreeMap::new(),
-            token_ends: VecDeque::new(),
-            faults: CloudFaults::default(),
-            swarm: None,
-            history: History::default(),
+            ..Self::default()
         }
     }
 
@@ -219,6 +198,12 @@ impl SimCloud {
     pub(crate) fn schedule(&mut self, delay: Duration, timer: Timer) {
         self.timers.insert((self.now + delay, timer));
         self.touch();
+    }
+
+    /// Schedules a timer after `base` with the jitter of the settings.
+    pub(crate) fn schedule_with_jitter(&mut self, base: Duration, timer: Timer) {
+        let delay = self.jitter(base);
+        self.schedule(delay, timer);
     }
 
     /// Returns `base` with the jitter of the settings.

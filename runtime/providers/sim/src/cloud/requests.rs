@@ -45,15 +45,11 @@ impl SimCloud {
             Sender::Member(member) => Some(member.clone()),
             Sender::Operator => self.leader(),
         };
-        match (
-            via.as_ref()
-                .map_or(RaftState::NoLeader, |via| self.raft_state(via)),
-            via,
-        ) {
-            (RaftState::Leader | RaftState::Follower, _) => self
+        match via.map(|via| (self.raft_state(&via), via)) {
+            Some((RaftState::Leader | RaftState::Follower, _)) => self
                 .apply_to_swarm(action)
                 .map_or_else(Outcome::Refused, |()| Outcome::Done),
-            (RaftState::StaleLeader, Some(via)) => {
+            Some((RaftState::StaleLeader, via)) => {
                 self.store_uncommitted(&via, Write::Call(action.clone()));
                 Outcome::Unknown(TIMED_OUT.to_owned())
             }
@@ -66,7 +62,7 @@ impl SimCloud {
             return Err(refusal(
                 ErrorClass::Throttled,
                 "RequestLimitExceeded",
-                "too many requests".to_owned(),
+                "too many requests",
             ));
         }
         Ok(())
@@ -119,23 +115,18 @@ impl SimCloud {
             }
             Action::RebootMachine { machine } => {
                 let (key, state) = self.machine_for(uid, machine)?;
-                match state {
-                    MachineState::Running => {
-                        self.reboot_machine(key);
-                        Ok(())
-                    }
-                    _ => Err(wrong_state(machine, state, state.is_terminal())),
+                if state != MachineState::Running {
+                    return Err(wrong_state(machine, state, state.is_terminal()));
                 }
+                self.reboot_machine(key);
+                Ok(())
             }
             Action::TerminateMachine { machine } => {
                 let (key, state) = self.machine_for(uid, machine)?;
-                match state {
-                    MachineState::Terminated | MachineState::ShuttingDown => Ok(()),
-                    _ => {
-                        self.terminate_machine(key);
-                        Ok(())
-                    }
+                if !matches!(state, MachineState::Terminated | MachineState::ShuttingDown) {
+                    self.terminate_machine(key);
                 }
+                Ok(())
             }
             Action::DiscardMachine { machine } => {
                 self.discard_machine(machine);
@@ -151,19 +142,19 @@ impl SimCloud {
             // Its snapshots are the only field that can change, and the leader reads it from the
             // revision.
             Action::ChangeVolume { volume, .. } => self.volume_for(uid, volume).map(drop),
-            Action::MarkFormed { volume } => {
-                self.mark_volume(uid, volume, |volume| volume.formed = true)
-            }
-            Action::RetireVolume { volume } => {
-                self.mark_volume(uid, volume, |volume| volume.retired = true)
-            }
-            Action::ReturnVolume { volume } => {
-                self.mark_volume(uid, volume, |volume| volume.retired = false)
-            }
+            Action::MarkFormed { volume } => self
+                .volume_for(uid, volume)
+                .map(|(_, volume)| volume.formed = true),
+            Action::RetireVolume { volume } => self
+                .volume_for(uid, volume)
+                .map(|(_, volume)| volume.retired = true),
+            Action::ReturnVolume { volume } => self
+                .volume_for(uid, volume)
+                .map(|(_, volume)| volume.retired = false),
             _ => Err(refusal(
                 ErrorClass::Fatal,
                 "InvalidAction",
-                "unsupported request".to_owned(),
+                "unsupported request",
             )),
         }
     }
@@ -256,12 +247,8 @@ impl SimCloud {
             // Repeats the first answer, even if the machine no longer exists.
             return Ok(());
         }
-        let mut networks = Vec::new();
-        for value in request.machine.properties.values() {
-            value.each_ref(&mut |reference| networks.push(Address::from(reference)));
-        }
         let (mut subnet, mut network) = (None, None);
-        for address in networks {
+        for address in references(&request.machine) {
             // A reference can be a resource or one of its fields.
             let found = self.resources.get(&address).or_else(|| {
                 self.resources.get(&Address::from(
@@ -345,7 +332,7 @@ impl SimCloud {
 
     fn check_capacity(&self) -> Result<(), CallError> {
         if self.faults.no_capacity || self.live_machines >= self.settings.capacity {
-            let why = "insufficient capacity for this machine type".to_owned();
+            let why = "insufficient capacity for this machine type";
             return Err(refusal(
                 ErrorClass::Capacity,
                 "InsufficientInstanceCapacity",
@@ -359,22 +346,14 @@ impl SimCloud {
     fn network_of<'a>(&'a self, subnet: &'a SimResource) -> &'a SimResource {
         let mut network = subnet;
         // Ends because each resource references only earlier ones.
-        loop {
-            let mut parts = Vec::new();
-            for value in network.instance.properties.values() {
-                value.each_ref(&mut |reference| parts.push(Address::from(reference)));
-            }
-            let around = parts
-                .iter()
-                .filter_map(|address| self.resources.get(address));
-            match around
-                .into_iter()
-                .find(|around| around.instance.properties.contains_key("cidr"))
-            {
-                Some(around) => network = around,
-                None => return network,
-            }
+        while let Some(around) = references(&network.instance)
+            .iter()
+            .filter_map(|address| self.resources.get(address))
+            .find(|around| around.instance.properties.contains_key("cidr"))
+        {
+            network = around;
         }
+        network
     }
 
     /// Returns the partition of a network's machines. Separate networks cannot reach each other.
@@ -440,35 +419,31 @@ impl SimCloud {
         volume: &VolumeId,
         machine: &MachineId,
     ) -> Result<(), CallError> {
-        let volume_key = self.volume_for(uid, volume)?;
+        let (
+            volume_key,
+            &mut SimVolume {
+                state: volume_state,
+                ..
+            },
+        ) = self.volume_for(uid, volume)?;
         let (machine_key, state) = self.machine_for(uid, machine)?;
-        match self.volumes.get(&volume_key).map(|volume| volume.state) {
-            Some(SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder))
+        match volume_state {
+            SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder)
                 if holder == machine_key =>
             {
                 return Ok(());
             }
-            Some(SimVolumeState::Available) => {}
-            Some(SimVolumeState::Creating) => {
-                return Err(refusal(
-                    ErrorClass::NotYet,
-                    "IncorrectState",
-                    format!("volume {volume} is still being created"),
-                ));
+            SimVolumeState::Available => {}
+            SimVolumeState::Creating => {
+                let why = format!("volume {volume} is still being created");
+                return Err(refusal(ErrorClass::NotYet, "IncorrectState", why));
             }
-            Some(state) => {
-                let holder = state
-                    .holder()
-                    .map(machine_id)
-                    .map(|id| id.to_string())
-                    .unwrap_or_default();
-                return Err(refusal(
-                    ErrorClass::Conflict,
-                    "VolumeInUse",
-                    format!("volume {volume} is attached to {holder}"),
-                ));
+            SimVolumeState::Attaching(holder)
+            | SimVolumeState::Attached(holder)
+            | SimVolumeState::Detaching(holder) => {
+                let why = format!("volume {volume} is attached to {}", machine_id(holder));
+                return Err(refusal(ErrorClass::Conflict, "VolumeInUse", why));
             }
-            None => return Err(no_such_volume(volume)),
         }
         match state {
             MachineState::Running | MachineState::Stopped => {
@@ -485,16 +460,11 @@ impl SimCloud {
         volume: &VolumeId,
         machine: &MachineId,
     ) -> Result<(), CallError> {
-        let volume_key = self.volume_for(uid, volume)?;
-        let holder = self
-            .volumes
-            .get(&volume_key)
-            .and_then(|volume| match volume.state {
-                SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder) => {
-                    Some(holder)
-                }
-                _ => None,
-            });
+        let (volume_key, found) = self.volume_for(uid, volume)?;
+        let holder = match found.state {
+            SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder) => Some(holder),
+            _ => None,
+        };
         let Some(machine_key) = machine_key(machine).filter(|key| holder == Some(*key)) else {
             let why = format!("volume {volume} is not attached to {machine}");
             return Err(refusal(ErrorClass::NotYet, "IncorrectState", why));
@@ -517,20 +487,6 @@ impl SimCloud {
         Ok(())
     }
 
-    fn mark_volume(
-        &mut self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-        mark: impl FnOnce(&mut SimVolume),
-    ) -> Result<(), CallError> {
-        let key = self.volume_for(uid, volume)?;
-        let Some(found) = self.volumes.get_mut(&key) else {
-            return Err(no_such_volume(volume));
-        };
-        mark(found);
-        Ok(())
-    }
-
     /// Takes a snapshot, and deletes the oldest ones of the volume.
     fn take_snapshot(
         &mut self,
@@ -539,10 +495,7 @@ impl SimCloud {
         since: Timestamp,
         keep: u32,
     ) -> Result<(), CallError> {
-        let key = self.volume_for(uid, volume)?;
-        let Some(found) = self.volumes.get(&key) else {
-            return Err(no_such_volume(volume));
-        };
+        let (_, found) = self.volume_for(uid, volume)?;
         let (ownership, disk) = (found.ownership.clone(), found.disk.clone());
         let snapshot = SimSnapshot {
             volume: volume.clone(),
@@ -599,16 +552,21 @@ impl SimCloud {
         Ok((key, state))
     }
 
-    fn volume_for(&mut self, uid: &ClusterUid, volume: &VolumeId) -> Result<Key, CallError> {
-        let found = volume_key(volume).and_then(|key| Some((key, self.volumes.get(&key)?)));
-        let Some((key, found)) = found else {
-            return Err(no_such_volume(volume));
-        };
+    fn volume_for(
+        &mut self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<(Key, &mut SimVolume), CallError> {
+        let found = volume_key(volume).and_then(|key| Some((key, self.volumes.get_mut(&key)?)));
+        let (key, found) = found.ok_or_else(|| {
+            let why = format!("volume {volume} does not exist");
+            refusal(ErrorClass::Fatal, "InvalidVolume.NotFound", why)
+        })?;
         if found.ownership.uid != *uid {
             self.history
                 .violated("I9", format!("{volume} does not carry the mark of {uid}"));
         }
-        Ok(key)
+        Ok((key, found))
     }
 
     /// Returns true if this request was executed with this idempotency token. A different request
@@ -649,12 +607,13 @@ impl SimCloud {
     }
 }
 
-fn no_such_volume(volume: &VolumeId) -> CallError {
-    refusal(
-        ErrorClass::Fatal,
-        "InvalidVolume.NotFound",
-        format!("volume {volume} does not exist"),
-    )
+/// Returns the resources and fields that an instance references.
+fn references(instance: &Instance) -> Vec<Address> {
+    let mut references = Vec::new();
+    for value in instance.properties.values() {
+        value.each_ref(&mut |reference| references.push(Address::from(reference)));
+    }
+    references
 }
 
 fn wrong_state(machine: &MachineId, state: MachineState, for_good: bool) -> CallError {

@@ -156,11 +156,10 @@ impl SimCloud {
 
     /// True if the machine runs a stateful service, and reaches the managers.
     fn runs_service(&self, machine: &SimMachine) -> bool {
-        let home = self.swarm.as_ref().map_or(0, |swarm| swarm.home);
         machine.boot.data.is_some()
             && machine.runs()
             && machine.broken.is_none()
-            && machine.island == home
+            && machine.island == self.home()
     }
 
     /// Returns the running machine of a member with its volume.
@@ -185,10 +184,9 @@ impl SimCloud {
             .filter(|(_, machine)| self.runs_service(machine))
         {
             let address = &machine.ownership.address;
-            let volume = self
-                .attached_volume(*key)
-                .and_then(|volume| self.volumes.get(&volume));
-            let disk = volume.and_then(|volume| volume.disk.service.as_ref());
+            let disk = self
+                .volume_on(*key)
+                .and_then(|volume| volume.disk.service.as_ref());
             let Some(disk) = disk.filter(|_| address.group() == group) else {
                 continue;
             };

@@ -115,7 +115,7 @@ impl SimCloud {
     ) -> Result<(), CallError> {
         self.advance(now);
         if !self.unfinished.contains_key(&key) {
-            let why = "another request has finished or discarded it".to_owned();
+            let why = "another request has finished or discarded it";
             return Err(refusal(ErrorClass::NotYet, "NotFound", why));
         }
         self.cloud_call(uid, action)?;

@@ -166,24 +166,20 @@ impl SimCloud {
     /// True if the controller on the machine of `member` runs.
     #[must_use]
     pub fn machine_runs(&self, member: &Address) -> bool {
-        self.machine_of(member)
-            .and_then(|key| self.machines.get(&key))
-            .is_some_and(SimMachine::runs)
+        self.newest_machine(member).is_some_and(SimMachine::runs)
     }
 
     /// Returns the ID of the current boot of `member`'s machine, also while it is frozen.
     #[must_use]
     pub fn boot_id(&self, member: &Address) -> Option<BootId> {
-        let machine = self.machines.get(&self.machine_of(member)?)?;
+        let machine = self.newest_machine(member)?;
         machine.booted.then(|| machine.boot_id())
     }
 
     /// Returns the boot document of `member`'s machine.
     #[must_use]
     pub fn boot_document(&self, member: &Address) -> Option<&BootDocument> {
-        self.machines
-            .get(&self.machine_of(member)?)
-            .map(|machine| &*machine.boot)
+        self.newest_machine(member).map(|machine| &*machine.boot)
     }
 
     /// Returns the cluster that the Swarm belongs to.

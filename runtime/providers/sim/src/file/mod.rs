@@ -6,9 +6,8 @@
 
 mod traits;
 
-use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -78,67 +77,29 @@ pub enum SimClock {
 }
 
 /// Error of the simulated cloud's file.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum SimFileError {
     /// The file does not exist.
+    #[error("no simulated cloud found at {0}")]
     Missing(PathBuf),
     /// The file could not be read or written.
-    Io(PathBuf, io::Error),
+    #[error("{0}: {1}")]
+    Io(PathBuf, #[source] io::Error),
     /// Another process held the lock for too long.
+    #[error(
+        "{0} has been locked by another process for {seconds} s. End other kitc processes that hang, and try again",
+        seconds = LOCK_WAIT.as_secs()
+    )]
     Locked(PathBuf),
     /// The file contains something else.
+    #[error("{0} is not the file of a simulated cloud. It was not changed")]
     Foreign(PathBuf),
     /// A newer kitc wrote the file.
+    #[error("{0} has format {1}, but this kitc supports only {FORMAT}. Use a newer kitc")]
     Newer(PathBuf, u64),
     /// The content is invalid. The file was not changed.
+    #[error("cannot parse the simulated cloud in {0}: {1}. The file was not changed")]
     Damaged(PathBuf, String),
-}
-
-impl fmt::Display for SimFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing(path) => write!(f, "no simulated cloud found at {}", path.display()),
-            Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Locked(path) => {
-                write!(
-                    f,
-                    "{} has been locked by another process for {} s. End other kitc processes that hang, and try again",
-                    path.display(),
-                    LOCK_WAIT.as_secs()
-                )
-            }
-            Self::Foreign(path) => {
-                write!(
-                    f,
-                    "{} is not the file of a simulated cloud. It was not changed",
-                    path.display()
-                )
-            }
-            Self::Newer(path, format) => {
-                write!(
-                    f,
-                    "{} has format {format}, but this kitc supports only {FORMAT}. Use a newer kitc",
-                    path.display()
-                )
-            }
-            Self::Damaged(path, why) => {
-                write!(
-                    f,
-                    "cannot parse the simulated cloud in {}: {why}. The file was not changed",
-                    path.display()
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for SimFileError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Io(_, error) => Some(error),
-            _ => None,
-        }
-    }
 }
 
 #[derive(Deserialize)]
@@ -257,19 +218,12 @@ impl SimFile {
     /// Returns this machine's time, as controllers measure it.
     #[must_use]
     pub fn now(&self) -> Now {
-        match &self.inner.clock {
-            SimClock::Wall => Now {
-                boot: boot_clock(),
-                wall: wall_clock(),
-            },
-            SimClock::Manual(ms) => {
-                let ms = ms.load(Ordering::SeqCst);
-                Now {
-                    boot: BootInstant::from_millis(ms),
-                    wall: Timestamp::from_millis(ms),
-                }
-            }
-        }
+        let wall = self.inner.clock.now();
+        let boot = match self.inner.clock {
+            SimClock::Wall => boot_clock(),
+            SimClock::Manual(_) => BootInstant::from_millis(wall.as_millis()),
+        };
+        Now { boot, wall }
     }
 
     fn locked<T>(
@@ -363,9 +317,7 @@ impl Inner {
             .map_err(|error| SimFileError::Damaged(self.path.clone(), error.to_string()))?;
         // A fixed name is safe because of the lock. Leftovers of a killed process are overwritten.
         let next = self.path.with_extension("json.next");
-        let mut file = File::create(&next).map_err(io)?;
-        file.write_all(&bytes).map_err(io)?;
-        drop(file);
+        fs::write(&next, bytes).map_err(io)?;
         fs::rename(&next, &self.path).map_err(io)?;
         self.stamp()
     }

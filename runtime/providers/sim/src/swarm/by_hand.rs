@@ -34,11 +34,7 @@ impl SimCloud {
 
     /// Changes the node of a machine. Returns `None` if Docker would refuse it.
     pub(crate) fn change_by_hand(&mut self, key: Key, change: NodeChange) -> Option<()> {
-        let node = self
-            .machines
-            .get(&key)
-            .filter(|machine| machine.engine_runs())?
-            .node?;
+        let node = self.machine_with_engine(key)?.node?;
         let swarm = self.swarm.as_mut()?;
         let leader = swarm.leader;
         let entry = swarm.entries.get_mut(&node)?;

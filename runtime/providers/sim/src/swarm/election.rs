@@ -6,8 +6,9 @@ use std::time::Duration;
 use kit_model::{Address, NodeState, Timestamp, millis};
 
 use super::{Link, StaleLeader, Swarm};
+use crate::SimSettings;
 use crate::cloud::{SimCloud, Timer};
-use crate::records::Key;
+use crate::records::{Key, SimMachine};
 
 /// State of a machine in the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,9 +34,19 @@ impl Swarm {
     pub(crate) fn majority(&self) -> usize {
         self.voters.len() / 2 + 1
     }
+
+    /// True if the node of a machine is a voter.
+    fn has_vote(&self, machine: &SimMachine) -> bool {
+        machine.node.is_some_and(|node| self.voters.contains(&node))
+    }
 }
 
 impl SimCloud {
+    /// Returns the network partition of the leader.
+    pub(crate) fn home(&self) -> u64 {
+        self.swarm.as_ref().map_or(0, |swarm| swarm.home)
+    }
+
     /// Number of voters that run in a network partition.
     pub(crate) fn voters_on(&self, island: u64) -> usize {
         let Some(swarm) = &self.swarm else { return 0 };
@@ -55,25 +66,15 @@ impl SimCloud {
 
     /// Returns the state of `member`'s machine in the Raft group.
     pub(crate) fn raft_state(&self, member: &Address) -> RaftState {
-        let Some(key) = self.machine_of(member) else {
+        let running = self
+            .machine_of(member)
+            .and_then(|key| Some((key, self.machine_with_engine(key)?)));
+        let Some((key, machine)) = running else {
             return RaftState::Down;
         };
-        let Some(machine) = self
-            .machines
-            .get(&key)
-            .filter(|machine| machine.engine_runs())
-        else {
-            return RaftState::Down;
-        };
-        let Some(swarm) = &self.swarm else {
+        let Some(swarm) = self.swarm.as_ref().filter(|swarm| swarm.has_vote(machine)) else {
             return RaftState::NotManager;
         };
-        if !machine
-            .node
-            .is_some_and(|node| swarm.voters.contains(&node))
-        {
-            return RaftState::NotManager;
-        }
         let now = self.now();
         if swarm.leader == Some(key) {
             return RaftState::Leader;
@@ -103,17 +104,13 @@ impl SimCloud {
     /// Updates the node of a changed machine, and the Raft group.
     pub(crate) fn update_node(&mut self, key: Key) {
         self.touch();
-        let Some(machine) = self.machines.get(&key) else {
-            return;
-        };
-        if machine.engine_runs()
+        if self.machine_with_engine(key).is_some()
             && self
                 .swarm
                 .as_ref()
                 .is_some_and(|swarm| swarm.waiting.contains(&key))
         {
-            let join = self.jitter(self.settings.join_time);
-            self.schedule(join, Timer::Join(key));
+            self.schedule_with_jitter(self.settings.join_time, Timer::Join(key));
         }
         let Some(node) = self.machines.get(&key).and_then(|machine| machine.node) else {
             return;
@@ -193,20 +190,9 @@ impl SimCloud {
     /// Returns the number of voters that a leader on this machine reaches, or 0 if it cannot lead.
     fn leader_votes(&self, key: Key) -> usize {
         let Some(swarm) = &self.swarm else { return 0 };
-        let votes = self
-            .machines
-            .get(&key)
-            .filter(|machine| machine.engine_runs() && machine.broken.is_none());
-        match votes {
-            Some(machine)
-                if machine
-                    .node
-                    .is_some_and(|node| swarm.voters.contains(&node)) =>
-            {
-                self.voters_on(machine.island)
-            }
-            _ => 0,
-        }
+        self.machine_with_engine(key)
+            .filter(|machine| machine.broken.is_none() && swarm.has_vote(machine))
+            .map_or(0, |machine| self.voters_on(machine.island))
     }
 
     fn remove_leader(&mut self, leader: Key) {
@@ -261,10 +247,9 @@ impl SimCloud {
             return;
         }
         // Without a majority, the next voter that returns starts another election.
-        let Some(island) = self.electable_island() else {
+        let (Some(swarm), Some(island)) = (&self.swarm, self.electable_island()) else {
             return;
         };
-        let Some(swarm) = &self.swarm else { return };
         let candidates: Vec<Key> = swarm
             .voters
             .iter()
@@ -283,18 +268,13 @@ impl SimCloud {
     /// Makes the machine the leader, with or without an election.
     pub(crate) fn set_leader(&mut self, leader: Key, elected: bool) {
         let now = self.now();
-        let Some(island) = self.machines.get(&leader).map(|machine| machine.island) else {
+        let (Some(swarm), Some(machine)) = (&mut self.swarm, self.machines.get(&leader)) else {
             return;
         };
-        let address = self
-            .machines
-            .get(&leader)
-            .map(|machine| machine.boot.address.clone());
-        let Some(swarm) = &mut self.swarm else { return };
-        let moved = swarm.home != island;
+        let moved = swarm.home != machine.island;
         swarm.leader = Some(leader);
-        swarm.last_leader = address;
-        swarm.home = island;
+        swarm.last_leader = Some(machine.boot.address.clone());
+        swarm.home = machine.island;
         swarm.election_due = None;
         swarm.stale_leaders.remove(&leader);
         let machines = &self.machines;
@@ -344,7 +324,7 @@ impl Link {
         self,
         node: Key,
         elected_at: Timestamp,
-        settings: &crate::SimSettings,
+        settings: &SimSettings,
     ) -> Timestamp {
         let spread = millis(settings.down.max.saturating_sub(settings.down.min)) + 1;
         self.since.max(elected_at) + settings.down.min + Duration::from_millis(node % spread)
@@ -356,7 +336,7 @@ impl Link {
         node: Key,
         elected_at: Timestamp,
         now: Timestamp,
-        settings: &crate::SimSettings,
+        settings: &SimSettings,
     ) -> NodeState {
         if self.up {
             if self.since < elected_at {

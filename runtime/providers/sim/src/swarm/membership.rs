@@ -66,21 +66,16 @@ impl SimCloud {
         let now = self.now();
         let machine = self.machines.get_mut(&key)?;
         machine.node = Some(node);
-        let (address, generation, ip) = (
-            machine.boot.address.clone(),
-            machine.boot.generation,
-            machine.ip,
-        );
         let swarm = self.swarm.as_mut()?;
         swarm.next_version += 1;
         let entry = Entry {
             id: node_id(node),
-            address,
-            generation,
+            address: machine.boot.address.clone(),
+            generation: machine.boot.generation,
             machine: Some(key),
             false_claim: None,
             is_unlabelled: false,
-            ip,
+            ip: machine.ip,
             role,
             availability: Availability::Active,
             availability_since: now,
@@ -108,27 +103,22 @@ impl SimCloud {
 
     /// Lets the machine return as the node that is stored on its disk.
     pub(crate) fn resume_node(&mut self, key: Key, disk: &DiskSwarm) {
-        let Some(machine) = self.machines.get(&key) else {
+        let (Some(swarm), Some(machine)) = (&mut self.swarm, self.machines.get(&key)) else {
             return;
         };
-        let (address, generation, ip) = (
-            machine.boot.address.clone(),
-            machine.boot.generation,
-            machine.ip,
-        );
-        let Some(swarm) = &mut self.swarm else { return };
+        let address = &machine.boot.address;
         let Some(entry) = swarm.entries.get_mut(&disk.node) else {
             return;
         };
-        if entry.address != address {
+        if entry.address != *address {
             self.history.violated(
                 "I18",
                 format!("{address} goes on as the node of {}", entry.address),
             );
         }
         let former = entry.machine.replace(key);
-        entry.generation = generation;
-        entry.ip = ip;
+        entry.generation = machine.boot.generation;
+        entry.ip = machine.ip;
         entry.is_unlabelled = false;
         if former != Some(key) {
             // Engine labels belong to the machine, not to the node.
@@ -176,52 +166,38 @@ impl SimCloud {
     pub(crate) fn wait_to_join(&mut self, key: Key) {
         if let Some(swarm) = &mut self.swarm {
             swarm.waiting.insert(key);
-            let join = self.jitter(self.settings.join_time);
-            self.schedule(join, Timer::Join(key));
+            self.schedule_with_jitter(self.settings.join_time, Timer::Join(key));
         }
     }
 
     /// Lets waiting machines try to join again, after an election or a change of the cluster state.
     pub(crate) fn retry_joins(&mut self) {
-        let waiting: Vec<Key> = self
-            .swarm
-            .as_ref()
-            .map(|swarm| swarm.waiting.iter().copied().collect())
-            .unwrap_or_default();
-        for key in waiting {
-            let join = self.jitter(self.settings.join_time);
-            self.schedule(join, Timer::Join(key));
+        let Some(swarm) = &self.swarm else { return };
+        for key in swarm.waiting.clone() {
+            self.schedule_with_jitter(self.settings.join_time, Timer::Join(key));
         }
     }
 
     pub(crate) fn try_join(&mut self, key: Key) {
         let now = self.now();
         let ticket_lifetime = self.settings.ticket_lifetime;
-        let may = self.may_join_now(key);
-        let formed = self
-            .attached_volume(key)
-            .and_then(|volume| self.volumes.get(&volume))
-            .is_some_and(|it| it.formed);
-        let Some(machine) = self.machines.get(&key) else {
+        let formed = self.volume_on(key).is_some_and(|volume| volume.formed);
+        let (Some(swarm), Some(machine)) = (&mut self.swarm, self.machines.get(&key)) else {
             return;
         };
-        let (id, address, generation, island) = (
-            machine.id.clone(),
-            machine.boot.address.clone(),
-            machine.boot.generation,
-            machine.island,
-        );
-        let Some(swarm) = &mut self.swarm else { return };
-        if !swarm.waiting.contains(&key) || !may {
+        let (id, address, generation) =
+            (&machine.id, &machine.boot.address, machine.boot.generation);
+        let is_new_node = matches!(machine.finding, Some(BootReport::NewNode(_)));
+        if !swarm.waiting.contains(&key) || !machine.engine_runs() || !is_new_node {
             return;
         }
-        if swarm.leader.is_none() || swarm.home != island {
+        if swarm.leader.is_none() || swarm.home != machine.island {
             return;
         }
         let Some(cluster_state) = &swarm.cluster_state else {
             return;
         };
-        let intent = cluster_state.value.intent(&address).filter(|it| {
+        let intent = cluster_state.value.intent(address).filter(|it| {
             it.generation == generation && it.kind != kit_model::OperationKind::Remove
         });
         let begun = intent.map(|intent| intent.begun_at);
@@ -237,12 +213,18 @@ impl SimCloud {
             return;
         }
         // A ticket is valid only for the first machine that uses it.
-        match swarm.redeemed.get(&address) {
-            Some((redeemed, by)) if *redeemed == generation && *by != id => return,
-            _ => swarm.redeemed.insert(address.clone(), (generation, id)),
+        match swarm.redeemed.get(address) {
+            Some((redeemed, by)) if *redeemed == generation && by != id => return,
+            _ => swarm
+                .redeemed
+                .insert(address.clone(), (generation, id.clone())),
         };
         swarm.waiting.remove(&key);
-        let role = self.wanted_role(key);
+        let role = if machine.boot.manager {
+            NodeRole::Manager
+        } else {
+            NodeRole::Worker
+        };
         self.add_entry(key, role);
         if let Some(machine) = self.machines.get_mut(&key) {
             machine.finding = Some(BootReport::CanRejoin);
@@ -256,19 +238,14 @@ impl SimCloud {
     /// Simulates a manager that was wiped and joined again manually: its former node stays as a
     /// stale voter.
     pub(crate) fn rejoin_wiped(&mut self, key: Key) -> Result<(), String> {
-        let Some(swarm) = &self.swarm else {
-            return Err("the Swarm does not exist".to_owned());
-        };
-        let Some(machine) = self
-            .machines
-            .get(&key)
-            .filter(|machine| machine.engine_runs())
-        else {
-            return Err("Docker does not run on the machine".to_owned());
-        };
-        let Some(former) = machine.node.filter(|node| swarm.voters.contains(node)) else {
-            return Err("the machine is not a Swarm manager".to_owned());
-        };
+        let swarm = self.swarm.as_ref().ok_or("the Swarm does not exist")?;
+        let machine = self
+            .machine_with_engine(key)
+            .ok_or("Docker does not run on the machine")?;
+        let former = machine
+            .node
+            .filter(|node| swarm.voters.contains(node))
+            .ok_or("the machine is not a Swarm manager")?;
         if swarm.leader.is_none_or(|leader| leader == key) || machine.island != swarm.home {
             return Err("the machine is the Swarm leader, or the Swarm has no leader".to_owned());
         }
@@ -288,12 +265,6 @@ impl SimCloud {
         Ok(())
     }
 
-    fn may_join_now(&self, key: Key) -> bool {
-        self.machines.get(&key).is_some_and(|machine| {
-            machine.engine_runs() && matches!(machine.finding, Some(BootReport::NewNode(_)))
-        })
-    }
-
     /// Applies a changed role to the Raft group, unless the remaining managers would have no
     /// majority.
     pub(crate) fn role_settles(&mut self, node: Key) {
@@ -302,53 +273,41 @@ impl SimCloud {
         let Some(entry) = swarm.entries.get(&node) else {
             return;
         };
-        let votes = swarm.voters.contains(&node);
-        match (entry.role, votes) {
-            (NodeRole::Manager, false) => {
-                if swarm.leader.is_none() || self.machine_runs_node(node).is_none() {
-                    self.schedule(role_time, Timer::RoleSettles(node));
-                    return;
-                }
-                if let Some(swarm) = &mut self.swarm {
-                    swarm.voters.insert(node);
-                }
-            }
+        let (machine, votes) = (entry.machine, swarm.voters.contains(&node));
+        let is_possible = match (entry.role, votes) {
+            (NodeRole::Manager, false) => machine
+                .and_then(|key| self.machine_with_engine(key))
+                .is_some(),
             (NodeRole::Worker, true) => {
                 let rest = swarm.voters.len() - 1;
                 let home = swarm.home;
                 let up = self.voters_on(home) - usize::from(self.node_island(node) == Some(home));
-                if swarm.leader.is_none() || up < rest / 2 + 1 {
-                    self.schedule(role_time, Timer::RoleSettles(node));
-                    return;
-                }
-                let machine = entry.machine;
-                if let Some(swarm) = &mut self.swarm {
-                    swarm.voters.remove(&node);
-                    if machine.is_some() && swarm.leader == machine {
-                        swarm.leader = None;
-                        swarm.lost_at = now;
-                    }
-                }
+                up > rest / 2
             }
             _ => return,
-        }
-        if let Some(swarm) = &mut self.swarm {
-            swarm.next_version += 1;
-            let version = swarm.next_version;
-            if let Some(entry) = swarm.entries.get_mut(&node) {
-                entry.version = version;
+        };
+        let Some(swarm) = self
+            .swarm
+            .as_mut()
+            .filter(|swarm| is_possible && swarm.leader.is_some())
+        else {
+            return self.schedule(role_time, Timer::RoleSettles(node));
+        };
+        if votes {
+            swarm.voters.remove(&node);
+            if swarm.leader == machine {
+                swarm.leader = None;
+                swarm.lost_at = now;
             }
+        } else {
+            swarm.voters.insert(node);
+        }
+        swarm.next_version += 1;
+        if let Some(entry) = swarm.entries.get_mut(&node) {
+            entry.version = swarm.next_version;
         }
         self.touch();
         self.update_raft();
-    }
-
-    fn machine_runs_node(&self, node: Key) -> Option<Key> {
-        let machine = self.swarm.as_ref()?.entries.get(&node)?.machine?;
-        self.machines
-            .get(&machine)
-            .filter(|machine| machine.engine_runs())
-            .map(|_| machine)
     }
 
     /// Removes a node from the list.

@@ -81,21 +81,18 @@ impl SimCloud {
 
     /// Returns the key of the leader if it is partitioned and answers reads with outdated state.
     pub(crate) fn readable_state(&self, via: &Address) -> Result<Option<u64>, StoreError> {
+        self.stale_leader_at(via).map_err(StoreError::Unavailable)
+    }
+
+    /// Same as [`Self::readable_state`], with the reason why the store does not answer as text.
+    fn stale_leader_at(&self, via: &Address) -> Result<Option<u64>, String> {
         match self.raft_state(via) {
             RaftState::Leader | RaftState::Follower => Ok(None),
             RaftState::StaleLeader => Ok(self.machine_of(via)),
-            RaftState::Down => Err(StoreError::Unavailable(format!(
-                "Docker on {via} does not answer"
-            ))),
-            RaftState::NotManager => Err(StoreError::Unavailable(format!(
-                "{via} is not a Swarm manager"
-            ))),
-            RaftState::StaleFollower => Err(StoreError::Unavailable(
-                "the leader did not answer in time".to_owned(),
-            )),
-            RaftState::NoLeader => Err(StoreError::Unavailable(
-                "the Swarm does not have a leader".to_owned(),
-            )),
+            RaftState::Down => Err(format!("Docker on {via} does not answer")),
+            RaftState::NotManager => Err(format!("{via} is not a Swarm manager")),
+            RaftState::StaleFollower => Err("the leader did not answer in time".to_owned()),
+            RaftState::NoLeader => Err("the Swarm does not have a leader".to_owned()),
         }
     }
 
@@ -132,28 +129,20 @@ impl SimCloud {
             return CommitResult::Unknown(error.to_string());
         }
         self.touch();
-        match self.raft_state(via) {
-            RaftState::Leader | RaftState::Follower => {
-                self.commit_state(base, Arc::new(cluster_state.clone()))
-            }
-            RaftState::StaleLeader => {
+        let cluster_state = Arc::new(cluster_state.clone());
+        match self.stale_leader_at(via) {
+            Ok(None) => self.commit_state(base, cluster_state),
+            Ok(Some(_)) => {
                 self.store_uncommitted(
                     via,
                     Write::ClusterState {
                         base,
-                        cluster_state: Arc::new(cluster_state.clone()),
+                        cluster_state,
                     },
                 );
                 CommitResult::Unknown(TIMED_OUT.to_owned())
             }
-            RaftState::Down => CommitResult::Unknown(format!("Docker on {via} does not answer")),
-            RaftState::NotManager => CommitResult::Unknown(format!("{via} is not a Swarm manager")),
-            RaftState::StaleFollower => {
-                CommitResult::Unknown("the leader did not answer in time".to_owned())
-            }
-            RaftState::NoLeader => {
-                CommitResult::Unknown("the Swarm does not have a leader".to_owned())
-            }
+            Err(why) => CommitResult::Unknown(why),
         }
     }
 
@@ -228,11 +217,10 @@ impl SimCloud {
     /// Commits the writes in the log of the new leader, in order.
     pub(crate) fn commit_replicated(&mut self, elected: bool) {
         let Some(swarm) = &mut self.swarm else { return };
-        let (in_log, tried) = std::mem::take(&mut swarm.uncommitted)
+        let (in_log, tried): (Vec<_>, _) = std::mem::take(&mut swarm.uncommitted)
             .into_iter()
             .partition(|one| one.tries_until.is_none());
         swarm.uncommitted = tried;
-        let in_log: Vec<UncommittedWrite> = in_log;
         for entry in in_log {
             // The same leader has its complete log. Another one has only the replicated part.
             if !elected || entry.survives {
@@ -300,17 +288,13 @@ impl SimCloud {
             return Ok(());
         };
         match swarm.revisions.get_mut(revision) {
-            Some(stored) if *stored.bytes == *bytes => {
-                // Its minimum age starts again.
-                stored.stored_at = stored_at;
-                self.touch();
-                Ok(())
-            }
+            // Its minimum age starts again.
+            Some(stored) if *stored.bytes == *bytes => stored.stored_at = stored_at,
             // As in a real Swarm, only a damaged revision is written again.
             Some(stored) if is_graph(&stored.bytes) || !is_graph(bytes) => {
-                Err(StoreError::Corrupt(format!(
+                return Err(StoreError::Corrupt(format!(
                     "revision {revision} already exists with different content"
-                )))
+                )));
             }
             Some(_) | None => {
                 let stored = StoredRevision {
@@ -319,10 +303,10 @@ impl SimCloud {
                 };
                 swarm.revisions.insert(revision.clone(), stored);
                 swarm.prune(stored_at);
-                self.touch();
-                Ok(())
             }
         }
+        self.touch();
+        Ok(())
     }
 
     /// Lists the stored revisions through Docker on `via`.

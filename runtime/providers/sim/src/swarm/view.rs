@@ -8,8 +8,8 @@ use kit_model::{
     Node, NodeId, NodeRole, NodeState, Reachability, SwarmView, Timestamp, Workload, millis,
 };
 
-use super::Entry;
 use super::election::RaftState;
+use super::{Entry, Swarm};
 use crate::cloud::{SimCloud, Timer};
 use crate::records::{Key, node_key};
 
@@ -62,7 +62,7 @@ impl SimCloud {
         let nodes = swarm
             .entries
             .iter()
-            .map(|(node, entry)| self.node_of(*node, entry))
+            .map(|(node, entry)| self.node_of(swarm, *node, entry))
             .collect();
         // Its tasks belong to no service.
         SwarmView {
@@ -109,16 +109,14 @@ impl SimCloud {
         }
     }
 
-    fn node_of(&self, node: Key, entry: &Entry) -> Node {
-        let now = self.now();
-        let swarm = self.swarm.as_ref();
-        let elected_at = swarm.map_or(Timestamp::ZERO, |swarm| swarm.elected_at);
-        let state = entry.link.state(node, elected_at, now, &self.settings);
-        let votes = swarm.is_some_and(|swarm| swarm.voters.contains(&node));
-        let manager = votes.then(|| ManagerStatus {
-            leader: entry.machine.is_some()
-                && swarm.is_some_and(|swarm| swarm.leader == entry.machine),
-            reachability: self.reachability(entry),
+    fn node_of(&self, swarm: &Swarm, node: Key, entry: &Entry) -> Node {
+        let state = entry
+            .link
+            .state(node, swarm.elected_at, self.now(), &self.settings);
+        let leads = entry.machine.is_some() && swarm.leader == entry.machine;
+        let manager = swarm.voters.contains(&node).then(|| ManagerStatus {
+            leader: leads,
+            reachability: self.reachability(swarm, entry, leads),
         });
         Node {
             id: entry.id.clone(),
@@ -141,11 +139,7 @@ impl SimCloud {
 
     /// Returns the reachability of a manager. The leader checks only the IP address, so a stale
     /// voter is reachable if another node uses its address.
-    fn reachability(&self, entry: &Entry) -> Reachability {
-        let Some(swarm) = &self.swarm else {
-            return Reachability::Unknown;
-        };
-        let leads = entry.machine.is_some() && swarm.leader == entry.machine;
+    fn reachability(&self, swarm: &Swarm, entry: &Entry, leads: bool) -> Reachability {
         if !leads && self.now() < swarm.elected_at + self.settings.reachability_unknown_for {
             return Reachability::Unknown;
         }
@@ -190,7 +184,7 @@ impl SimCloud {
         if self.readable_state(via) != Ok(None) {
             return Vec::new();
         }
-        let home = self.swarm.as_ref().map_or(0, |swarm| swarm.home);
+        let home = self.home();
         let mut found: Vec<(Address, BootReport)> = self
             .machines
             .values()
@@ -235,12 +229,12 @@ impl SimCloud {
             } => {
                 let now = self.now();
                 self.change_node(node, *version, |entry| {
-                    if entry.availability == *availability {
-                        return false;
+                    let differs = entry.availability != *availability;
+                    if differs {
+                        entry.availability = *availability;
+                        entry.availability_since = now;
                     }
-                    entry.availability = *availability;
-                    entry.availability_since = now;
-                    true
+                    differs
                 })
                 .map(drop)
             }
@@ -260,23 +254,26 @@ impl SimCloud {
                 version,
                 role,
             } => {
-                self.refuse_last_manager(node, *role)?;
-                let (key, has_changed) = self.change_node(node, *version, |entry| {
+                let (swarm, key) = self.find_node(node)?;
+                if *role == NodeRole::Worker
+                    && swarm.voters.len() == 1
+                    && swarm.voters.contains(&key)
+                {
+                    let why = format!("node {node} is the last manager of the Swarm");
+                    return Err(refusal(ErrorClass::Fatal, "FailedPrecondition", why));
+                }
+                let has_changed = self.change_node(node, *version, |entry| {
                     let differs = entry.role != *role;
                     entry.role = *role;
                     differs
                 })?;
                 if has_changed {
-                    let role_time = self.jitter(self.settings.role_time);
-                    self.schedule(role_time, Timer::RoleSettles(key));
+                    self.schedule_with_jitter(self.settings.role_time, Timer::RoleSettles(key));
                 }
                 Ok(())
             }
             Action::RemoveNode { node } => {
-                let key = self.entry_key(node)?;
-                let Some(swarm) = &self.swarm else {
-                    return Err(no_such_node(node));
-                };
+                let (swarm, key) = self.find_node(node)?;
                 if swarm.voters.contains(&key) {
                     let why = format!("node {node} is a manager. Demote it before removing it");
                     return Err(refusal(ErrorClass::NotYet, "FailedPrecondition", why));
@@ -297,33 +294,16 @@ impl SimCloud {
             _ => Err(refusal(
                 ErrorClass::Fatal,
                 "Unimplemented",
-                "unsupported Swarm request".to_owned(),
+                "unsupported Swarm request",
             )),
         }
     }
 
-    fn refuse_last_manager(&self, node: &NodeId, role: NodeRole) -> Result<(), CallError> {
-        let key = self.entry_key(node)?;
-        match &self.swarm {
-            Some(swarm)
-                if role == NodeRole::Worker
-                    && swarm.voters.len() == 1
-                    && swarm.voters.contains(&key) =>
-            {
-                let why = format!("node {node} is the last manager of the Swarm");
-                Err(refusal(ErrorClass::Fatal, "FailedPrecondition", why))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn entry_key(&self, node: &NodeId) -> Result<Key, CallError> {
-        node_key(node)
-            .filter(|key| {
-                self.swarm
-                    .as_ref()
-                    .is_some_and(|swarm| swarm.entries.contains_key(key))
-            })
+    fn find_node(&self, node: &NodeId) -> Result<(&Swarm, Key), CallError> {
+        self.swarm
+            .as_ref()
+            .zip(node_key(node))
+            .filter(|(swarm, key)| swarm.entries.contains_key(key))
             .ok_or_else(|| no_such_node(node))
     }
 
@@ -333,29 +313,30 @@ impl SimCloud {
         node: &NodeId,
         version: u64,
         change: impl FnOnce(&mut Entry) -> bool,
-    ) -> Result<(Key, bool), CallError> {
-        let key = self.entry_key(node)?;
-        let Some(swarm) = &mut self.swarm else {
-            return Err(no_such_node(node));
-        };
-        let next = swarm.next_version + 1;
-        let Some(entry) = swarm.entries.get_mut(&key) else {
-            return Err(no_such_node(node));
-        };
+    ) -> Result<bool, CallError> {
+        let (swarm, key) = self
+            .swarm
+            .as_mut()
+            .zip(node_key(node))
+            .ok_or_else(|| no_such_node(node))?;
+        let entry = swarm
+            .entries
+            .get_mut(&key)
+            .ok_or_else(|| no_such_node(node))?;
         if entry.version != version {
             return Err(refusal(
                 ErrorClass::NotYet,
                 "Unknown",
-                "update out of sequence".to_owned(),
+                "update out of sequence",
             ));
         }
-        if !change(entry) {
-            return Ok((key, false));
+        let has_changed = change(entry);
+        if has_changed {
+            swarm.next_version += 1;
+            entry.version = swarm.next_version;
+            self.touch();
         }
-        entry.version = next;
-        swarm.next_version = next;
-        self.touch();
-        Ok((key, true))
+        Ok(has_changed)
     }
 }
 
@@ -367,10 +348,10 @@ fn no_such_node(node: &NodeId) -> CallError {
     )
 }
 
-pub(crate) fn refusal(class: ErrorClass, code: &str, message: String) -> CallError {
+pub(crate) fn refusal(class: ErrorClass, code: &str, message: impl Into<String>) -> CallError {
     CallError {
         class,
         code: code.to_owned(),
-        message,
+        message: message.into(),
     }
 }
