@@ -9,6 +9,7 @@ use crate::identity::{
     Address, ClusterUid, ContentHash, Generation, MachineId, ResourceId, SnapshotId, Token,
     VolumeId,
 };
+use crate::spec::Spec;
 use crate::time::{Now, Timestamp};
 
 /// Claim of a cluster name. The provider accepts only one.
@@ -298,6 +299,26 @@ impl Inventory {
     ) -> impl Iterator<Item = &'a Machine> {
         self.machines_of(address)
             .filter(|machine| !machine.state.is_terminal())
+    }
+
+    /// Returns a running machine of a member or slot.
+    #[must_use]
+    pub fn running_machine_of<'a>(&'a self, address: &'a Address) -> Option<&'a Machine> {
+        self.machines_of(address)
+            .find(|machine| machine.state == MachineState::Running)
+    }
+
+    /// True if the tag of its volume shows that `member` has joined the Swarm as a manager.
+    #[must_use]
+    pub fn has_joined(&self, member: &Address) -> bool {
+        self.volume_of(member).is_some_and(|volume| volume.formed)
+    }
+
+    /// Returns the managers of `spec` that have joined the Swarm, which are its voters.
+    #[must_use]
+    pub fn joined_managers<'a>(&self, spec: &'a Spec) -> Vec<&'a Address> {
+        let managers = spec.managers().iter();
+        managers.filter(|member| self.has_joined(member)).collect()
     }
 
     /// Returns the listed resource with this address.

@@ -9,7 +9,6 @@ use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
 use crate::follow::targets_of;
-use crate::inventory::InventoryExt as _;
 use crate::lost::Lost;
 use crate::{Operator, Progress};
 

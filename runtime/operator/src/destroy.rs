@@ -15,7 +15,6 @@ use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
 use crate::apply::check_not_fatal;
-use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress};
 
 /// Timeout of a destruction. Machines may take some minutes to terminate.

@@ -5,7 +5,6 @@ use kit_model::{ClusterState, Inventory, Spec, VolumeId};
 use kit_system::{OperatorError, codes};
 
 use crate::Operator;
-use crate::inventory::InventoryExt as _;
 
 /// Outcome of a destruction.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,6 @@ use kit_system::ssh::SshTunnel;
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, timeout};
 
-use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress};
 
 const HOUR_S: u64 = 3600;

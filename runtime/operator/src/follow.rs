@@ -12,7 +12,6 @@ use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
 use crate::condition::about_address;
-use crate::inventory::InventoryExt as _;
 use crate::launches::SeenTerminations;
 use crate::lost::Lost;
 use crate::view::ClusterView;

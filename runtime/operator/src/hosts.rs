@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::changes::{ChangeKind, PlannedChange};
 use crate::expired::Recovery;
-use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress, Route};
 
 /// Timeout for a manager to report a leader, with the login. Without one, Docker answers after 20

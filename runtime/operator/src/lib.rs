@@ -36,7 +36,6 @@ mod follow;
 mod health;
 mod history;
 mod hosts;
-mod inventory;
 mod launches;
 mod local_controllers;
 mod logins;

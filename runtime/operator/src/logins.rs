@@ -19,7 +19,6 @@ use thiserror::Error;
 use tokio::task::JoinSet;
 
 use crate::connection::Connection;
-use crate::inventory::InventoryExt as _;
 
 /// Directory of a cluster with a `known_hosts` file for each machine. It outlasts the console
 /// output, of which EC2 keeps 64 KiB.

@@ -6,7 +6,6 @@ use std::time::Duration;
 use kit_model::{Address, BootInstant, Inventory, Spec};
 use kit_system::OperatorError;
 
-use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress, Recovery};
 
 /// Since when each complete listing showed too few running managers, on the clock of leases.

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::apply::check_not_fatal;
 use crate::boots::BootWatch;
-use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress};
 
 /// Interval between checks.

@@ -4,7 +4,6 @@ use kit_graph::{Graph, Properties, Value};
 use kit_model::{Address, Inventory};
 
 use crate::Operator;
-use crate::inventory::InventoryExt as _;
 
 impl Operator {
     /// Returns the outputs of `graph`. A runtime field stays a reference if the provider has no

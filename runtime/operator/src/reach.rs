@@ -11,7 +11,6 @@ use kit_provider::AccessError;
 use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
 
-use crate::inventory::InventoryExt as _;
 use crate::{Operator, Route};
 
 /// A manager that answered.

@@ -17,7 +17,6 @@ use crate::apply::check_not_fatal;
 use crate::boots::BootWatch;
 use crate::condition::about_address;
 use crate::expired::{ElectionAbility, Recovery};
-use crate::inventory::InventoryExt as _;
 use crate::logins::Logins;
 use crate::reach::candidates;
 use crate::{Operator, Progress, Route, is_simulated};

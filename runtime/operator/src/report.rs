@@ -19,7 +19,6 @@ use crate::autoscale::AutoscaleReport;
 use crate::condition::ConditionReport;
 use crate::destroyed::kept_volumes;
 use crate::health::{Health, MemberState};
-use crate::inventory::InventoryExt as _;
 use crate::quorum::Quorum;
 use crate::swarm_services::ServicesReport;
 use crate::view::ClusterView;
