@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use kit_lang::{Parse, Source, SourceId, Span};
 
-use crate::hir::TextSpan;
-
 /// Source texts: the file of the cluster, modules, flags and parameter files.
 #[derive(Debug, Default)]
 pub struct Sources {
@@ -63,7 +61,7 @@ impl Sources {
 
     /// Replaces a whole text by `*`.
     pub fn hide_all(&mut self, id: SourceId) {
-        self.hide(TextSpan::at(0, self.text(id).len()).in_source(id));
+        self.hide(Span::from_bytes(id, 0..self.text(id).len()));
     }
 
     /// Replaces a part of a text by `*`, for secrets. Line breaks stay, so positions do not change.
