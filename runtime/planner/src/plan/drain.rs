@@ -72,8 +72,8 @@ impl<'s> Planner<'s> {
         self.drain(&it.address, node, group.drain_timeout)
     }
 
-    /// Drains a worker whose node has come back since its update failed, before its termination is
-    /// requested again.
+    /// Drains a worker or a demoted manager whose node has come back since its termination was
+    /// recorded, before that is requested again.
     pub(super) fn drain_returned(
         &mut self,
         it: &MemberContext<'s>,
@@ -85,7 +85,8 @@ impl<'s> Planner<'s> {
             .intent(&it.address)
             .is_some_and(|intent| intent.kind == OperationKind::Repair);
         let has_returned = |node: &&Node| {
-            node.state == NodeState::Ready && it.group.role == Role::Worker && !is_repair
+            let is_worker = it.group.role == Role::Worker || (it.is_manager() && !node.may_vote());
+            node.state == NodeState::Ready && is_worker && !is_repair
         };
         match it.observed.node_of(machine).filter(has_returned) {
             Some(node) => self.drain(&it.address, node, it.group.drain_timeout),
