@@ -7,6 +7,7 @@ use std::time::Duration;
 use kit_graph::Script;
 use kit_model::{Hook, HookRun};
 use kit_system::process::{Output, ScriptError, run_script};
+use kit_system::root_cause;
 use reqwest::{Client, StatusCode, Url, redirect};
 use serde_json::Value;
 use tokio::time::timeout;
@@ -58,10 +59,6 @@ pub(crate) enum HookError {
     SeveralSeries(usize),
     #[error("the query returned neither a scalar nor an instant vector of numbers")]
     NotNumber,
-}
-
-fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a dyn Error {
-    error.source().map_or(error, root_cause)
 }
 
 /// Runs a hook for at most `limit`. Returns its value, or the error for `kitc status`.

@@ -17,21 +17,24 @@
 #[path = "../../join/tests/support/certificates.rs"]
 mod certificates;
 mod controller;
-mod file_store;
 mod hook;
 mod join_service;
+#[cfg(test)]
+#[path = "../tests/support/memory_store.rs"]
+mod memory_store;
 mod request_log;
 mod revision;
+mod revision_cache;
 mod state_directory;
 mod status_file;
 mod this_machine;
 
 pub use controller::{Context, Controller, ControllerExit, IfRunning};
-pub use file_store::{FileStore, RETAINED_REVISIONS, envelope, open_envelope};
 pub use hook::Hooks;
 pub use join_service::JoinService;
 pub use request_log::{describe_failure, logged};
 pub use revision::{RevisionError, spec_of};
+pub use revision_cache::{RevisionCache, envelope, open_envelope};
 pub use state_directory::StateDirectory;
 pub use status_file::{
     MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY, memory_in, status_in,

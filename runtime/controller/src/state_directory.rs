@@ -11,7 +11,7 @@ use kit_system::{atomic_file, private_directory};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::file_store::FileStore;
+use crate::revision_cache::RevisionCache;
 
 /// Maximum size of a status or reconcile state when it is read, in bytes. That of 10,000 members
 /// has about 10 MB.
@@ -21,7 +21,7 @@ const MAX_FILE_BYTES: usize = 64 << 20;
 #[derive(Debug)]
 pub struct StateDirectory {
     path: PathBuf,
-    revisions: FileStore,
+    revisions: RevisionCache,
 }
 
 impl StateDirectory {
@@ -33,7 +33,7 @@ impl StateDirectory {
         let path = path.into();
         private_directory::create(&path)?;
         Ok(Self {
-            revisions: FileStore::open(path.join("cache"))?,
+            revisions: RevisionCache::open(path.join("cache"))?,
             path,
         })
     }
@@ -53,7 +53,7 @@ impl StateDirectory {
 
     /// Returns the cache of revisions.
     #[must_use]
-    pub const fn revisions(&self) -> &FileStore {
+    pub const fn revisions(&self) -> &RevisionCache {
         &self.revisions
     }
 

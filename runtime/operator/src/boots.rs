@@ -167,7 +167,7 @@ impl Operator {
             .map_err(AccessError::other)?;
         let path = machine_program::path()?;
         let sha256 = machine_program::sha256()?;
-        Ok(login.install_kitc(&path, sha256).await?)
+        Ok(login.install_kitc(&path, sha256, false).await?)
     }
 
     /// Sends the running managers what they wait for, if the provider runs commands on them.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_controller::{Context, StateDirectory};
-use kit_model::{Address, MachineId, Now, Policy, Provider, StateStore as _};
+use kit_model::{Address, MachineId, Now, Policy, Provider};
 use kit_provider::{
     AccessError, Bootstrap, MachineAccess, OperatorProvider, Registry, Revision, Shell,
 };

@@ -10,8 +10,7 @@ use kit_controller::{
 };
 use kit_model::{
     Address, BlockedCondition, ClusterClaim, ClusterState, ClusterUid, Condition, EffectError,
-    HostState, Inventory, IpNet, Leadership, LeaseHolder, Now, Spec, StateStore as _, SwarmView,
-    Versioned, overlap,
+    HostState, Inventory, IpNet, Leadership, LeaseHolder, Now, Spec, SwarmView, Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
 use kit_system::OperatorError;

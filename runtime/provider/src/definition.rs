@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kit_graph::{Cluster, Instance};
 use kit_model::{MetadataSource, Provider, Spec};
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 use serde_json::{Map, Value};
 
 use crate::{Credentials, OperatorProvider};
@@ -55,8 +55,7 @@ impl ProviderDefinition {
     /// # Errors
     /// If the stored file is damaged.
     pub fn instance(settings: &Value) -> OpenResult<Instance> {
-        serde_json::from_value(settings.clone())
-            .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string()))
+        serde_json::from_value(settings.clone()).with_code(codes::STATE_UNREADABLE)
     }
 }
 

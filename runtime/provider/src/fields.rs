@@ -1,7 +1,6 @@
 //! The fields of a file as the types of a provider.
 
 use kit_graph::Properties;
-use kit_model::ErrorClass;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 
@@ -24,6 +23,5 @@ impl<'de> Deserialize<'de> for Bytes {
 /// If they do not fit `T`. The schema prevents that.
 pub fn parse_fields<T: DeserializeOwned>(fields: &Properties) -> CloudResult<T> {
     let parsed = serde_json::to_value(fields).and_then(serde_json::from_value);
-    parsed
-        .map_err(|error| CloudError::refused(ErrorClass::Fatal, "InvalidField", error.to_string()))
+    parsed.map_err(|error| CloudError::fatal("InvalidField", error.to_string()))
 }

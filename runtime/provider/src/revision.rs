@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kit_graph::Graph;
 use kit_model::{RevisionId, Spec};
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 
 /// A revision ready to be committed.
 #[derive(Debug, Clone)]
@@ -20,12 +20,8 @@ impl Revision {
     /// # Errors
     /// If the graph cannot be applied.
     pub fn of(graph: &Graph) -> Result<Self, OperatorError> {
-        let spec = Spec::from_graph(graph).map_err(|error| {
-            OperatorError::new(
-                codes::CANNOT_APPLY,
-                format!("cannot apply this configuration: {error}"),
-            )
-        })?;
+        let spec = Spec::from_graph(graph)
+            .context(codes::CANNOT_APPLY, "cannot apply this configuration")?;
         if spec.seed().is_none() {
             return Err(OperatorError::new(
                 codes::CANNOT_APPLY,

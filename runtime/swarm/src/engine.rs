@@ -171,6 +171,23 @@ fn socket_from(variable: impl Fn(&str) -> Option<OsString>) -> Result<PathBuf, S
     )
 }
 
+/// Returns a client that sends `version` in the path of each request.
+pub fn docker_client(
+    socket: &Path,
+    timeout_s: u64,
+    version: Option<DockerApiVersion>,
+) -> Result<Docker, Error> {
+    let path = socket.to_string_lossy();
+    let docker = Docker::connect_with_unix(&path, timeout_s, API_DEFAULT_VERSION)?;
+    // Bollard 0.21 drops the version that it is given.
+    Ok(docker.with_request_modifier(move |mut request| {
+        if let Ok(uri) = DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse() {
+            *request.uri_mut() = uri;
+        }
+        request
+    }))
+}
+
 impl Engine {
     /// Returns a client for this socket. Sends nothing.
     #[must_use]
@@ -292,18 +309,8 @@ impl Engine {
     where
         Answer: Future<Output = Result<T, Error>>,
     {
-        let path = self.socket.to_string_lossy();
-        let docker = Docker::connect_with_unix(&path, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION)
+        let docker = docker_client(&self.socket, CLIENT_TIMEOUT_S, version)
             .map_err(|error| self.no_answer(error))?;
-        // Bollard 0.21 drops the version that it is given.
-        let docker = docker.with_request_modifier(move |mut request| {
-            if let Ok(uri) =
-                DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse()
-            {
-                *request.uri_mut() = uri;
-            }
-            request
-        });
         match timeout(time_limit, question(docker)).await {
             Ok(answer) => answer.map_err(|error| self.no_answer(error)),
             Err(_) => Err(self.silent(format!("did not answer within {} s", time_limit.as_secs()))),

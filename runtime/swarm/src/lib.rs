@@ -28,7 +28,7 @@ mod service_change;
 mod store;
 mod workload;
 
-pub use engine::{DEFAULT_SOCKET, Engine, EngineError, SocketError, engine_socket};
+pub use engine::{DEFAULT_SOCKET, Engine, EngineError, SocketError, docker_client, engine_socket};
 pub use identity::{EngineStorage, Identity};
 pub use local_engine::{
     CommandError, EngineService, EngineServiceError, ServiceCommands, run_command,

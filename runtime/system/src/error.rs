@@ -1,5 +1,6 @@
 //! Errors that an operator reads.
 
+use std::error::Error;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -112,4 +113,9 @@ impl<T, E: Display> ResultExt<T> for Result<T, E> {
     fn at_path(self, path: &Path) -> Result<T, OperatorError> {
         self.map_err(|error| OperatorError::at_path(path, error))
     }
+}
+
+/// Returns the last error in the chain of sources of `error`.
+pub fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a dyn Error {
+    error.source().map_or(error, root_cause)
 }

@@ -33,4 +33,4 @@ pub mod process;
 pub mod random;
 pub mod ssh;
 
-pub use error::{OperatorError, PathError, ResultExt};
+pub use error::{OperatorError, PathError, ResultExt, root_cause};

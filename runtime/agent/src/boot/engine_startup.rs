@@ -10,7 +10,6 @@ use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::engine_config::EngineConfig;
 use super::{ENGINE_TIMEOUT, Machine, POLL_INTERVAL};
 
 /// Timeout for a running Docker to return its labels. A busy one answers later, and must not be
@@ -96,7 +95,7 @@ impl Machine<'_> {
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
     /// another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
-        let config = EngineConfig::at(&self.paths.engine_config);
+        let config = self.paths.engine_config();
         self.move_containerd().await;
         if config.add_labels(&self.document)? {
             self.steps.did(

@@ -11,7 +11,6 @@ use kit_swarm::SwarmMembership;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use tokio::net::UnixStream;
 
-use super::engine_config::EngineConfig;
 use super::{ENGINE_TIMEOUT, HOST_KEYS_SETTLED, Machine, inode, silent};
 
 /// Exists if containerd's data belongs on the volume, in the directory of the boot document.
@@ -36,7 +35,9 @@ impl Machine<'_> {
     /// would hide its images and containers.
     pub(super) fn plan_containerd_directory(&self) -> Result<(), OperatorError> {
         let has_booted = self.paths.file(HOST_KEYS_SETTLED).exists()
-            || EngineConfig::at(&self.paths.engine_config)
+            || self
+                .paths
+                .engine_config()
                 .has_labels(&self.document)
                 .unwrap_or(false);
         if has_booted || !self.document.has_volume || self.document.data.is_some() {

@@ -17,7 +17,6 @@ use rustix::process::{FlockType, fcntl_getlk};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::engine_config::EngineConfig;
 use super::engine_startup::is_machine_of;
 use super::last_boot::last_boot;
 use super::state_volume::{RECORD, StateVolume};
@@ -135,7 +134,7 @@ impl Installation<'_> {
         if let Some(record) = self.record_of_other_node()? {
             self.claim_data(&record)?;
         }
-        let has_labels = EngineConfig::at(&self.paths.engine_config).has_labels(document)?;
+        let has_labels = self.paths.engine_config().has_labels(document)?;
         if has_labels {
             Ok(())
         } else {
@@ -178,10 +177,7 @@ impl Installation<'_> {
         if !self.engine_runs().await {
             return Ok(());
         }
-        let (config, engine) = (
-            EngineConfig::at(&self.paths.engine_config),
-            Engine::at(&self.paths.socket),
-        );
+        let (config, engine) = (self.paths.engine_config(), Engine::at(&self.paths.socket));
         config.add_labels(document)?;
         reload_engine().await?;
         let begun = Instant::now();
@@ -281,7 +277,7 @@ impl Installation<'_> {
     /// keeps running.
     pub async fn uninstall(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
-        let had_labels = EngineConfig::at(&self.paths.engine_config).remove_labels()?;
+        let had_labels = self.paths.engine_config().remove_labels()?;
         if had_labels && self.engine_runs().await {
             reload_engine().await?;
         }

@@ -25,6 +25,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use disk::Disk;
+use engine_config::EngineConfig;
 pub use host::{HOST_RECORD, Installation, InstallationError};
 use host_keys::{HostKeys, HostKeysError};
 use join::{JoinAttempts, JoinOutcome};
@@ -128,6 +129,10 @@ pub struct BootPaths {
 }
 
 impl BootPaths {
+    fn engine_config(&self) -> EngineConfig {
+        EngineConfig::at(&self.engine_config)
+    }
+
     /// Returns the path of a file in the directory of the boot document.
     fn file(&self, name: &str) -> PathBuf {
         self.document.with_file_name(name)
@@ -424,9 +429,7 @@ impl Machine<'_> {
         let Some(data) = &self.document.data_disk else {
             return Ok(());
         };
-        let is_mounted = is_mounted(data.mount.as_ref()).map_err(|error| {
-            OperatorError::new(codes::NO_VOLUME, format!("{}: {error}", data.mount))
-        })?;
+        let is_mounted = is_mounted(data.mount.as_ref()).context(codes::NO_VOLUME, &data.mount)?;
         let mounted = Disk::of_data(&self.document, &self.paths.document, data)
             .mount(is_mounted)
             .await?;

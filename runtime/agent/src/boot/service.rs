@@ -290,7 +290,6 @@ impl Machine<'_> {
     pub(super) async fn prepare_service(
         &mut self,
     ) -> Result<Vec<(&'static str, String)>, OperatorError> {
-        let failed = |why: String| OperatorError::new(codes::SETUP_FAILED, why);
         let what = "cannot prepare the service";
         let former = self
             .member()
@@ -299,7 +298,8 @@ impl Machine<'_> {
         let generation = self.document.generation;
         let join_attempts = self
             .join_attempts()?
-            .ok_or_else(|| failed("this machine has no join ticket".to_owned()))?;
+            .ok_or("this machine has no join ticket")
+            .with_code(codes::SETUP_FAILED)?;
         let report = ServiceReport {
             generation,
             failure: Some("the machine is booting".to_owned()),
@@ -341,7 +341,7 @@ impl Machine<'_> {
             },
             (None, None) => {
                 let why = format!("no manager answered within {} s", time_limit.as_secs());
-                return Err(failed(why)
+                return Err(OperatorError::new(codes::SETUP_FAILED, why)
                     .with_help("run `kitc status` on a manager to see the state of this machine"));
             }
         };

@@ -18,7 +18,6 @@ use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_dire
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use super::engine_config::EngineConfig;
 use super::{Machine, home_directory};
 
 /// The script as the provider resolved it, in the directory of the boot document.
@@ -72,7 +71,7 @@ impl Machine<'_> {
         let has_engine = self.document.data.is_none();
         if has_engine {
             self.move_containerd().await;
-            EngineConfig::at(&self.paths.engine_config).add_labels(&self.document)?;
+            self.paths.engine_config().add_labels(&self.document)?;
             self.services.let_engine_start().map_err(failed)?;
         }
         self.steps.is("boot-setup", "running the setup script");

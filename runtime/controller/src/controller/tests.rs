@@ -164,8 +164,8 @@ impl Host for World {
     }
 }
 
-pub(crate) fn context(world: &Arc<World>, directory: &std::path::Path) -> Context {
-    let store = Arc::new(crate::FileStore::open(directory.join("store")).unwrap());
+pub(crate) fn context(world: &Arc<World>) -> Context {
+    let store = Arc::new(crate::memory_store::MemoryStore::default());
     Context {
         cluster: "demo".to_owned(),
         provider: Arc::clone(world) as _,
@@ -180,7 +180,7 @@ pub(crate) fn context(world: &Arc<World>, directory: &std::path::Path) -> Contex
 fn executor(world: &Arc<World>, directory: &std::path::Path) -> Arc<Executor> {
     let state = Arc::new(StateDirectory::open(directory).unwrap());
     Arc::new(Executor::new(
-        context(world, directory),
+        context(world),
         state,
         Policy::default(),
         Some(ClusterUid::from("u")),
@@ -467,7 +467,7 @@ async fn run_for(world: &Arc<World>, how_long: Duration) -> Arc<EventRecorder> {
     let recorded = Arc::new(EventRecorder::default());
     let controller = Controller {
         member: Address::from("managers.m1"),
-        context: context(world, directory.path()),
+        context: context(world),
         state: Arc::new(StateDirectory::open(directory.path()).unwrap()),
         policy: Policy::default(),
         events: Arc::clone(&recorded) as _,
@@ -530,7 +530,7 @@ async fn only_one_controller_runs_for_a_member() {
     let directory = tempfile::tempdir().unwrap();
     let controller = || Controller {
         member: Address::from("managers.m1"),
-        context: context(&Arc::new(World::default()), directory.path()),
+        context: context(&Arc::new(World::default())),
         state: Arc::new(StateDirectory::open(directory.path()).unwrap()),
         policy: Policy::default(),
         events: Arc::new(EventRecorder::default()),

@@ -161,16 +161,7 @@ impl JoinService {
         let (own, listener) = self.listen().await;
         let (request_sender, asking) = mpsc::channel(MAX_WAITING);
         let refusals = Arc::new(Refusals::of(Arc::clone(&self.reporter)));
-        let join_worker = JoinWorker::new(
-            own,
-            self.context.clone(),
-            Arc::clone(&self.tokens),
-            Arc::clone(&self.spec),
-            self.policy.clone(),
-            Arc::clone(&self.reporter),
-            Arc::clone(&refusals),
-            self.findings.clone(),
-        );
+        let join_worker = JoinWorker::new(own, &self, Arc::clone(&refusals));
         let peers = Arc::new(PeerEvents::new(Arc::clone(&self)));
         let spec = join_worker.watch_spec();
         let queue = Arc::new(JoinQueue {

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::certificates::write_certificates;
-use crate::file_store::FileStore;
+use crate::memory_store::MemoryStore;
 
 const UID: &str = "u";
 const TOKEN: &str = "SWMTKN-1-x";
@@ -37,7 +37,7 @@ struct World {
     inventory: Mutex<Inventory>,
     nodes: Mutex<SwarmView>,
     listed: AtomicU64,
-    store: FileStore,
+    store: MemoryStore,
     /// True if writes of the cluster state return an unknown result.
     results_are_unknown: AtomicBool,
     /// True if the cluster state cannot be read.
@@ -323,7 +323,7 @@ impl TestService {
 
     async fn with_graph(graph: Graph) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let store = FileStore::open(directory.path().join("store")).unwrap();
+        let store = MemoryStore::default();
         let revision = RevisionId::new(graph.hash.as_str());
         store
             .put_revision(&revision, &graph.to_canonical_bytes())
@@ -388,18 +388,35 @@ impl TestService {
         });
         let spec = Arc::new(kit_model::Spec::from_graph(&graph).unwrap());
         let refusals = Arc::new(Refusals::of(Arc::clone(&reporter)));
-        let tokens = Arc::clone(&world) as _;
         let findings = BootReports::default();
-        let join_worker = JoinWorker::new(
-            ip(101),
+        let document = BootDocument {
+            uid: UID.into(),
+            address: "managers.m1".into(),
+            generation: Generation(0),
+            revision: spec.revision.clone(),
+            manager: true,
+            manager_ips: vec![ip(101)],
+            seed: true,
+            has_volume: true,
+            new_node: false,
+            data: None,
+            disk: None,
+            data_disk: None,
+            spot: false,
+            health: false,
+            join: None,
+        };
+        let service = JoinService {
+            document,
+            certificates: directory.path().to_owned(),
             context,
-            tokens,
+            tokens: Arc::clone(&world) as _,
             spec,
-            Policy::default(),
+            policy: Policy::default(),
             reporter,
-            Arc::clone(&refusals),
-            findings.clone(),
-        );
+            findings: findings.clone(),
+        };
+        let join_worker = JoinWorker::new(ip(101), &service, Arc::clone(&refusals));
         let (asked, asking) = mpsc::channel(MAX_WAITING);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let at = listener.local_addr().unwrap();

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::boot_reports::BootReports;
 use super::error::JoinServiceError;
 use super::refusals::Refusals;
-use super::{EventReporter, Tokens};
+use super::{EventReporter, JoinService, Tokens};
 use crate::controller::Context;
 
 /// Pause between batches, so that more requests share one write, and the controller can write the
@@ -93,31 +93,18 @@ pub(crate) struct JoinWorker {
 }
 
 impl JoinWorker {
-    #[allow(
-        clippy::too_many_arguments,
-        reason = "each is one thing that the desk has, and there is one desk"
-    )]
-    pub(crate) fn new(
-        own: IpAddr,
-        context: Context,
-        tokens: Arc<dyn Tokens>,
-        spec: Arc<Spec>,
-        policy: Policy,
-        reporter: Arc<EventReporter>,
-        refusals: Arc<Refusals>,
-        boot_reports: BootReports,
-    ) -> Self {
+    pub(crate) fn new(own: IpAddr, service: &JoinService, refusals: Arc<Refusals>) -> Self {
         Self {
             own,
-            context,
-            tokens,
-            shared_spec: watch::Sender::new(Arc::clone(&spec)),
-            spec,
+            context: service.context.clone(),
+            tokens: Arc::clone(&service.tokens),
+            shared_spec: watch::Sender::new(Arc::clone(&service.spec)),
+            spec: Arc::clone(&service.spec),
             specs: Vec::new(),
-            policy,
-            reporter,
+            policy: service.policy.clone(),
+            reporter: Arc::clone(&service.reporter),
             refusals,
-            boot_reports,
+            boot_reports: service.findings.clone(),
             key: None,
             listed_senders: BTreeMap::new(),
             spec_read: Instant::now(),

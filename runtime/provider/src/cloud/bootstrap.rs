@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use kit_graph::{SecretText, Secrets};
 use kit_model::{Inventory, Machine, MachineState, ProviderError, Spec, StepLog};
 use kit_system::own_program::{INSTALL, KITC};
-use kit_system::{OperatorError, codes, machine_program};
+use kit_system::{OperatorError, ResultExt as _, codes, machine_program};
 
 use super::provider::read;
 use super::{CloudError, CloudProvider};
@@ -76,8 +76,7 @@ impl Bootstrap for CloudProvider {
     async fn prepare(&self, revision: &Revision, step: StepLog<'_>) -> Result<(), OperatorError> {
         self.first_manager
             .set_revision(revision.spec.revision.clone(), revision.bytes.clone());
-        machine_program::path()
-            .map_err(|error| OperatorError::new(codes::CANNOT_APPLY, error.to_string()))?;
+        machine_program::path().with_code(codes::CANNOT_APPLY)?;
         self.cloud.prepare(&revision.spec, step).await
     }
 

@@ -38,6 +38,21 @@ impl CloudError {
         })
     }
 
+    /// Returns a refusal of the class [`ErrorClass::Fatal`].
+    pub fn fatal(code: &str, message: impl Into<String>) -> Self {
+        Self::refused(ErrorClass::Fatal, code, message)
+    }
+
+    /// Returns a refusal of the class [`ErrorClass::NotYet`].
+    pub fn not_yet(code: &str, message: impl Into<String>) -> Self {
+        Self::refused(ErrorClass::NotYet, code, message)
+    }
+
+    /// Returns a refusal of the class [`ErrorClass::Conflict`].
+    pub fn conflict(code: &str, message: impl Into<String>) -> Self {
+        Self::refused(ErrorClass::Conflict, code, message)
+    }
+
     /// Returns the error of a request that may have taken effect.
     pub fn unknown(source: impl Into<Source>) -> Self {
         Self::Unknown(source.into())
@@ -54,7 +69,7 @@ impl CloudError {
 
     pub(super) fn unsupported(feature: &str) -> Self {
         let message = format!("the provider does not support {feature}");
-        Self::refused(ErrorClass::Fatal, "Unsupported", message)
+        Self::fatal("Unsupported", message)
     }
 
     /// True for a refusal that only a person or another request can end.

@@ -5,9 +5,8 @@ use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kit_model::{
-    Attachment, ClusterUid, Details, ErrorClass, Inventory, LiveResource, Machine, MachineId,
-    MachineState, OwnershipTags, Timestamp, UnfinishedMachine, UnmanagedResource, Volume, VolumeId,
-    VolumeState,
+    Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId, MachineState,
+    OwnershipTags, Timestamp, UnfinishedMachine, UnmanagedResource, Volume, VolumeId, VolumeState,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 
@@ -16,6 +15,10 @@ use super::{CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult,
 use crate::labels::{self, FORMED, Labels, RETIRED, UNFINISHED};
 
 impl CloudMachine {
+    pub(super) const fn is_off(&self) -> bool {
+        matches!(self.state, MachineState::Stopped | MachineState::Terminated)
+    }
+
     /// Returns its ownership, if it belongs to the cluster `uid`.
     pub(super) fn owner(&self, uid: &ClusterUid) -> Option<OwnershipTags> {
         labels::ownership(&self.labels, labels::PREFIX, uid)
@@ -51,10 +54,9 @@ pub(super) fn holder<'a>(
             .iter()
             .filter(|machine| machine.volumes.contains(volume))
     };
-    let is_off = |state| matches!(state, MachineState::Stopped | MachineState::Terminated);
     users()
         .find(|machine| machine.has_run && machine.owner(uid).is_some())
-        .or_else(|| users().find(|machine| !is_off(machine.state)))
+        .or_else(|| users().find(|machine| !machine.is_off()))
 }
 
 /// True if a volume is that of its member now.
@@ -128,11 +130,7 @@ impl CloudProvider {
             .into_iter()
             .map(|(_, volume)| volume);
         volumes.find(|volume| volume.id == *id).ok_or_else(|| {
-            CloudError::refused(
-                ErrorClass::Fatal,
-                "NoSuchVolume",
-                format!("the cluster has no volume {id}"),
-            )
+            CloudError::fatal("NoSuchVolume", format!("the cluster has no volume {id}"))
         })
     }
 
@@ -250,9 +248,5 @@ fn add_volume(
 }
 
 pub(super) fn no_such_machine(id: &MachineId) -> CloudError {
-    CloudError::refused(
-        ErrorClass::Fatal,
-        "NoSuchMachine",
-        format!("the cluster has no machine {id}"),
-    )
+    CloudError::fatal("NoSuchMachine", format!("the cluster has no machine {id}"))
 }

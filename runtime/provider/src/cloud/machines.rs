@@ -56,9 +56,7 @@ impl Launch<'_> {
             revision: self.revision.as_deref(),
         };
         let script = user_data.render(max_bytes);
-        script.map_err(|why| {
-            CloudError::refused(ErrorClass::Fatal, "UserDataTooLong", why.to_string())
-        })
+        script.map_err(|why| CloudError::fatal("UserDataTooLong", why.to_string()))
     }
 }
 
@@ -123,7 +121,7 @@ impl CloudProvider {
             "other processes create machines for {} at the same time",
             request.address
         );
-        Err(CloudError::refused(ErrorClass::NotYet, "Contended", why))
+        Err(CloudError::not_yet("Contended", why))
     }
 
     async fn finish_machine(
@@ -220,7 +218,7 @@ impl CloudProvider {
             Some((_, volume)) => Ok(Some(volume)),
             None => {
                 let why = format!("the volume of {} does not exist yet", request.address);
-                Err(CloudError::refused(ErrorClass::NotYet, "NoSuchVolume", why))
+                Err(CloudError::not_yet("NoSuchVolume", why))
             }
         }
     }
@@ -264,7 +262,7 @@ impl CloudProvider {
             }
             (_, state) => {
                 let why = format!("{} {id} is in the state {state:?}", machine.noun);
-                Err(CloudError::refused(ErrorClass::NotYet, "MachineState", why))
+                Err(CloudError::not_yet("MachineState", why))
             }
         }
     }
@@ -278,10 +276,7 @@ impl CloudProvider {
         let Some(machine) = self.machine(uid, id).await? else {
             return Ok(());
         };
-        if !matches!(
-            machine.state,
-            MachineState::Stopped | MachineState::Terminated
-        ) {
+        if !machine.is_off() {
             match change(
                 "turn off machine",
                 lease,
@@ -318,7 +313,7 @@ impl Creation<'_> {
                     "{} was already created from another request",
                     machine.describe(self.uid)
                 );
-                Err(CloudError::refused(ErrorClass::Fatal, "TokenReused", why))
+                Err(CloudError::fatal("TokenReused", why))
             }
             _ => Ok(machine),
         }
@@ -329,8 +324,7 @@ impl Creation<'_> {
     fn check_exclusive(&self, ip: IpAddr, machines: &[CloudMachine]) -> CloudResult {
         let Self { uid, request, .. } = *self;
         let conflict = |code, what: String, machine: &CloudMachine| {
-            Err(CloudError::refused(
-                ErrorClass::Conflict,
+            Err(CloudError::conflict(
                 code,
                 format!("{what} {}", machine.describe(uid)),
             ))
@@ -341,11 +335,7 @@ impl Creation<'_> {
             .filter(|it| !matches!(ip, IpAddr::V4(ip) if it.contains(&ip)))
         {
             let why = format!("IP address {ip} is outside the subnet {subnet}");
-            return Err(CloudError::refused(
-                ErrorClass::Fatal,
-                "InvalidAddress",
-                why,
-            ));
+            return Err(CloudError::fatal("InvalidAddress", why));
         }
         if let Some(volume) = &self.volume
             && let Some(holder) = holder(machines, uid, &volume.id)
@@ -408,18 +398,10 @@ fn network_of<'a>(
 ) -> CloudResult<&'a CloudResource> {
     let Some(Value::Ref(address)) = request.machine.properties.get("network") else {
         let why = "`network`: expected a reference to a network";
-        return Err(CloudError::refused(
-            ErrorClass::Fatal,
-            "InvalidMachine",
-            why,
-        ));
+        return Err(CloudError::fatal("InvalidMachine", why));
     };
     resource_at(resources, address).ok_or_else(|| {
-        CloudError::refused(
-            ErrorClass::NotYet,
-            "NoSuchNetwork",
-            format!("{address} does not exist yet"),
-        )
+        CloudError::not_yet("NoSuchNetwork", format!("{address} does not exist yet"))
     })
 }
 
@@ -436,8 +418,7 @@ fn resolved_setup(request: &MachineRequest, resources: &Resources) -> CloudResul
         )
     };
     script.resolve(&live).map(Some).map_err(|why| {
-        CloudError::refused(
-            ErrorClass::Fatal,
+        CloudError::fatal(
             "InvalidScript",
             format!("the setup script cannot run: {why}"),
         )

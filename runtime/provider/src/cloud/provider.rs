@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use kit_graph::Instance;
 use kit_model::{
-    Action, Address, Admission, Call, ClusterClaim, ClusterUid, ErrorClass, Generation, Inventory,
-    MachineId, MachineRequest, Outcome, OwnershipTags, Provider, ProviderError, Snapshots, Spec,
-    TRACE_TARGET, VolumeId,
+    Action, Address, Admission, Call, ClusterClaim, ClusterUid, Generation, Inventory, MachineId,
+    MachineRequest, Outcome, OwnershipTags, Provider, ProviderError, Snapshots, Spec, TRACE_TARGET,
+    VolumeId,
 };
 use parking_lot::Mutex;
 
@@ -152,11 +152,7 @@ impl CloudProvider {
             Some((owner, _)) if owner.content == *content => Ok(()),
             Some(_) => {
                 let why = format!("{address} already exists, with another configuration");
-                Err(CloudError::refused(
-                    ErrorClass::Conflict,
-                    "AlreadyExists",
-                    why,
-                ))
+                Err(CloudError::conflict("AlreadyExists", why))
             }
             None => result,
         }
@@ -294,17 +290,18 @@ impl Provider for CloudProvider {
             return Ok(());
         };
         for resource in &spec.resources {
-            let result = read(
+            read(
                 "check resource",
                 self.cloud.check_resource(&resource.instance),
             )
-            .await;
-            result.map_err(|error| (first.address.clone(), error.to_string()))?;
+            .await
+            .map_err(|error| (first.address.clone(), error.to_string()))?;
         }
         let mut checked = BTreeSet::new();
         for request in machines.iter().filter(|it| checked.insert(&it.content)) {
-            let result = read("check machine", self.cloud.check_machine(&request.machine)).await;
-            result.map_err(|error| (request.address.clone(), error.to_string()))?;
+            read("check machine", self.cloud.check_machine(&request.machine))
+                .await
+                .map_err(|error| (request.address.clone(), error.to_string()))?;
         }
         Ok(())
     }

@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Admission, ClusterUid, ContentHash, ErrorClass, MachineId, OwnershipTags,
-    ProviderError, Snapshot, Snapshots, Timestamp, VolumeId,
+    Action, Address, Admission, ClusterUid, ContentHash, MachineId, OwnershipTags, ProviderError,
+    Snapshot, Snapshots, Timestamp, VolumeId,
 };
 
 use super::listing::{holder, is_in_use, timestamp};
@@ -92,7 +92,7 @@ impl CloudProvider {
             }
             Action::ForceDetach { volume, .. } => {
                 let why = format!("only the deletion of its machine frees volume {volume}");
-                Err(CloudError::refused(ErrorClass::NotYet, "VolumeState", why))
+                Err(CloudError::not_yet("VolumeState", why))
             }
             other => Err(CloudError::unsupported(&format!("\"{}\"", other.verb()))),
         }
@@ -119,7 +119,7 @@ impl CloudProvider {
         };
         if own.labels.get(labels::REQUEST) != new.object.labels.get(labels::REQUEST) {
             let why = format!("volume {} was already created from another request", own.id);
-            return Err(CloudError::refused(ErrorClass::Fatal, "TokenReused", why));
+            return Err(CloudError::fatal("TokenReused", why));
         }
         if !labels::has_flag(&own.labels, UNFINISHED) {
             return Ok(());
@@ -129,7 +129,7 @@ impl CloudProvider {
         for (_, other) in &others {
             if is_in_use(other) {
                 let why = format!("{address} already has the volume {}", other.id);
-                return Err(CloudError::refused(ErrorClass::NotYet, "VolumeExists", why));
+                return Err(CloudError::not_yet("VolumeExists", why));
             }
             // Its own second request may still arrive.
             self.set_flag(other, RETIRED, true, lease).await?;
@@ -162,17 +162,13 @@ impl CloudProvider {
             Some(holder) if holder.id == *machine => Ok(()),
             Some(holder) => {
                 let why = format!("volume {volume} is in use by {}", holder.describe(uid));
-                Err(CloudError::refused(
-                    ErrorClass::Conflict,
-                    "VolumeInUse",
-                    why,
-                ))
+                Err(CloudError::conflict("VolumeInUse", why))
             }
             None => {
                 let why = format!(
                     "machine {machine} does not have volume {volume}, and must be replaced to get it"
                 );
-                Err(CloudError::refused(ErrorClass::Fatal, "NotAttached", why))
+                Err(CloudError::fatal("NotAttached", why))
             }
         }
     }
@@ -198,7 +194,7 @@ impl CloudProvider {
             // After a success, the planner would request the next one at once.
             if volume.snapshots.iter().all(|it| former.contains(it)) {
                 let why = format!("the provider does not list the new snapshot of {id}");
-                return Err(CloudError::refused(ErrorClass::Fatal, "NotListed", why));
+                return Err(CloudError::fatal("NotListed", why));
             }
         }
         volume.snapshots.sort_by_key(|(_, time)| Reverse(*time));

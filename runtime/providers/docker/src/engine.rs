@@ -4,10 +4,12 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bollard::Docker;
 use bollard::errors::Error;
-use bollard::{API_DEFAULT_VERSION, Docker};
 use kit_model::{ClusterUid, DockerApiVersion, ErrorClass};
 use kit_provider::{CloudError, labels};
+use kit_swarm::docker_client;
+use kit_system::root_cause;
 use parking_lot::Mutex;
 
 /// Timeout of one request. Docker waits ten seconds for the processes of a container that it stops.
@@ -81,19 +83,7 @@ impl Engine {
         &self,
         version: Option<DockerApiVersion>,
     ) -> Result<Docker, EngineError> {
-        let path = self.socket.to_string_lossy();
-        let docker = Docker::connect_with_unix(&path, REQUEST_SECONDS, API_DEFAULT_VERSION);
-        // Bollard 0.21 drops the version that it is given.
-        Ok(self
-            .result(docker)?
-            .with_request_modifier(move |mut request| {
-                if let Ok(uri) =
-                    DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse()
-                {
-                    *request.uri_mut() = uri;
-                }
-                request
-            }))
+        self.result(docker_client(&self.socket, REQUEST_SECONDS, version))
     }
 
     /// Converts the error of an answer.
@@ -138,13 +128,15 @@ impl Engine {
                 message,
             } => EngineError::Answered(status_code, message),
             Error::SocketNotFoundError(_) => unreachable("no such socket"),
-            Error::HyperLegacyError { err } if err.is_connect() => unreachable(&root_of(&err)),
+            Error::HyperLegacyError { err } if err.is_connect() => {
+                unreachable(&root_cause(&err).to_string())
+            }
             Error::RequestTimeoutError => EngineError::Silent(format!(
                 "Docker at {socket} did not answer within {REQUEST_SECONDS} s"
             )),
             other => EngineError::Silent(format!(
                 "Docker at {socket} did not answer: {}",
-                root_of(&other)
+                root_cause(&other)
             )),
         }
     }
@@ -153,15 +145,6 @@ impl Engine {
 /// Returns the filter for everything of a cluster.
 pub(crate) fn of_cluster(uid: &ClusterUid) -> HashMap<&'static str, Vec<String>> {
     [("label", vec![format!("{}={uid}", labels::UID)])].into()
-}
-
-/// Returns the first cause. The errors above it only say that a request failed.
-fn root_of(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(next) = cause.source() {
-        cause = next;
-    }
-    cause.to_string()
 }
 
 impl From<EngineError> for CloudError {

@@ -8,7 +8,7 @@ use bollard::errors::Error;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::StreamExt as _;
 use kit_model::{Spec, StepLog};
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::time::timeout;
 
 use crate::engine::{Engine, EngineError};
@@ -31,9 +31,8 @@ impl Engine {
             .filter_map(|machine| machine.properties.get("image")?.as_str())
             .collect();
         for image in images {
-            let silent =
-                |error: EngineError| OperatorError::new(codes::PROVIDER_SILENT, error.to_string());
-            if self.boot_method(image).await.map_err(silent)?.is_some() {
+            let boot_method = self.boot_method(image).await;
+            if boot_method.with_code(codes::PROVIDER_SILENT)?.is_some() {
                 continue;
             }
             step(&format!("pulling image {image}"));

@@ -99,18 +99,14 @@ impl DockerCloud {
                 "label \"{name}\": labels that begin with \"{}\" are reserved for Kit",
                 labels::PREFIX
             );
-            return Err(CloudError::refused(
-                ErrorClass::Fatal,
-                "InvalidMachine",
-                why,
-            ));
+            return Err(CloudError::fatal("InvalidMachine", why));
         }
         let Some(boot_method) = engine.boot_method(&fields.image).await? else {
             let why = format!(
                 "Docker has no image {0}; run `docker pull {0}`, or build it",
                 fields.image
             );
-            return Err(CloudError::refused(ErrorClass::Fatal, "NoSuchImage", why));
+            return Err(CloudError::fatal("NoSuchImage", why));
         };
         // Managers create machines. Workers cannot reach the Docker Engine on which they run.
         let socket = match &self.host_socket {
@@ -149,7 +145,7 @@ impl DockerCloud {
         let engine = &self.engine;
         let unreadable = |error: std::io::Error| {
             let why = format!("cannot read the files for its first boot: {error}");
-            CloudError::refused(ErrorClass::Fatal, "BootFiles", why)
+            CloudError::fatal("BootFiles", why)
         };
         // A copied `kitc` may be incomplete, and is copied again.
         let has_own_kitc =
@@ -247,16 +243,12 @@ impl Engine {
                     .contains("address already in use") =>
             {
                 let why = format!("the IP address of container {id} is in use");
-                Err(CloudError::refused(
-                    ErrorClass::Conflict,
-                    "AddressInUse",
-                    why,
-                ))
+                Err(CloudError::conflict("AddressInUse", why))
             }
             // With this status, Docker reports that the container did not start.
             (Power::Start, Err(EngineError::Answered(500, message))) => {
                 let why = format!("Docker cannot start the container: {message}");
-                Err(CloudError::refused(ErrorClass::Fatal, "CannotStart", why))
+                Err(CloudError::fatal("CannotStart", why))
             }
             (_, result) => Ok(result?),
         }

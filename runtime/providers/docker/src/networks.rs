@@ -5,7 +5,7 @@ use bollard::models::{Ipam, IpamConfig, Network, NetworkCreateRequest};
 use bollard::query_parameters::ListNetworksOptionsBuilder;
 use ipnet::Ipv4Net;
 use kit_graph::Instance;
-use kit_model::{ClusterUid, ErrorClass};
+use kit_model::ClusterUid;
 use kit_provider::{CloudError, CloudResource, CloudResult, NewObject, parse_fields};
 use serde::Deserialize;
 
@@ -63,11 +63,7 @@ impl Engine {
                 let why = format!(
                     "another Docker network uses addresses of {cidr}; to find it, run `docker network ls`"
                 );
-                Err(CloudError::refused(
-                    ErrorClass::Conflict,
-                    "AddressesInUse",
-                    why,
-                ))
+                Err(CloudError::conflict("AddressesInUse", why))
             }
             result => Ok(result.map(drop)?),
         }
@@ -81,7 +77,7 @@ impl Engine {
                     "network {} has containers that do not belong to the cluster: {message}",
                     network.name
                 );
-                Err(CloudError::refused(ErrorClass::Fatal, "InUse", why))
+                Err(CloudError::fatal("InUse", why))
             }
             result => Ok(result?),
         }

@@ -5,7 +5,7 @@
 
 use bollard::models::{Volume, VolumeCreateRequest};
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
-use kit_model::{ClusterUid, ErrorClass, VolumeId};
+use kit_model::{ClusterUid, VolumeId};
 use kit_provider::labels::{self, FORMED, Labels, RETIRED, UID, UNFINISHED};
 use kit_provider::{CloudError, CloudResult, CloudVolume, NewObject};
 
@@ -97,7 +97,7 @@ impl Engine {
             let why = format!(
                 "volume {name} with the state of {address} is gone; `kitc resume --replace-volume {address}` creates an empty one"
             );
-            return Err(CloudError::refused(ErrorClass::Fatal, "StateLost", why));
+            return Err(CloudError::fatal("StateLost", why));
         }
         let mut labels = new.labels.clone();
         labels.remove(UNFINISHED);
@@ -157,7 +157,7 @@ impl Engine {
             "volume {} exists, but this request did not create it",
             volume.name
         );
-        Err(CloudError::refused(ErrorClass::Conflict, "NameInUse", why))
+        Err(CloudError::conflict("NameInUse", why))
     }
 
     async fn remove_volume(&self, name: &str) -> CloudResult {

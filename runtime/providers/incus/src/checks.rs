@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use ipnet::Ipv4Net;
 use kit_graph::SecretText;
-use kit_model::{ErrorClass, Spec};
+use kit_model::Spec;
 use kit_provider::{CloudError, CloudResult, parse_fields};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -41,7 +41,7 @@ struct TrustedCertificate {
 }
 
 fn fatal<T>(why: String) -> CloudResult<T> {
-    Err(CloudError::refused(ErrorClass::Fatal, "Incus", why))
+    Err(CloudError::fatal("Incus", why))
 }
 
 impl Incus {

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use kit_model::ErrorClass;
 use kit_provider::labels::Labels;
 use kit_provider::{CloudError, CloudResult};
+use kit_system::root_cause;
 use reqwest::{Method, Url};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -123,7 +124,7 @@ impl Incus {
                 let why = format!(
                     "Incus has no project {project}; `incus project list` shows the existing ones"
                 );
-                Err(CloudError::refused(ErrorClass::Fatal, "NoSuchProject", why))
+                Err(CloudError::fatal("NoSuchProject", why))
             }
             result => result.map(drop),
         }
@@ -143,7 +144,7 @@ impl Incus {
                 )),
                 None => ("NotAuthorized", "Incus does not trust the client certificate; `incus config trust list` shows the trusted ones".to_owned()),
             };
-            Err(CloudError::refused(ErrorClass::Fatal, code, why))
+            Err(CloudError::fatal(code, why))
         };
         self.is_verified.get_or_try_init(verify).await.copied()
     }
@@ -226,11 +227,6 @@ fn refusal(status: u16, message: String) -> CloudError {
         _ => (ErrorClass::Fatal, "Incus"),
     };
     CloudError::refused(class, code, message)
-}
-
-fn root_cause(error: &reqwest::Error) -> String {
-    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
-    causes.last().map(ToString::to_string).unwrap_or_default()
 }
 
 /// Returns labels as keys of Incus.

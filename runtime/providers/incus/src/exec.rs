@@ -5,7 +5,8 @@ use std::process::Stdio;
 
 use async_trait::async_trait;
 use kit_provider::{CloudError, CloudMachine, CloudResult, Exec, Shell};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use kit_system::process::all_of;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::process::Command;
 
 use crate::client::Incus;
@@ -65,7 +66,7 @@ impl Exec for Incus {
             )
         })?;
         let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-        let (Some(mut stdin), Some(mut stdout), Some(mut stderr)) = pipes else {
+        let (Some(mut stdin), Some(mut stdout), Some(stderr)) = pipes else {
             return Err(CloudError::unknown("the `incus` client has no pipes"));
         };
         let send = async move {
@@ -74,19 +75,11 @@ impl Exec for Incus {
             drop(stdin);
             std::future::pending().await
         };
-        let mut errors = Vec::new();
-        let read_errors = async {
-            (&mut stderr)
-                .take(MAX_ERROR_BYTES)
-                .read_to_end(&mut errors)
-                .await?;
-            tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await
-        };
         let receive = async {
             tokio::try_join!(
                 child.wait(),
                 tokio::io::copy(&mut stdout, output),
-                read_errors
+                all_of(Some(stderr), MAX_ERROR_BYTES)
             )
         };
         let result = tokio::select! {
@@ -95,7 +88,7 @@ impl Exec for Incus {
         };
         match result.map_err(CloudError::unknown)? {
             (status, ..) if status.success() => Ok(()),
-            _ => Err(CloudError::command_failed(&errors)),
+            (.., errors) => Err(CloudError::command_failed(&errors)),
         }
     }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use std::{env, fs};
 
 use kit_graph::SecretText;
-use kit_model::ErrorClass;
 use kit_provider::{CloudError, CloudResult, Credentials};
 use parking_lot::Mutex;
 use reqwest::{Client, redirect};
@@ -118,7 +117,7 @@ impl Identity {
 pub(crate) fn unusable(why: impl std::fmt::Display) -> CloudError {
     let why = why.to_string();
     let why = why.trim_start_matches("unexpected error: ");
-    CloudError::refused(ErrorClass::Fatal, "InvalidCertificate", why)
+    CloudError::fatal("InvalidCertificate", why)
 }
 
 fn remote_in(directory: &Path, fingerprint: &str) -> Option<Route> {

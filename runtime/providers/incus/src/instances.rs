@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{ErrorClass, MachineState};
+use kit_model::MachineState;
 use kit_provider::labels::Labels;
 use kit_provider::{Bytes, CloudError, CloudMachine, CloudResult, Launch, Power, parse_fields};
 use kit_system::machine::PROVIDED_VOLUME;
@@ -152,9 +152,7 @@ impl Incus {
             .await
         {
             // The image, the pool or a profile is missing. No other process will create it.
-            Err(CloudError::NotFound(why)) => {
-                Err(CloudError::refused(ErrorClass::Fatal, "NotFound", why))
-            }
+            Err(CloudError::NotFound(why)) => Err(CloudError::fatal("NotFound", why)),
             result => result,
         }
     }
@@ -188,7 +186,7 @@ impl Incus {
                     "instance {name} is protected against deletion; run `incus config set {name} security.protection.delete=false --project {}`",
                     self.settings.project
                 );
-                Err(CloudError::refused(ErrorClass::Fatal, "Protected", why))
+                Err(CloudError::fatal("Protected", why))
             }
             result => result,
         }

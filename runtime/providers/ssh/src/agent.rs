@@ -78,13 +78,7 @@ pub async fn serve_host(
 
 /// Reads a JSON file of this host. None if it does not exist.
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, AgentError> {
-    let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES);
-    let parsed = bytes.and_then(|bytes| {
-        Ok(bytes
-            .map(|bytes| serde_json::from_slice(&bytes))
-            .transpose()?)
-    });
-    parsed.map_err(|source| AgentError::Read {
+    atomic_file::read_json(path, MAX_FILE_BYTES).map_err(|source| AgentError::Read {
         path: path.to_owned(),
         source,
     })

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use kit_swarm::run_command;
 use kit_system::PathError;
+use kit_system::atomic_file::if_exists;
 use kit_system::own_program::KITC;
 
 use super::error::AgentError;
@@ -31,10 +32,7 @@ pub(super) async fn update(user: &str, list: Option<&HostList>) -> Result<(), Ag
 fn write(path: &Path, (uid, gid): (u32, u32), list: Option<&HostList>) -> io::Result<()> {
     // The file may be a link.
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let before = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        read => read?,
-    };
+    let before = if_exists(fs::read(path))?.unwrap_or_default();
     let after = with_managers(&before, list, uid == 0);
     let Some(directory) = path.parent().filter(|_| after != before) else {
         return Ok(());

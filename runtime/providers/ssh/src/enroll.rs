@@ -4,18 +4,14 @@
 //! Each may be interrupted and repeated.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::net::IpAddr;
-use std::path::Path;
 
 use futures_util::future::join_all;
 use kit_graph::{Secrets, Value};
 use kit_model::{Address, ClusterUid, Generation, HostProblem, Spec, StepLog, Token};
-use kit_system::own_program::{INSTALL, KITC};
-use kit_system::process::{is_plain, output_of};
+use kit_system::machine_program;
+use kit_system::process::is_plain;
 use kit_system::random::random_uid;
-use kit_system::ssh::{AS_ROOT, SshError, SshLogin};
-use kit_system::{PathError, machine_program};
 
 use super::connection::{Route, Session};
 use super::error::HostError;
@@ -70,24 +66,6 @@ fn all_errors(errors: Vec<HostError>) -> Result<(), HostError> {
     } else {
         Err(HostError::Several(errors))
     }
-}
-
-/// Copies the `kitc` at `program` to a host. On a manager with a controller, waits until that runs
-/// it.
-pub(super) async fn install_kitc(
-    login: &SshLogin,
-    program: &Path,
-    sha256: &str,
-    has_controller: bool,
-) -> Result<(), SshError> {
-    let file = File::open(program).map_err(PathError::at(program))?;
-    let mut ssh = login.batch_command(&[]);
-    let waits = if has_controller { "" } else { "no-controller" };
-    ssh.arg(format!(
-        "{AS_ROOT} sh -c '{INSTALL}' sh {KITC} {sha256} {waits}"
-    ));
-    output_of(ssh, file.into()).await?;
-    Ok(())
 }
 
 /// Returns the power command of a member as a shell script.
@@ -376,7 +354,7 @@ impl SshProvider {
         if facts.one("kitc") != sha256 {
             step(&format!("{address}: install kitc on {}", host.ip));
             let path = machine_program::path()?;
-            install_kitc(login, &path, sha256, false).await?;
+            login.install_kitc(&path, sha256, false).await?;
         }
         if let Some(machine) = host.removed_machine() {
             for change in [Change::Terminate(machine), Change::Leave] {

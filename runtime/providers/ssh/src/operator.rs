@@ -21,7 +21,6 @@ use parking_lot::Mutex;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
-use crate::enroll::install_kitc;
 use crate::error::HostError;
 use crate::protocol::Request;
 use crate::provider::{SshProvider, targets_of};
@@ -89,7 +88,7 @@ pub async fn release_hosts<E: From<OperatorError>>(
     let targets = targets_of(&revision.spec).map_err(OperatorError::from)?;
     let provider = SshProvider::new(&revision.spec.cluster, targets);
     let failed = |error: HostError| {
-        OperatorError::new(codes::HOST_REFUSED, error.to_string())
+        OperatorError::new(codes::HOST_REFUSED, error)
             .with_help("correct this, and run the same command again to continue")
     };
     let (hosts, silent) = provider.enrolled_hosts().await.map_err(failed)?;
@@ -213,13 +212,10 @@ impl MachineAccess for SshMachines {
         sha256: &str,
     ) -> Result<(), AccessError> {
         let ip = self.provider.ip_of(member)?;
-        Ok(install_kitc(
-            &self.provider.login(ip)?,
-            program,
-            sha256,
-            self.is_manager(ip),
-        )
-        .await?)
+        let login = self.provider.login(ip)?;
+        Ok(login
+            .install_kitc(program, sha256, self.is_manager(ip))
+            .await?)
     }
 
     fn login(&self, member: &Address) -> Option<SshLogin> {

@@ -59,7 +59,7 @@ pub enum InvalidLogin {
 
 impl From<InvalidLogin> for OperatorError {
     fn from(error: InvalidLogin) -> Self {
-        Self::new(codes::NOT_REACHABLE, error.to_string())
+        Self::new(codes::NOT_REACHABLE, error)
     }
 }
 
@@ -255,12 +255,18 @@ impl SshLogin {
         Ok(output_of(ssh, input).await?)
     }
 
-    /// Installs the `kitc` at `program`, with this SHA-256, on a machine that has none. See
-    /// [`INSTALL`].
-    pub async fn install_kitc(&self, program: &Path, sha256: &str) -> Result<(), SshError> {
+    /// Installs the `kitc` at `program`, with this SHA-256, on a machine. On a manager with a
+    /// controller, waits until that runs it. See [`INSTALL`].
+    pub async fn install_kitc(
+        &self,
+        program: &Path,
+        sha256: &str,
+        has_controller: bool,
+    ) -> Result<(), SshError> {
         let file = std::fs::File::open(program).map_err(PathError::at(program))?;
+        let waits = if has_controller { "" } else { "no-controller" };
         self.run_as_root(
-            &format!("sh -c '{INSTALL}' sh {KITC} {sha256} no-controller"),
+            &format!("sh -c '{INSTALL}' sh {KITC} {sha256} {waits}"),
             file.into(),
         )
         .await

@@ -1,0 +1,297 @@
+//! Cache of revisions in a directory.
+//!
+//! `revisions/` has one file for each revision, which never changes. The first lines of each file
+//! have its kind and the hash of the rest, so that damage is detected.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use std::{fs, io};
+
+use kit_graph::sha256_hex;
+use kit_model::{RevisionId, StoreError};
+use kit_system::file_lock::FileLock;
+use kit_system::machine::MAX_REVISION_BYTES;
+use kit_system::{atomic_file, file_name, private_directory};
+
+/// Minimum number of revisions that are kept: the current one and nine for a rollback.
+const RETAINED_REVISIONS: usize = 10;
+
+/// Minimum age of a revision before it is deleted. A commit stores its revision before the cluster
+/// state that refers to it.
+const PRUNE_AFTER: Duration = Duration::from_secs(3600);
+
+/// Timeout for the lock of another process, which writes a small file.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum size of the lines before the content, in bytes.
+const MAX_PREFACE_BYTES: usize = 256;
+
+/// A cache in a directory, shared by the processes of one machine.
+#[derive(Debug)]
+pub struct RevisionCache {
+    directory: PathBuf,
+}
+
+impl RevisionCache {
+    /// Opens the cache in `directory`, and creates a missing one.
+    ///
+    /// # Errors
+    /// If the directory cannot be created.
+    pub fn open(directory: impl Into<PathBuf>) -> io::Result<Self> {
+        let directory = directory.into();
+        private_directory::create(&directory.join("revisions"))?;
+        Ok(Self { directory })
+    }
+
+    fn revision_path(&self, revision: &RevisionId) -> PathBuf {
+        self.directory
+            .join("revisions")
+            .join(file_name::of(revision.as_str()))
+    }
+
+    /// Deletes revisions that are not in `named` and older than an hour, while there are more than
+    /// ten.
+    pub fn prune_unnamed<'a>(
+        &self,
+        named: impl IntoIterator<Item = &'a RevisionId>,
+    ) -> Result<(), StoreError> {
+        let named: BTreeSet<&RevisionId> = named.into_iter().collect();
+        let directory = self.directory.join("revisions");
+        let mut spare = Vec::new();
+        for entry in fs::read_dir(&directory).map_err(unavailable(&directory))? {
+            let entry = entry.map_err(unavailable(&directory))?;
+            if let Some(revision) = entry.file_name().to_str().and_then(file_name::text_of)
+                && !named.contains(&RevisionId::new(revision))
+                && let Ok(written) = fs::metadata(entry.path()).and_then(|file| file.modified())
+            {
+                spare.push((written, entry.path()));
+            }
+        }
+        spare.sort_unstable();
+        let kept = RETAINED_REVISIONS.saturating_sub(named.len());
+        let surplus = spare.len().saturating_sub(kept);
+        for (written, path) in spare.into_iter().take(surplus) {
+            if written.elapsed().is_ok_and(|age| age > PRUNE_AFTER) {
+                // After an error, the next call tries again.
+                let _ = fs::remove_file(path);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a revision.
+    pub async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
+        let path = self.revision_path(revision);
+        let bytes =
+            read(&path)?.ok_or_else(|| StoreError::NoRevision(revision.as_str().to_owned()))?;
+        let (name, content) = open_envelope(&path, &bytes, "kit-revision")?;
+        if name != revision.as_str() {
+            return Err(corrupt(&path, format!("it has revision {name}")));
+        }
+        Ok(content.into())
+    }
+
+    /// Stores a revision. Storing it again is no error.
+    pub async fn put_revision(
+        &self,
+        revision: &RevisionId,
+        bytes: &[u8],
+    ) -> Result<(), StoreError> {
+        if bytes.len() > MAX_REVISION_BYTES {
+            return Err(StoreError::TooLarge {
+                bytes: bytes.len(),
+                limit: MAX_REVISION_BYTES,
+            });
+        }
+        let lock = self.directory.join("lock");
+        let _lock = FileLock::take(&lock, LOCK_TIMEOUT)
+            .await
+            .map_err(unavailable(&lock))?;
+        let path = self.revision_path(revision);
+        // A revision never changes, so an existing file stays. A damaged one is written again.
+        if matches!(
+            self.revision(revision).await,
+            Err(StoreError::NoRevision(_) | StoreError::Corrupt(_))
+        ) {
+            let content = envelope("kit-revision", revision.as_str(), bytes);
+            atomic_file::replace(&path, &content).map_err(unavailable(&path))?;
+        } else {
+            // The new time prevents its deletion until the cluster state refers to it.
+            let renewed = fs::File::options()
+                .append(true)
+                .open(&path)
+                .and_then(|file| file.set_modified(SystemTime::now()));
+            renewed.map_err(unavailable(&path))?;
+        }
+        Ok(())
+    }
+}
+
+/// Wraps `content` with its kind, its name and a checksum. [`open_envelope`] detects a file that
+/// was damaged or renamed.
+pub fn envelope(kind: &str, name: &str, content: &[u8]) -> Vec<u8> {
+    let first = format!("{kind} {name}\n");
+    let mut bytes = format!(
+        "{first}{}\n",
+        sha256_hex(&[first.as_bytes(), content].concat())
+    )
+    .into_bytes();
+    bytes.extend_from_slice(content);
+    bytes
+}
+
+/// Returns the name and the content of a file of this kind.
+pub fn open_envelope<'a>(
+    path: &Path,
+    bytes: &'a [u8],
+    kind: &str,
+) -> Result<(&'a str, &'a [u8]), StoreError> {
+    let line = |bytes: &'a [u8]| {
+        let end = bytes
+            .iter()
+            .take(MAX_PREFACE_BYTES)
+            .position(|byte| *byte == b'\n')?;
+        Some((std::str::from_utf8(&bytes[..end]).ok()?, &bytes[end + 1..]))
+    };
+    let (name, hash, content) = line(bytes)
+        .and_then(|(first, rest)| {
+            let name = first.strip_prefix(kind)?.strip_prefix(' ')?;
+            let (hash, content) = line(rest)?;
+            Some((name, hash, content))
+        })
+        .ok_or_else(|| corrupt(path, format!("not a {kind} file")))?;
+    if sha256_hex(&[kind.as_bytes(), b" ", name.as_bytes(), b"\n", content].concat()) != hash {
+        return Err(corrupt(
+            path,
+            "the file is damaged or was edited: its hash does not match",
+        ));
+    }
+    Ok((name, content))
+}
+
+fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
+    atomic_file::read_limited(path, MAX_REVISION_BYTES + 2 * MAX_PREFACE_BYTES).map_err(|error| {
+        match error.kind() {
+            io::ErrorKind::FileTooLarge => corrupt(path, error),
+            _ => unavailable(path)(error),
+        }
+    })
+}
+
+fn corrupt(path: &Path, why: impl Display) -> StoreError {
+    StoreError::Corrupt(format!("{}: {why}", path.display()))
+}
+
+fn unavailable(path: &Path) -> impl Fn(io::Error) -> StoreError {
+    move |error| StoreError::Unavailable(format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn make_old(cache: &RevisionCache, revision: &RevisionId) {
+        let old = SystemTime::now() - 2 * PRUNE_AFTER;
+        fs::File::options()
+            .append(true)
+            .open(cache.revision_path(revision))
+            .unwrap()
+            .set_modified(old)
+            .unwrap();
+    }
+
+    fn cached(cache: &RevisionCache) -> Vec<RevisionId> {
+        let mut revisions = Vec::new();
+        for entry in fs::read_dir(cache.directory.join("revisions")).unwrap() {
+            let name = entry.unwrap().file_name();
+            revisions.push(RevisionId::new(
+                file_name::text_of(name.to_str().unwrap()).unwrap(),
+            ));
+        }
+        revisions.sort();
+        revisions
+    }
+
+    #[tokio::test]
+    async fn revision_is_immutable() {
+        let directory = tempfile::tempdir().unwrap();
+        let cache = RevisionCache::open(directory.path()).unwrap();
+        let names = ["sha256:00ff", "r 1/../x", ".hidden", "ü"].map(RevisionId::new);
+        for name in &names {
+            cache
+                .put_revision(name, name.as_str().as_bytes())
+                .await
+                .unwrap();
+            cache.put_revision(name, b"other").await.unwrap();
+            assert_eq!(
+                &*cache.revision(name).await.unwrap(),
+                name.as_str().as_bytes()
+            );
+        }
+        let mut sorted = names.to_vec();
+        sorted.sort();
+        assert_eq!(cached(&cache), sorted);
+        assert!(matches!(
+            cache.revision(&RevisionId::new("none")).await,
+            Err(StoreError::NoRevision(_))
+        ));
+        let large = vec![0; MAX_REVISION_BYTES + 1];
+        assert!(matches!(
+            cache.put_revision(&names[0], &large).await,
+            Err(StoreError::TooLarge { .. })
+        ));
+    }
+
+    #[tokio::test]
+    async fn revision_stored_again_counts_as_new() {
+        let directory = tempfile::tempdir().unwrap();
+        let cache = RevisionCache::open(directory.path()).unwrap();
+
+        let again = RevisionId::new("again");
+        for revision in [&again, &RevisionId::new("other")] {
+            cache.put_revision(revision, b"{}").await.unwrap();
+            make_old(&cache, revision);
+        }
+        cache.put_revision(&again, b"{}").await.unwrap();
+        let named: Vec<RevisionId> = (0..10)
+            .map(|number| RevisionId::new(format!("n{number:02}")))
+            .collect();
+        cache.prune_unnamed(&named).unwrap();
+        assert!(
+            cache.revision(&again).await.is_ok(),
+            "a head is about to name it"
+        );
+        assert!(
+            cache.revision(&RevisionId::new("other")).await.is_err(),
+            "nothing names it"
+        );
+    }
+
+    #[tokio::test]
+    async fn cache_keeps_revisions_of_the_cached_state() {
+        let directory = tempfile::tempdir().unwrap();
+        let cache = RevisionCache::open(directory.path()).unwrap();
+        let names: Vec<RevisionId> = (0..14)
+            .map(|number| RevisionId::new(format!("r{number:02}")))
+            .collect();
+        for name in &names {
+            cache.put_revision(name, b"{}").await.unwrap();
+        }
+        cache.prune_unnamed(&names[..2]).unwrap();
+        assert_eq!(cached(&cache), names, "none is an hour old");
+        for name in &names {
+            make_old(&cache, name);
+        }
+        cache.prune_unnamed(&names[..2]).unwrap();
+        let kept = cached(&cache);
+        assert!(
+            kept.len() == RETAINED_REVISIONS
+                && kept.contains(&names[0])
+                && kept.contains(&names[1]),
+            "{kept:?}"
+        );
+    }
+}
