@@ -12,9 +12,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
-use kit_operator::{Clusters, Connection, Operator, SimulatedCloud};
+use kit_operator::{Clusters, Connection, Operator, SimulatedCloud, is_simulated, key_of};
 use kit_provider::Revision;
 use kit_system::OperatorError;
+use kit_system::codes::{MANY_CLUSTERS, NO_CLUSTER};
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
 
@@ -154,7 +155,7 @@ impl ClusterArgs {
             None => {
                 // The Swarm lacks the key of this machine if no manager was reachable when the
                 // cluster was created.
-                let own = kit_operator::key_of(&graph.cluster.name, self.state_directory())?;
+                let own = key_of(&graph.cluster.name, self.state_directory())?;
                 let new = own.map_or_else(kit_operator::new_key, Ok)?;
                 self.new_key.get_or_init(|| new).clone()
             }
@@ -175,7 +176,7 @@ impl ClusterArgs {
 
     /// Returns the cluster key from this machine or, for a real cluster, from its Swarm.
     async fn stored_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
-        let key = kit_operator::key_of(&graph.cluster.name, self.state_directory())?;
+        let key = key_of(&graph.cluster.name, self.state_directory())?;
         if key.is_none()
             && let Some(connection) = self.clusters().of_graph(graph)?
         {
@@ -187,7 +188,7 @@ impl ClusterArgs {
     /// Copies the cluster key from this machine to the initialized Swarm, so that a secret has the
     /// same fingerprint on managers.
     pub(crate) async fn share_key(&self, operator: &Operator) -> Result<(), OperatorError> {
-        match kit_operator::key_of(operator.connection.cluster(), self.state_directory())? {
+        match key_of(operator.cluster(), self.state_directory())? {
             Some(key)
                 if operator.connection.manager().is_none()
                     || operator.connection.swarm_key().await?.is_none() =>
@@ -271,7 +272,7 @@ impl ClusterArgs {
             .named(Some(name))
             .await?
             .ok()
-            .filter(|operator| operator.connection.cluster() == name))
+            .filter(|operator| operator.cluster() == name))
     }
 
     /// Returns the committed revision of the cluster in a file. None if nothing was committed, or
@@ -347,9 +348,7 @@ impl ClusterArgs {
         }
         match self.clusters().find(name) {
             Ok(connection) => Ok(Ok(self.operator_of(connection).await)),
-            Err(error) if error.code == kit_system::codes::NO_CLUSTER => {
-                Ok(self.manager().await?.ok_or(error))
-            }
+            Err(error) if error.code == NO_CLUSTER => Ok(self.manager().await?.ok_or(error)),
             Err(error) => Err(error.into()),
         }
     }
@@ -357,7 +356,7 @@ impl ClusterArgs {
     /// Fails if this machine cannot run clusters on `provider`.
     pub(crate) async fn check_provider(&self, provider: &str) -> Result<(), Failure> {
         match self.clusters().check_provider(provider) {
-            Ok(()) if kit_operator::is_simulated(provider) => self.check_no_via(),
+            Ok(()) if is_simulated(provider) => self.check_no_via(),
             // Connect now: the committed revision is read through the manager.
             Ok(()) => self.manager().await.map(|_| ()),
             Err(_) if self.manager().await?.is_some() => Ok(()),
@@ -386,13 +385,13 @@ impl ClusterArgs {
 
     async fn through_manager(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
         let provider = &cluster.provider.kind;
-        if kit_operator::is_simulated(provider) {
+        if is_simulated(provider) {
             return self.check_no_via().map(|()| None);
         }
         let Some(operator) = self.manager().await? else {
             return Ok(None);
         };
-        let (of_manager, name) = (operator.connection.cluster(), &cluster.name);
+        let (of_manager, name) = (operator.cluster(), &cluster.name);
         // This machine may run the machines of one cluster and be a manager of another one.
         let is_unrelated_manager = self.via.is_none()
             && self.clusters().check_provider(provider).is_ok()
@@ -456,7 +455,7 @@ impl ClusterArgs {
         let several = || {
             self.clusters()
                 .find(None)
-                .is_err_and(|why| why.code == kit_system::codes::MANY_CLUSTERS)
+                .is_err_and(|why| why.code == MANY_CLUSTERS)
         };
         if !has_name && (self.cluster.is_some() || self.via.is_none() && several()) {
             command.push_str(&format!(" --cluster {cluster}"));
@@ -502,8 +501,7 @@ impl AnyCluster {
                     let why = format!(
                         "cannot read the provider's settings of cluster {name}: a data source does not answer"
                     );
-                    Failure::new(kit_system::codes::NO_CLUSTER, why)
-                        .with_help("`kitc plan FILE` shows the reason")
+                    Failure::new(NO_CLUSTER, why).with_help("`kitc plan FILE` shows the reason")
                 }
                 Some(name) => never_applied(name),
                 None => {
@@ -513,7 +511,7 @@ impl AnyCluster {
                         .map(files::display_path)
                         .unwrap_or_default();
                     let why = format!("the cluster name in `{file}` cannot be determined");
-                    Failure::new(kit_system::codes::NO_CLUSTER, why).with_help(
+                    Failure::new(NO_CLUSTER, why).with_help(
                     "add --cluster NAME, or give the parameters that the name depends on; `kitc check FILE` shows errors",
                 )
                 }
@@ -560,9 +558,9 @@ impl AnyCluster {
             (None, None) => {
                 let why = format!(
                     "this machine does not know the committed revision of {}",
-                    operator.connection.cluster()
+                    operator.cluster()
                 );
-                return Err(Failure::new(kit_system::codes::NO_CLUSTER, why)
+                return Err(Failure::new(NO_CLUSTER, why)
                     .with_help("add the cluster's file to the command"));
             }
         };
@@ -584,7 +582,7 @@ pub(crate) struct DesiredRevision {
 
 fn never_applied(name: &str) -> Failure {
     Failure::new(
-        kit_system::codes::NO_CLUSTER,
+        NO_CLUSTER,
         format!("cluster {name} does not exist on this machine"),
     )
     .with_help("`kitc apply FILE` creates it; --state-dir DIR selects another state directory")

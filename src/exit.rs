@@ -29,7 +29,7 @@ impl Exit {
 }
 
 impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> ExitCode {
-        ExitCode::from(exit as u8)
+    fn from(exit: Exit) -> Self {
+        Self::from(exit as u8)
     }
 }

@@ -1,5 +1,7 @@
 //! Errors of a command that have no position in a file.
 
+use std::fmt::Display;
+
 use kit_lang::Code;
 use kit_system::OperatorError;
 
@@ -33,10 +35,10 @@ pub(crate) struct CodedFailure {
 
 impl CodedFailure {
     /// Creates an error with exit code 1.
-    pub(crate) fn new(code: impl Into<Code>, message: impl Into<String>) -> CodedFailure {
-        CodedFailure {
+    pub(crate) fn new(code: impl Into<Code>, message: impl Display) -> Self {
+        Self {
             code: code.into(),
-            message: message.into(),
+            message: message.to_string(),
             causes: Vec::new(),
             help: None,
             exit: Exit::Problem,
@@ -45,8 +47,8 @@ impl CodedFailure {
 
     /// Adds a suggested fix.
     #[must_use]
-    pub(crate) fn with_help(self, text: impl Into<String>) -> CodedFailure {
-        CodedFailure {
+    pub(crate) fn with_help(self, text: impl Into<String>) -> Self {
+        Self {
             help: Some(text.into()),
             ..self
         }
@@ -55,13 +57,13 @@ impl CodedFailure {
 
 impl Failure {
     /// Creates an error with exit code 1.
-    pub(crate) fn new(code: impl Into<Code>, message: impl Into<String>) -> Failure {
-        Failure::Coded(CodedFailure::new(code, message))
+    pub(crate) fn new(code: impl Into<Code>, message: impl Display) -> Self {
+        Self::Coded(CodedFailure::new(code, message))
     }
 
     /// Creates an error with exit code 2, for arguments that contradict each other.
-    pub(crate) fn wrong_usage(code: Code, message: impl Into<String>) -> Failure {
-        Failure::Coded(CodedFailure {
+    pub(crate) fn wrong_usage(code: Code, message: impl Display) -> Self {
+        Self::Coded(CodedFailure {
             exit: Exit::WrongUsage,
             ..CodedFailure::new(code, message)
         })
@@ -69,18 +71,18 @@ impl Failure {
 
     /// Adds a suggested fix.
     #[must_use]
-    pub(crate) fn with_help(self, text: impl Into<String>) -> Failure {
+    pub(crate) fn with_help(self, text: impl Into<String>) -> Self {
         match self {
-            Failure::Coded(failure) => Failure::Coded(failure.with_help(text)),
+            Self::Coded(failure) => Self::Coded(failure.with_help(text)),
             other => other,
         }
     }
 
     /// Adds a suggested fix if the error has this code.
     #[must_use]
-    pub(crate) fn with_help_for(self, code: &str, text: impl Into<String>) -> Failure {
+    pub(crate) fn with_help_for(self, code: &str, text: impl Into<String>) -> Self {
         match &self {
-            Failure::Coded(failure) if failure.code.as_str() == code => self.with_help(text),
+            Self::Coded(failure) if failure.code.as_str() == code => self.with_help(text),
             _ => self,
         }
     }
@@ -88,20 +90,20 @@ impl Failure {
     /// Returns the exit code of the process.
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Failure::Coded(failure) => failure.exit,
-            Failure::Reported => Exit::Problem,
-            Failure::OutputClosed => Exit::Success,
+            Self::Coded(failure) => failure.exit,
+            Self::Reported => Exit::Problem,
+            Self::OutputClosed => Exit::Success,
         }
     }
 }
 
 /// Converts an error on standard output. A closed pipe is not an error.
 impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Failure {
+    fn from(error: std::io::Error) -> Self {
         if error.kind() == std::io::ErrorKind::BrokenPipe {
-            return Failure::OutputClosed;
+            return Self::OutputClosed;
         }
-        Failure::new(
+        Self::new(
             codes::OUTPUT_FAILED,
             format!("standard output cannot be written: {error}"),
         )
@@ -109,8 +111,8 @@ impl From<std::io::Error> for Failure {
 }
 
 impl From<OperatorError> for Failure {
-    fn from(error: OperatorError) -> Failure {
-        Failure::Coded(CodedFailure {
+    fn from(error: OperatorError) -> Self {
+        Self::Coded(CodedFailure {
             causes: error.causes,
             help: error.help,
             ..CodedFailure::new(error.code, error.message)

@@ -21,7 +21,6 @@ use crate::files::{display_path, is_stdio};
 use crate::input::arguments::InputArgs;
 use crate::output::findings::Findings;
 use crate::output::printable::printable;
-use crate::state_directory::default_state_directory;
 use crate::{Console, Failure};
 
 /// A file and its inputs.
@@ -42,7 +41,7 @@ impl Input {
 
     /// Compiles the file. Prints all diagnostics.
     pub(crate) fn graph(&self, console: &mut Console) -> Result<Graph, Failure> {
-        let mut resolver = DataSourceResolver::new(&self.file, default_state_directory());
+        let mut resolver = DataSourceResolver::for_file(&self.file);
         Ok(self.built(&mut resolver, console)?.graph)
     }
 
@@ -52,7 +51,7 @@ impl Input {
         &self,
         console: &mut Console,
     ) -> Result<(Compiled, BTreeMap<String, AnswerOrigin>), Failure> {
-        let mut resolver = DataSourceResolver::new(&self.file, default_state_directory()).offline();
+        let mut resolver = DataSourceResolver::for_file(&self.file).offline();
         let built = self.built(&mut resolver, console)?;
         let origins = resolver.into_origins();
         let open = origins

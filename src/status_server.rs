@@ -74,7 +74,7 @@ pub(crate) fn serve(
     if listener.is_remote() {
         print_notice(&format!(
             "warning: everyone who can reach {address} can read the state of {}: there is no authentication and no encryption",
-            operator.connection.cluster()
+            operator.cluster()
         ));
     }
     let server = Server::start(

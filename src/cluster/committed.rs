@@ -36,11 +36,10 @@ pub(crate) struct Committed {
 
 impl Committed {
     /// Decodes a stored revision.
-    pub(crate) fn read(revision: &Revision) -> Result<Committed, Failure> {
-        let graph = Graph::from_bytes(&revision.bytes).map_err(|error| {
-            Failure::new(kit_system::codes::STATE_UNREADABLE, error.to_string())
-        })?;
-        Ok(Committed {
+    pub(crate) fn read(revision: &Revision) -> Result<Self, Failure> {
+        let graph = Graph::from_bytes(&revision.bytes)
+            .map_err(|error| Failure::new(kit_system::codes::STATE_UNREADABLE, error))?;
+        Ok(Self {
             revision: revision.spec.revision.clone(),
             graph,
         })
@@ -100,7 +99,7 @@ pub(crate) enum ValueFrom {
 impl ParameterSource {
     /// Returns the parameter with its source. `committed` is the revision that values were kept
     /// from.
-    pub(crate) fn new(parameter: ParameterValue, committed: Option<&Committed>) -> ParameterSource {
+    pub(crate) fn new(parameter: ParameterValue, committed: Option<&Committed>) -> Self {
         let from = match (parameter.source, committed) {
             (None, _) => ValueFrom::Default,
             (Some(InputSource::Revision), Some(committed)) => {
@@ -108,7 +107,7 @@ impl ParameterSource {
             }
             (Some(_), _) => ValueFrom::Given,
         };
-        ParameterSource {
+        Self {
             name: parameter.name,
             value: parameter.value,
             from,
@@ -122,14 +121,14 @@ impl CompiledForCluster {
         graph: Graph,
         parameters: Vec<ParameterSource>,
         committed: Option<&Committed>,
-    ) -> CompiledForCluster {
+    ) -> Self {
         let explicit = parameters
             .iter()
             .filter(|one| one.from != ValueFrom::Default);
         let explicit: Properties = explicit
             .map(|one| (one.name.clone(), one.value.clone()))
             .collect();
-        CompiledForCluster {
+        Self {
             graph: graph.with_parameters(explicit),
             parameters,
             kept_from: committed.map(|committed| committed.revision.clone()),

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, Spec};
 use kit_operator::{Operator, Route};
 use kit_provider::Shell;
-use kit_system::OperatorError;
+use kit_system::codes::PROVIDER_SILENT;
 use kit_system::ssh::SshLogin;
+use kit_system::{OperatorError, ResultExt as _};
 
 use crate::Failure;
 use crate::cluster::ClusterArgs;
@@ -50,15 +51,17 @@ impl Hosts {
             .or(view.cached.as_ref().map(|(_, spec)| spec))
             .cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
-        let silent = |why| Failure::new(kit_system::codes::PROVIDER_SILENT, why);
-        let inventory = view.inventory.map_err(|error| silent(error.message))?;
-        let shells = operator.connection.shells().await;
-        let mut shells = shells.map_err(|error| silent(error.to_string()))?;
+        let inventory = view.inventory.with_code(PROVIDER_SILENT)?;
+        let mut shells = operator
+            .connection
+            .shells()
+            .await
+            .with_code(PROVIDER_SILENT)?;
         let has_login = |it: &Machine| operator.connection.login(&it.ownership.address).is_some();
         if let Err(why) = &spec
             && shells.is_empty()
             && !inventory.machines.iter().any(has_login)
-            && operator.connection.route() != Route::ProviderOnly
+            && operator.route() != Route::ProviderOnly
         {
             return Err(why.clone().into());
         }
@@ -120,9 +123,7 @@ async fn found_login(
     machine: &Machine,
     is_for_others: bool,
 ) -> Result<Option<SshLogin>, Failure> {
-    if operator.connection.route() != Route::ProviderOnly
-        && operator.connection.found_login().is_none()
-    {
+    if operator.route() != Route::ProviderOnly && operator.connection.found_login().is_none() {
         return Ok(None);
     }
 

@@ -60,13 +60,11 @@ impl ThroughManager {
     /// no manager answers, returns one that sees only the provider, and reports the reason when it
     /// needs the Swarm.
     pub(crate) async fn find(&self, operator: Operator) -> Operator {
-        if operator.connection.route() != Route::ProviderOnly {
+        if operator.route() != Route::ProviderOnly {
             return operator;
         }
         let known = self.found.borrow().clone();
-        if let Some(known) =
-            known.filter(|known| known.connection.cluster() == operator.connection.cluster())
-        {
+        if let Some(known) = known.filter(|known| known.cluster() == operator.cluster()) {
             return known;
         }
         let found = operator.connect().await.ok().flatten().unwrap_or(operator);
@@ -111,7 +109,7 @@ async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failu
 pub(crate) fn engine_of_this_machine() -> Result<Engine, Failure> {
     engine_socket()
         .map(Engine::at)
-        .map_err(|error| Failure::new(kit_system::codes::NOT_A_MANAGER, error.to_string()))
+        .map_err(|error| Failure::new(kit_system::codes::NOT_A_MANAGER, error))
 }
 
 async fn open(

@@ -18,9 +18,10 @@ use kit_operator::{
     Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Report, Route,
 };
 use kit_provider::Revision;
-use kit_system::OperatorError;
-use kit_system::codes;
-use kit_system::machine::BOOT_DOCUMENT;
+use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
+use kit_system::{OperatorError, codes};
+use serde_json::json;
+use tokio::time::sleep;
 
 use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
 use crate::cluster::{ClusterArgs, notices, remote};
@@ -89,7 +90,7 @@ pub(crate) struct Apply {
 
     /// Cut off the stolen host of a worker that the file no longer has, without its help
     #[arg(long, value_name = "MEMBER", conflicts_with = "watch")]
-    evict: Option<String>,
+    evict: Option<Address>,
 
     /// Run the controllers in this terminal until Ctrl-C; simulated clusters need this
     #[arg(long)]
@@ -101,7 +102,7 @@ pub(crate) struct Apply {
 
     /// Run only the controller of this manager, such as managers.m1
     #[arg(long = "as", value_name = "MEMBER", requires = "watch")]
-    controller: Option<String>,
+    controller: Option<Address>,
 
     #[command(flatten)]
     listen: Listen,
@@ -162,7 +163,7 @@ impl Apply {
         }
         match &self.controller {
             Some(member) => {
-                self.run_controller(&compiled.graph, &revision, member, listener)
+                self.run_controller(&compiled.graph, &revision, member.clone(), listener)
                     .await
             }
             None => self.converge(&compiled, &revision, listener, console).await,
@@ -199,7 +200,7 @@ impl Apply {
                     let variables = script
                         .variables
                         .iter()
-                        .map(|(name, value)| format!("{name}={}", serde_json::json!(value)));
+                        .map(|(name, value)| format!("{name}={}", json!(value)));
                     variables.chain([script.text.trim().to_owned()]).join("; ")
                 }
                 Hook::Prometheus { url, query } => format!("query {url} for {query}"),
@@ -228,10 +229,9 @@ impl Apply {
         &self,
         graph: &Graph,
         revision: &Revision,
-        member: &str,
+        member: Address,
         listener: Option<Listener>,
     ) -> Result<Exit, Failure> {
-        let member = Address::from(member);
         let leaders = revision.spec.managers();
         if !leaders.contains(&member) {
             return Err(Failure::new(
@@ -248,7 +248,7 @@ impl Apply {
             return Err(runs_on_its_manager(&member));
         }
 
-        if operator.connection.route() == Route::Simulated {
+        if operator.route() == Route::Simulated {
             operator
                 .connection
                 .cache_first_revision(&member, revision)
@@ -263,25 +263,19 @@ impl Apply {
     async fn watch_here(&self, listener: Option<Listener>) -> Result<Exit, Failure> {
         let machine = ThisMachine::new(BOOT_DOCUMENT);
         let member = machine.read_boot_document()?.address;
-        if let Some(other) = self
-            .controller
-            .as_ref()
-            .filter(|other| **other != member.as_str())
-        {
-            return Err(runs_on_its_manager(&Address::from(other.as_str()))
-                .with_help(format!("this machine is {member}")));
+        if let Some(other) = self.controller.as_ref().filter(|other| **other != member) {
+            return Err(runs_on_its_manager(other).with_help(format!("this machine is {member}")));
         }
         let engine = remote::engine_of_this_machine()?;
 
         let mut reported = false;
         let (connection, graph) = loop {
-            let directory = kit_system::machine::MANAGER_DIRECTORY;
-            let engine = engine.clone();
+            let service = kit_agent::engine_of_this_machine();
             match Connection::of_this_machine(
                 &machine,
-                engine,
-                kit_agent::engine_of_this_machine(),
-                directory,
+                engine.clone(),
+                service,
+                MANAGER_DIRECTORY,
                 &PROVIDERS,
             )
             .await
@@ -302,7 +296,7 @@ impl Apply {
             }
             tokio::select! {
                 () = interrupt::received() => return Ok(Exit::Success),
-                () = tokio::time::sleep(RETRY_INTERVAL) => {}
+                () = sleep(RETRY_INTERVAL) => {}
             }
         };
         let spec = Revision::of(&graph)?.spec;
@@ -334,12 +328,11 @@ impl Apply {
         spec: &Arc<Spec>,
         listener: Option<Listener>,
     ) -> Result<Exit, Failure> {
-        let events = events(self.format);
         let members = [member];
         let mut hosted = ControllerSet::start(
             &operator.connection,
             &members,
-            &events,
+            &events(self.format),
             IfRunning::Exit,
             self.hooks(),
         )?;
@@ -415,25 +408,23 @@ impl Apply {
                 .await?;
             operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
         }
-        let progress = Arc::new(ProgressLine::new());
-        let events = events(self.format);
+        let progress = ProgressLine::new();
         let mut members = revision.spec.managers().to_vec();
         members.retain(|member| operator.connection.can_run_controller(member));
         let mut hosted = ControllerSet::start(
             &operator.connection,
             &members,
-            &events,
+            &events(self.format),
             IfRunning::Wait,
             self.hooks(),
         )?;
         let _serving = serve(listener, &operator, &revision.spec, &members)?;
         let mut restarts = change.planned.restarts;
-        if operator.connection.route() == Route::ProviderOnly {
+        if operator.route() == Route::ProviderOnly {
             let start = self.start_in_cloud(&operator, revision, restarts, &progress);
-            let manager = tokio::select! {
-                manager = start => manager.map_err(Failure::from),
-                () = interrupt::received() => Err(interrupt::failure()),
-            };
+            let manager = interrupt::or_fail(start)
+                .await
+                .and_then(|manager| Ok(manager?));
             match manager.inspect_err(|_| progress.finish())? {
                 Some(manager) => (operator, restarts) = (manager, false),
                 None => {
@@ -468,7 +459,7 @@ impl Apply {
         };
         if self.no_follow {
             hosted.stop().await;
-            let cluster = operator.connection.cluster();
+            let cluster = operator.cluster();
             let message = format!(
                 "cluster {cluster} is running, and its controllers create the other machines"
             );
@@ -491,12 +482,12 @@ impl Apply {
         console: &mut Console,
     ) -> Result<ConfirmedChange<'a>, Failure> {
         let graph = &compiled.graph;
-        let evicted = self.evict.as_deref().map(Address::from);
+        let evicted = self.evict.clone();
         if let Some(address) = &evicted {
             kit_operator::check_eviction(&PROVIDERS, &revision.spec, address)?;
         }
         if let Some(operator) = self.cluster_args.find_operator(graph).await?
-            && operator.connection.route() == Route::ProviderOnly
+            && operator.route() == Route::ProviderOnly
             && operator.is_formed().await?
             && !operator.is_destroyed(&revision.spec).await
         {
@@ -666,8 +657,7 @@ impl Apply {
             return ended.map(|()| Exit::Success);
         }
         hosted.stop().await;
-        if self.watch && self.listen.is_wanted() && operator.connection.route() != Route::Simulated
-        {
+        if self.watch && self.listen.is_wanted() && operator.route() != Route::Simulated {
             // The controllers run on the managers. This process only serves the status page.
             tokio::select! {
                 () = interrupt::received() => {}
@@ -702,7 +692,7 @@ impl Apply {
                 Err(error) => error,
             };
             progress.step(&format!("{}; --watch continues", error.in_one_line()));
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            sleep(RETRY_INTERVAL).await;
             if let Ok((_, graph)) = operator.committed_graph().await
                 && let Ok(committed) = Revision::of(&graph)
             {
@@ -748,7 +738,7 @@ impl Apply {
                 Ok(None) => {}
                 Err(error) => progress.waits_for(&error.in_one_line()),
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            sleep(RETRY_INTERVAL).await;
         }
         if started.created_first_manager {
             return Ok(None);
@@ -768,7 +758,7 @@ impl Apply {
         begun: Instant,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        let cluster = operator.connection.cluster();
+        let cluster = operator.cluster();
         let follows = async {
             if self.no_follow {
                 operator.check_managers_have_revision(revision).await?;
@@ -786,14 +776,11 @@ impl Apply {
                 begun.elapsed().as_secs_f64()
             ))
         };
-        let result: Result<String, Failure> = tokio::select! {
-            result = follows => result,
-            () = interrupt::received() => Err(interrupt::failure()),
-        };
+        let result: Result<Result<String, Failure>, Failure> = interrupt::or_fail(follows).await;
         progress.finish();
         let message = format!(
             "{}\nThis computer cannot log in to a manager; `kitc status` shows why",
-            result?
+            result??
         );
         self.print_result(&message, begun, console)?;
         Ok(Exit::Success)
@@ -810,7 +797,7 @@ impl Apply {
             Format::Human => writeln!(console.out(), "{message}")?,
             Format::Json => {
                 let took_ms = begun.elapsed().as_millis() as u64;
-                let line = serde_json::json!({ "kind": "summary", "took_ms": took_ms, "message": message });
+                let line = json!({ "kind": "summary", "took_ms": took_ms, "message": message });
                 writeln!(console.out(), "{line}")?;
             }
         }
@@ -828,12 +815,12 @@ impl Apply {
         // The controllers of this process report their state a moment after they start.
         let until = Instant::now() + RETRY_INTERVAL;
         while self.watch && report.controller_down.is_some() && Instant::now() < until {
-            tokio::time::sleep(RETRY_INTERVAL / 10).await;
+            sleep(RETRY_INTERVAL / 10).await;
             report = operator.report(Some(spec)).await?;
         }
         match self.format {
             Format::Json => {
-                let line = serde_json::json!({ "kind": "summary", "took_ms": took.as_millis() as u64, "report": report });
+                let line = json!({ "kind": "summary", "took_ms": took.as_millis() as u64, "report": report });
                 writeln!(console.out(), "{line}")?;
             }
             Format::Human => {
@@ -864,7 +851,7 @@ impl Apply {
         spec: &Spec,
         console: &mut Console,
     ) -> Result<(), Failure> {
-        if operator.connection.route() != Route::Simulated {
+        if operator.route() != Route::Simulated {
             return Ok(());
         }
         let report = operator.report(Some(spec)).await?;
@@ -886,7 +873,7 @@ impl Apply {
     ) -> Result<(), Failure> {
         loop {
             tokio::select! {
-                () = tokio::time::sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
+                () = sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
                 () = interrupt::received() => return Ok(()),
                 end = hosted.ended() => match end {
                     // Another process already runs the controller of that manager.
@@ -924,7 +911,7 @@ fn members_of_other_processes(report: &Report) -> Vec<&Address> {
 /// Waits until `kitc upgrade` has replaced this program.
 async fn replaced() {
     while !kit_system::own_program::is_replaced() {
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -946,7 +933,7 @@ async fn host_while<T>(
     loop {
         tokio::select! {
             done = &mut work => return done,
-            () = tokio::time::sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
+            () = sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
         }
     }
 }

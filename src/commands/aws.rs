@@ -4,6 +4,8 @@ pub(crate) mod export;
 pub(crate) mod iam;
 pub(crate) mod import;
 
+use std::fmt::Display;
+
 use clap::{Args, Subcommand};
 
 use crate::{Console, Exit, Failure};
@@ -27,8 +29,8 @@ enum AwsCommand {
 }
 
 /// Returns the error of a command that cannot do its work on EC2.
-fn cannot(why: impl ToString) -> Failure {
-    Failure::new(kit_system::codes::CANNOT_APPLY, why.to_string())
+fn cannot(why: impl Display) -> Failure {
+    Failure::new(kit_system::codes::CANNOT_APPLY, why)
 }
 
 impl Aws {

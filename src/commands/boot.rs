@@ -12,8 +12,7 @@ use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
 
 use crate::cluster::remote;
 use crate::output::formats::Format;
-use crate::output::log;
-use crate::output::log::LogOptions;
+use crate::output::log::{self, LogOptions};
 use crate::providers::PROVIDERS;
 use crate::{Console, Exit, Failure, interrupt};
 

@@ -11,7 +11,6 @@ use crate::data_sources::DataSourceResolver;
 use crate::input::Input;
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
-use crate::state_directory::default_state_directory;
 use crate::{Console, Exit, Failure, codes};
 
 /// Print the resource graph of a file as JSON, or draw it
@@ -95,7 +94,7 @@ impl Compile {
     }
 
     fn graph(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
-        let mut resolver = DataSourceResolver::new(&self.input.file, default_state_directory());
+        let mut resolver = DataSourceResolver::for_file(&self.input.file);
         let (root, inputs) = self.input.read(findings)?;
         let Compiled { graph, bytes, .. } =
             self.input

@@ -32,14 +32,14 @@ pub(crate) struct Destroy {
 
     /// IDs of volumes to delete with all their data, separated by commas
     #[arg(long, value_name = "ID,ID", value_delimiter = ',')]
-    volumes: Vec<String>,
+    volumes: Vec<VolumeId>,
 }
 
 impl Destroy {
     /// Shows the plan, prompts and destroys the cluster.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?;
-        let name = operator.connection.cluster();
+        let name = operator.cluster();
         if let Some(other) = self.yes.as_ref().filter(|yes| *yes != name) {
             return Err(Failure::new(
                 kit_system::codes::NOT_NAMED,
@@ -51,11 +51,7 @@ impl Destroy {
         }
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
         let spec = &desired_revision.revision.spec;
-        let volumes: BTreeSet<VolumeId> = self
-            .volumes
-            .iter()
-            .map(|id| VolumeId::from(id.as_str()))
-            .collect();
+        let volumes = BTreeSet::from_iter(self.volumes);
         let planned = operator.plan_destruction(spec, &volumes).await?;
         write(name, &planned, &operator, console)?;
         confirm::confirm_by_name(
@@ -148,7 +144,7 @@ fn write(
     if lines.len() > MAX_LINES {
         writeln!(out, "  and {} more", lines.len() - MAX_LINES)?;
     }
-    if planned.kept.is_empty() && operator.connection.provider().permissions().is_some() {
+    if planned.kept.is_empty() && operator.provider().permissions().is_some() {
         writeln!(
             out,
             "No volume stays, so the managers' role is deleted too. A new cluster needs a new one."

@@ -62,7 +62,7 @@ impl Drain {
             let quoted = shlex::try_quote(&self.address).unwrap_or_default();
             let undo = self.cluster_args.complete(
                 &format!("kitc drain {quoted} --undo"),
-                operator.connection.cluster(),
+                operator.cluster(),
                 None,
             );
             writeln!(

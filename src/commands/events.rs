@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use kit_operator::{CopiedFiles, Route};
-use kit_system::codes;
 use kit_system::event_log::{EventReader, EventRecord};
+use kit_system::{ResultExt as _, codes};
 
 use crate::cluster::AnyCluster;
 use crate::output::event_text;
@@ -53,10 +53,10 @@ impl Events {
             return Err(Failure::new(codes::NOT_REACHABLE, why)
                 .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
         }
-        let brought = elsewhere
-            .then(CopiedFiles::create)
-            .transpose()
-            .map_err(unreadable_events)?;
+        let brought = elsewhere.then(CopiedFiles::create).transpose().context(
+            codes::STATE_UNREADABLE,
+            "cannot create a directory for the events",
+        )?;
         let mut reader = match &brought {
             Some(brought) => EventReader::of(brought.members()),
             None => EventReader::new(connection.directory()),
@@ -71,7 +71,7 @@ impl Events {
                 if let Err(why) = outcome
                     && brought.is_empty()
                 {
-                    return Err(Failure::new(codes::NOT_REACHABLE, why.to_string()));
+                    return Err(Failure::new(codes::NOT_REACHABLE, why));
                 }
             }
             let mut events = reader.new_events()?;
@@ -109,11 +109,4 @@ impl Events {
             events = new_events().await?;
         }
     }
-}
-
-fn unreadable_events(error: std::io::Error) -> Failure {
-    Failure::new(
-        codes::STATE_UNREADABLE,
-        format!("cannot create a directory for the events: {error}"),
-    )
 }

@@ -124,23 +124,16 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
         found.extend(values_of(&graph, declared));
     }
     if found.is_empty() && declared.is_none() {
-        let mut known: Vec<&str> = graph
-            .resources
-            .iter()
-            .map(|resource| resource.address.as_str())
-            .collect();
-        known.extend(graph.groups.iter().map(|group| group.name.as_str()));
-        known.extend(graph.outputs.keys().map(String::as_str));
+        let outputs = graph.outputs.keys().map(String::as_str);
+        let known = resources_and_groups(&graph).chain(outputs).join(", ");
         return Err(Failure::new(
             codes::NOTHING_TO_EXPLAIN,
             format!("the file has no address {}", printable(address)),
         )
-        .with_help(group_hint(&graph, address).unwrap_or_else(|| {
-            format!(
-                "addresses begin with {}, cluster or outputs",
-                known.join(", ")
-            )
-        })));
+        .with_help(
+            group_hint(&graph, address)
+                .unwrap_or_else(|| format!("addresses begin with {known}, cluster or outputs")),
+        ));
     }
     let lines: Vec<(String, String)> = found
         .iter()
@@ -279,14 +272,17 @@ fn values_of(graph: &Graph, declared: &Declared) -> Vec<Explained> {
                 }
             })
     };
-    let roots = graph.resources.iter().map(|one| one.address.as_str());
-    let roots = roots
-        .chain(graph.groups.iter().map(|one| one.name.as_str()))
-        .chain(["cluster", "outputs"]);
+    let roots = resources_and_groups(graph).chain(["cluster", "outputs"]);
     roots
         .flat_map(|root| graph.explain(root))
         .filter(comes_from)
         .collect()
+}
+
+/// Returns the addresses of the resources, and then the names of the groups.
+fn resources_and_groups(graph: &Graph) -> impl Iterator<Item = &str> {
+    let resources = graph.resources.iter().map(|one| one.address.as_str());
+    resources.chain(graph.groups.iter().map(|one| one.name.as_str()))
 }
 
 fn why(explained: &Explained, origins: &BTreeMap<String, AnswerOrigin>) -> String {

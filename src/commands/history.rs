@@ -29,7 +29,7 @@ impl History {
     /// Prints the list.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?;
-        let history = operator.history(None).await?;
+        let history = operator.history().await?;
         match self.format {
             Format::Json => write_json(console.out(), &history)?,
             Format::Human => {

@@ -22,7 +22,7 @@ impl Pause {
     /// Updates the cluster state.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?;
-        let changed = operator.pause(None, self.reason.as_deref()).await?;
+        let changed = operator.pause(self.reason.as_deref()).await?;
         let text = if changed.unchanged {
             "the cluster is already paused"
         } else {

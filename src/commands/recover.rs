@@ -23,7 +23,7 @@ pub(crate) struct Recover {
     /// If the managers' certificates have expired, or most of their hosts or volumes are lost:
     /// restart the Swarm from the state of this manager, which must be the newest
     #[arg(long, value_name = "MEMBER")]
-    force_new_cluster: Option<String>,
+    force_new_cluster: Option<Address>,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -47,7 +47,7 @@ impl Recover {
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
         let spec = &desired_revision.revision.spec;
         let recovery = Recovery {
-            force_new_cluster: self.force_new_cluster.as_deref().map(Address::from),
+            force_new_cluster: self.force_new_cluster,
             tunnel,
         };
         // The recovery checks this again, because the answer to the prompt may take long.
@@ -63,7 +63,7 @@ impl Recover {
             "using revision {}, {known}",
             spec.revision.short()
         )?;
-        if let Some(member) = &self.force_new_cluster {
+        if let Some(member) = &recovery.force_new_cluster {
             writeln!(
                 console.out(),
                 "--force-new-cluster can lose the last confirmed change of the Swarm, such as a service update, a new secret or a \
@@ -72,7 +72,7 @@ impl Recover {
                  After the recovery, check your last changes with `docker service ls` and `kitc history`, and repeat missing ones."
             )?;
         }
-        let name = operator.connection.cluster();
+        let name = operator.cluster();
         confirm::confirm(
             console,
             &format!("Recover the managers of {name}?"),
@@ -100,7 +100,7 @@ impl Recover {
             "{name} has a leader again; its controllers repair the other nodes"
         )?;
         if let Recovered::StartedAgain(lost) = &recovered {
-            if operator.connection.route() == Route::ProviderOnly {
+            if operator.route() == Route::ProviderOnly {
                 let named: Vec<String> = lost
                     .iter()
                     .map(|member| format!("--rejoin {member}"))

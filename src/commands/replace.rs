@@ -37,7 +37,7 @@ impl Replace {
             .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
         let status = self
             .cluster_args
-            .complete("kitc status", operator.connection.cluster(), None);
+            .complete("kitc status", operator.cluster(), None);
         let effect = operator.translate("will get a new machine");
         writeln!(
             console.out(),

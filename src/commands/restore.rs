@@ -107,7 +107,7 @@ impl Restore {
         let changed = operator.order(&address, Some(&source)).await?;
         let status = self
             .cluster_args
-            .complete("kitc status", operator.connection.cluster(), None);
+            .complete("kitc status", operator.cluster(), None);
         writeln!(
             console.out(),
             "{address} will be restored from {id}; `{status}` shows the progress"

@@ -20,7 +20,7 @@ pub(crate) struct Resume {
     /// Machine to retry after repeated failures, such as workers.3; a pause of the cluster
     /// continues
     #[arg(value_name = "ADDRESS")]
-    member: Option<String>,
+    member: Option<Address>,
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
@@ -28,38 +28,32 @@ pub(crate) struct Resume {
     /// If this member's volume is lost or unusable, give it a new, empty one; the old one is kept.
     /// A healthy member keeps its volume
     #[arg(long, value_name = "ADDRESS")]
-    replace_volume: Vec<String>,
+    replace_volume: Vec<Address>,
 
     /// Let this member join as a new node; only the Swarm state on its volume is discarded
     #[arg(long, value_name = "ADDRESS")]
-    rejoin: Vec<String>,
+    rejoin: Vec<Address>,
 
     /// Allow the replacement of this only manager, which stops the Swarm for some minutes. For
     /// another node, allow drains that may end a service permanently
     #[arg(long, value_name = "ADDRESS")]
-    allow_outage: Vec<String>,
+    allow_outage: Vec<Address>,
 }
 
 impl Resume {
     /// Updates the cluster state.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
-        let addresses = |texts: &[String]| {
-            texts
-                .iter()
-                .map(|text| Address::from(text.as_str()))
-                .collect()
-        };
+
         let what = kit_planner::Resume {
-            address: self.member.as_deref().map(Address::from),
-            replace_volumes: addresses(&self.replace_volume),
-            outages: addresses(&self.allow_outage),
-            rejoins: addresses(&self.rejoin),
+            address: self.member,
+            replace_volumes: self.replace_volume,
+            outages: self.allow_outage,
+            rejoins: self.rejoin,
         };
-        let changed = operator
-            .resume(None, &what)
-            .await
-            .map_err(|error| instead_of_file(error.into(), self.member.as_deref()))?;
+        let changed = operator.resume(None, &what).await.map_err(|error| {
+            instead_of_file(error.into(), what.address.as_ref().map(Address::as_str))
+        })?;
         let text = if changed.unchanged {
             "nothing to resume"
         } else {

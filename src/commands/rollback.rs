@@ -37,7 +37,7 @@ impl Rollback {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
         let target = operator
-            .rollback_target(None, self.to.as_deref())
+            .rollback_target(self.to.as_deref())
             .await
             .map_err(|error| instead_of_file(error.into(), self.to.as_deref()))?;
         let older = operator.stored_revision(&target).await?;

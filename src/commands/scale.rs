@@ -92,15 +92,10 @@ impl Scale {
             let names = groups.iter().map(|it| &it.name).join(", ");
             return Err(cannot(format!("the groups are {names}")));
         };
-        let help = format!(
-            "edit the group or its parameters, then run `{}`",
-            command("kitc apply FILE")
-        );
+        let apply = command("kitc apply FILE");
+        let help = format!("edit the group or its parameters, then run `{apply}`");
         if let Population::Range { min, max } = groups[index].population {
-            let help = format!(
-                "change the range in the file, then run `{}`",
-                command("kitc apply FILE")
-            );
+            let help = format!("change the range in the file, then run `{apply}`");
             return Err(cannot(format!(
                 "`autoscale` chooses its count, from {min} to {max}"
             ))

@@ -209,10 +209,7 @@ const MAX_NAMED: usize = 8;
 impl StatusArgs {
     fn status(&self, console: &mut Console) -> Result<Exit, Failure> {
         let connection = self.cluster_args.simulated()?;
-        let lines = connection
-            .truth(self.all)
-            .map_err(|error| Failure::new(error.code, error.message))?;
-        for line in lines {
+        for line in connection.truth(self.all)? {
             writeln!(console.out(), "{}", printable(&line))?;
         }
         Ok(Exit::Success)

@@ -347,7 +347,7 @@ impl Simulate {
                 .any(|fault| fault.kind == FaultKind::Scale);
             let may_exist_later =
                 scales && address.slot().is_some() && spec.group_of(address).is_some();
-            if spec.content_of(address).is_none() && !may_exist_later {
+            if !spec.contains(address) && !may_exist_later {
                 let mut members = spec.members.keys().take(MAX_SHOWN);
                 let text = format!("the cluster has no machine {address}");
                 return Err(Failure::wrong_usage(codes::NOT_SIMULATED, text).with_help(format!(
@@ -539,8 +539,7 @@ impl Source {
                 }),
                 None => SimulatedCluster::shapes(),
             };
-        let clusters =
-            clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error.to_string()))?;
+        let clusters = clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error))?;
         Ok(clusters
             .into_iter()
             .map(|cluster| cluster.with_stack(&self.stack))

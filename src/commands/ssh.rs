@@ -67,7 +67,7 @@ impl Target {
         let operator = self.cluster_args.operator().await?;
         let (hosts, cluster) = (
             Hosts::of(&operator, &self.cluster_args, user, Some(address)).await?,
-            operator.connection.cluster(),
+            operator.cluster(),
         );
         if hosts
             .spec
@@ -91,7 +91,7 @@ impl Target {
             if let Some(spec) = hosts
                 .spec
                 .ok()
-                .filter(|spec| spec.content_of(&address.into()).is_none())
+                .filter(|spec| !spec.contains(&address.into()))
             {
                 let examples = spec
                     .groups

@@ -102,7 +102,7 @@ impl Test {
     /// processors than files, several threads share the tests of a file; each of them reads the
     /// file.
     fn all(&self, units: &[Unit]) -> Vec<FileResults> {
-        let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let shares = processors.div_ceil(units.len().max(1));
         let jobs: Vec<(&Unit, usize)> = units
             .iter()

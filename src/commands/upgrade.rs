@@ -6,8 +6,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use kit_model::{Address, Role};
 use kit_operator::Report;
-use kit_system::codes;
-use kit_system::machine_program;
+use kit_system::{codes, machine_program};
 use semver::Version;
 
 use crate::cluster::AnyCluster;

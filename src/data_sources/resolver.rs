@@ -17,6 +17,7 @@ use crate::data_sources::{
 };
 use crate::output::timestamp::now_rfc3339;
 use crate::providers::PROVIDERS;
+use crate::state_directory::default_state_directory;
 
 /// Answers of data sources by their keys, or an error for each one without an answer.
 type Answers = Result<Vec<(String, Answer)>, Vec<Diagnostic>>;
@@ -58,7 +59,7 @@ pub(crate) struct DataSourceResolver {
 impl DataSourceResolver {
     /// Creates the sources for the file at `file`. `clusters` is the directory for the state of
     /// clusters.
-    pub(crate) fn new(file: &Path, clusters: &Path) -> DataSourceResolver {
+    pub(crate) fn new(file: &Path, clusters: &Path) -> Self {
         let directory = file.parent().unwrap_or(Path::new(""));
         let mut sources: Vec<Arc<dyn MetadataSource>> = vec![
             Arc::new(SimSource),
@@ -80,7 +81,7 @@ impl DataSourceResolver {
                 .iter()
                 .filter_map(|provider| Some(provider.data_source?())),
         );
-        DataSourceResolver {
+        Self {
             sources,
             unknown: Unknown::Refused,
             fixed: (String::new(), BTreeMap::new()),
@@ -88,8 +89,13 @@ impl DataSourceResolver {
         }
     }
 
+    /// Creates the resolver for `file` in a command that has no `--state-dir`.
+    pub(crate) fn for_file(file: &Path) -> Self {
+        Self::new(file, default_state_directory())
+    }
+
     /// Queries only sources that need no network. All others get placeholders.
-    pub(crate) fn offline(mut self) -> DataSourceResolver {
+    pub(crate) fn offline(mut self) -> Self {
         self.sources
             .retain(|source| OFFLINE.contains(&source.name()));
         self.unknown = Unknown::Placeholder;
@@ -97,12 +103,8 @@ impl DataSourceResolver {
     }
 
     /// Keeps these answers of the committed revision, for a change of a cluster.
-    pub(crate) fn keeping(
-        self,
-        revision: String,
-        answers: BTreeMap<String, Value>,
-    ) -> DataSourceResolver {
-        DataSourceResolver {
+    pub(crate) fn keeping(self, revision: String, answers: BTreeMap<String, Value>) -> Self {
+        Self {
             fixed: (revision, answers),
             ..self
         }

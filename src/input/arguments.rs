@@ -73,7 +73,7 @@ impl InputArgs {
     }
 
     /// Returns the inputs with another value for a parameter.
-    pub(crate) fn with(mut self, name: &str, text: &str) -> InputArgs {
+    pub(crate) fn with(mut self, name: &str, text: &str) -> Self {
         self.set
             .retain(|assignment| assignment.split('=').next() != Some(name));
         self.set.push(format!("{name}={text}"));

@@ -33,7 +33,7 @@ pub(crate) struct Console {
 
 impl Console {
     /// Opens the streams and determines which of them are coloured.
-    pub(crate) fn new(color: Color) -> Console {
+    pub(crate) fn new(color: Color) -> Self {
         let allowed = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         let dumb = || std::env::var_os("TERM").is_some_and(|term| term == "dumb");
         let colored = |terminal: bool| match color {
@@ -43,7 +43,7 @@ impl Console {
         };
         let (out, err) = (io::stdout(), io::stderr());
         let (color_out, color_err) = (colored(out.is_terminal()), colored(err.is_terminal()));
-        Console {
+        Self {
             out: BufWriter::with_capacity(BUFFER_BYTES, out),
             err,
             color_out,

@@ -4,7 +4,6 @@ use std::io::Write;
 
 use kit_graph::{Properties, Value};
 use kit_operator::{ChangeKind, ChangedValue, DryRun, PlannedChange};
-use kit_system::codes;
 use similar::{ChangeTag, TextDiff};
 
 use crate::cluster::committed::{ParameterSource, ValueFrom};
@@ -187,10 +186,9 @@ fn counts(changes: &[PlannedChange]) -> String {
 /// Fails if the planned change would be refused, or may end a service without `allow_outage`.
 pub(crate) fn check_allowed(plan: &DryRun, allow_outage: bool) -> Result<(), Failure> {
     if let Some(refused) = &plan.refused {
-        let code = codes::code_of(&refused.code).unwrap_or(codes::CHANGE_REFUSED);
         return Err(Failure::Coded(CodedFailure {
             help: refused.help.clone(),
-            ..CodedFailure::new(code, &refused.why)
+            ..CodedFailure::new(refused.code, &refused.why)
         }));
     }
     if !allow_outage {

@@ -275,6 +275,8 @@ impl SourceCode for Text<'_> {
     }
 }
 
+#[derive(thiserror::Error)]
+#[error("{}", .report.message)]
 struct MietteReport<'a> {
     text: &'a Text<'a>,
     report: Report,
@@ -285,14 +287,6 @@ impl fmt::Debug for MietteReport<'_> {
         f.write_str(&self.report.message)
     }
 }
-
-impl fmt::Display for MietteReport<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.report.message)
-    }
-}
-
-impl std::error::Error for MietteReport<'_> {}
 
 impl miette::Diagnostic for MietteReport<'_> {
     fn code<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {

@@ -1,6 +1,6 @@
 //! The status of a cluster as text.
 
-use std::io::Write as _;
+use std::io::Write;
 
 use kit_operator::{Report, Row};
 
@@ -105,7 +105,7 @@ pub(crate) fn write(
     Ok(())
 }
 
-fn table(rows: &[Row], color: bool, out: &mut impl std::io::Write) -> Result<(), Failure> {
+fn table(rows: &[Row], color: bool, out: &mut impl Write) -> Result<(), Failure> {
     let header = [
         "NAME",
         "ROLE",

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kit_model::{Level, Timestamp};
 use kit_simulator::{Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor};
+use serde_json::{Value, json};
 
 use crate::Failure;
 use crate::output::formats::counted;
@@ -262,12 +263,12 @@ impl<'a> Page<'a> {
 }
 
 /// Returns a run as one JSON object.
-pub(crate) fn json_of(run: &Run) -> serde_json::Value {
-    let lines: Vec<serde_json::Value> = run
+pub(crate) fn json_of(run: &Run) -> Value {
+    let lines: Vec<Value> = run
         .lines
         .iter()
         .map(|line| {
-            serde_json::json!({
+            json!({
                 "at_ms": line.at,
                 "who": line.who.to_string(),
                 "kind": line.kind,
@@ -277,11 +278,11 @@ pub(crate) fn json_of(run: &Run) -> serde_json::Value {
             })
         })
         .collect();
-    let recoveries: Vec<serde_json::Value> = run
+    let recoveries: Vec<Value> = run
         .recoveries
         .iter()
         .map(|it| {
-            serde_json::json!({
+            json!({
                 "address": it.address,
                 "hurt_ms": it.faulted_at,
                 "whole_ms": it.healthy_at,
@@ -292,7 +293,7 @@ pub(crate) fn json_of(run: &Run) -> serde_json::Value {
             })
         })
         .collect();
-    serde_json::json!({
+    json!({
         "seed": run.seed,
         "faults": flags(&run.faults),
         "breach": run.violation,

@@ -171,11 +171,7 @@ fn conditions_of(report: &Report, out: &mut Exposition) {
         "Pending changes and problems, by code (`kitc explain CODE`).",
     );
     let mut conditions: BTreeMap<&str, u64> = BTreeMap::new();
-    for condition in report
-        .conditions
-        .iter()
-        .chain(report.members.iter().flat_map(|member| &member.conditions))
-    {
+    for condition in report.all_conditions() {
         *conditions.entry(condition.code).or_default() += 1;
     }
     for (code, count) in conditions {

@@ -106,12 +106,7 @@ async fn live_data(State(state): State<Arc<ServerState>>) -> Response {
     let error = error.filter(|_| !state.members.is_empty());
     json(
         StatusCode::OK,
-        &Live::of(
-            state.operator.connection.cluster(),
-            &status,
-            &controllers,
-            error,
-        ),
+        &Live::of(state.operator.cluster(), &status, &controllers, error),
     )
 }
 
@@ -129,11 +124,7 @@ async fn cluster_status(State(state): State<Arc<ServerState>>) -> Response {
 
 async fn metrics_text(State(state): State<Arc<ServerState>>) -> Response {
     let status = state.cache.latest().await;
-    let body = metrics::text(
-        state.operator.connection.cluster(),
-        &status,
-        &state.controllers().0,
-    );
+    let body = metrics::text(state.operator.cluster(), &status, &state.controllers().0);
     (
         [(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")],
         body,

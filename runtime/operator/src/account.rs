@@ -21,18 +21,16 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn is_formed(&self) -> Result<bool, OperatorError> {
-        match self.cluster_claim().await? {
-            None => Ok(false),
-            Some(cluster_claim) => Ok(kit_planner::is_formed(
-                &self.list(&cluster_claim.uid, None).await?,
-            )),
-        }
+        let Some(claim) = self.cluster_claim().await? else {
+            return Ok(false);
+        };
+        Ok(kit_planner::is_formed(&self.list(&claim.uid, None).await?))
     }
 
     /// Returns the error of a command that needs the committed revision, when only the provider can
     /// be reached.
     pub async fn needs_a_manager(&self, spec: &Spec) -> OperatorError {
-        let cluster = self.connection.cluster();
+        let cluster = self.cluster();
         let why = format!(
             "cannot compare the file with cluster {cluster}: only its managers know the committed revision"
         );
@@ -87,8 +85,8 @@ impl Operator {
         {
             return Ok(());
         }
-        let cluster_claim = self.existing_claim().await?;
-        let inventory = self.list(&cluster_claim.uid, Some(&revision.spec)).await?;
+        let uid = self.existing_uid().await?;
+        let inventory = self.list(&uid, Some(&revision.spec)).await?;
         let mut groups = revision
             .spec
             .groups
@@ -104,7 +102,7 @@ impl Operator {
         }
         let why = format!(
             "{} has only its managers so far: the whole configuration does not fit into the user data of the first machine",
-            self.connection.cluster()
+            self.cluster()
         );
         Err(OperatorError::new(codes::BEGUN_IN_PART, why).with_help(
             "to create the other groups, run the same command again on a computer that can log in to a manager",
@@ -121,15 +119,14 @@ impl Operator {
         let total = targets_of(spec);
         let mut lost = Lost::default();
         loop {
-            let cluster_claim = self.existing_claim().await?;
-            let waits = match self.list(&cluster_claim.uid, Some(spec)).await {
+            let uid = self.existing_uid().await?;
+            let waits = match self.list(&uid, Some(spec)).await {
                 Ok(inventory) => match missing_parts(spec, &inventory) {
-                    Ok(missing_parts) if missing_parts.is_empty() => {
-                        progress.waiting(total, total, "done");
-                        return Ok(());
-                    }
                     Ok(missing_parts) => {
-                        let (address, why) = &missing_parts[0];
+                        let Some((address, why)) = missing_parts.first() else {
+                            progress.waiting(total, total, "done");
+                            return Ok(());
+                        };
                         let text = format!("{address}: {why}");
                         progress.waiting(total.saturating_sub(missing_parts.len()), total, &text);
                         if let Err(error) = self.recover_if_lost(spec, &mut lost, progress).await {

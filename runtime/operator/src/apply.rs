@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::author::author;
 use crate::boots::BootWatch;
 use crate::change::Changed;
+use crate::condition::about_address;
 use crate::follow::targets_of;
 use crate::{Operator, Progress, Reached, Route};
 
@@ -36,8 +37,6 @@ const BOOT_CHECK_EVERY: Duration = Duration::from_secs(10);
 /// Result of the creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bootstrapped {
-    /// The cluster's ID.
-    pub uid: ClusterUid,
     /// True if this process created the first manager, which then initialized the Swarm with the
     /// given revision.
     pub created_first_manager: bool,
@@ -57,12 +56,8 @@ impl Operator {
             codes::STATE_UNREADABLE,
             "cannot read a random ID from the kernel",
         )?;
-        self.call_provider(
-            self.connection
-                .provider()
-                .claim_cluster(self.connection.cluster(), uid),
-        )
-        .await
+        self.call_provider(self.provider().claim_cluster(self.cluster(), uid))
+            .await
     }
 
     /// Creates the cluster until its first manager has initialized the Swarm. May be interrupted
@@ -100,7 +95,6 @@ impl Operator {
                         self.forget_first_secrets(&uid, &revision.spec).await;
                     }
                     return Ok(Bootstrapped {
-                        uid,
                         created_first_manager,
                     });
                 }
@@ -126,7 +120,7 @@ impl Operator {
                     }
                     if plan.steps.is_empty() {
                         waits_for = first_condition(&plan, &inventory).unwrap_or(waits_for);
-                        if self.connection.route() == Route::ProviderOnly {
+                        if self.route() == Route::ProviderOnly {
                             boot_error = self
                                 .watch_boots(&revision.spec, &inventory, &mut boots, progress)
                                 .await?;
@@ -181,7 +175,6 @@ impl Operator {
     /// Deletes the secrets that the provider stored for the first manager.
     async fn forget_first_secrets(&self, uid: &ClusterUid, spec: &Spec) {
         if let Some(store) = self
-            .connection
             .provider()
             .secret_store()
             .filter(|_| !spec.fingerprints.is_empty())
@@ -195,11 +188,11 @@ impl Operator {
     fn bootstrap_timed_out(&self, timeout: Duration, waits_for: &str) -> OperatorError {
         let message = format!(
             "the Swarm of {} was not initialized within {} s (--timeout)",
-            self.connection.cluster(),
+            self.cluster(),
             timeout.as_secs()
         );
         let waits_for = self.translate(waits_for);
-        let help = if self.connection.route() == Route::ProviderOnly {
+        let help = if self.route() == Route::ProviderOnly {
             "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
         } else {
             "run the same command again to continue"
@@ -252,7 +245,7 @@ impl Operator {
         seed: &Address,
         revision: &Revision,
     ) -> Result<(), OperatorError> {
-        match (self.connection.bootstrap(), self.connection.route()) {
+        match (self.connection.bootstrap(), self.route()) {
             (Some(bootstrap), route) => {
                 bootstrap.finish_claim(revision).await?;
                 if route == Route::ProviderOnly {
@@ -262,7 +255,7 @@ impl Operator {
             }
             (None, Route::Simulated) => self.connection.cache_first_revision(seed, revision).await,
             (None, _) => {
-                let cluster = self.connection.cluster();
+                let cluster = self.cluster();
                 let why = format!(
                     "cannot create {seed} as the first manager: cluster {cluster} already has managers"
                 );
@@ -296,7 +289,7 @@ impl Operator {
     pub fn formed_by_another(&self, revision: &RevisionId) -> OperatorError {
         let why = format!(
             "another process created {} first, as revision {}",
-            self.connection.cluster(),
+            self.cluster(),
             revision.short()
         );
         OperatorError::new(codes::BASE_MOVED, why)
@@ -317,7 +310,7 @@ impl Operator {
         };
         if let Outcome::Refused(error) = &outcome
             && (matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
-                || self.connection.provider().remedy(&error.code).is_some())
+                || self.provider().remedy(&error.code).is_some())
         {
             let refusal = self.with_remedy(step_refused(step, error), &error.code);
             let message = self.translate(&refusal.message);
@@ -334,16 +327,11 @@ impl Operator {
 
 /// Returns the first condition of a plan without steps.
 fn first_condition(plan: &Plan, inventory: &Inventory) -> Option<String> {
-    plan.blocked.first().map(|blocked| match &blocked.address {
-        Some(address) => {
-            format!(
-                "{address}: {}",
-                kit_planner::host_problem(inventory, address)
-                    .unwrap_or_else(|| blocked.reason.to_string())
-            )
-        }
-        None => blocked.reason.to_string(),
-    })
+    let blocked = plan.blocked.first()?;
+    let address = blocked.address.as_ref();
+    let problem = address.and_then(|address| kit_planner::host_problem(inventory, address));
+    let why = problem.unwrap_or_else(|| blocked.reason.to_string());
+    Some(about_address(address, &why))
 }
 
 /// Number of the next call of this process.
@@ -373,12 +361,8 @@ impl Operator {
     ) -> Option<Outcome> {
         let now = self.connection.clock_now();
         attempts.may_send(&step.address, &step.action, now).ok()?;
-        progress.step(&self.translate(&format!(
-            "{}: {} ({})",
-            step.address,
-            step.action.verb(),
-            step.why
-        )));
+        let request = format!("{}: {}", step.address, step.action.verb());
+        progress.step(&self.translate(&format!("{request} ({})", step.why)));
         let policy = self.connection.policy();
         let call = self.call(&step.address, step.action.clone());
         let lease_guard = LeaseGuard::operator();
@@ -389,7 +373,7 @@ impl Operator {
             }
             admitted.map_err(|refusal| refusal.to_string())
         };
-        let provider = self.connection.provider();
+        let provider = self.provider();
         attempts.sent(&call, now, &policy);
         let send = async {
             timeout(self.time_limit(), provider.send(uid, &call, &admission))
@@ -402,11 +386,7 @@ impl Operator {
         fail_point(Point::OperatorCallAnswered, call.action.verb());
         attempts.answered(&call, &outcome, self.connection.clock_now(), &policy);
         if let Some(failure) = describe_failure(&outcome) {
-            progress.step(&self.translate(&format!(
-                "{}: {}: {failure}",
-                step.address,
-                step.action.verb()
-            )));
+            progress.step(&self.translate(&format!("{request}: {failure}")));
         }
         Some(outcome)
     }
@@ -486,8 +466,8 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer, or the operator lacks the right.
     pub async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, OperatorError> {
-        match self.connection.provider().permissions() {
-            Some(permissions) if self.connection.route() != Route::OnManager => {
+        match self.provider().permissions() {
+            Some(permissions) if self.route() != Route::OnManager => {
                 self.call_provider(permissions.update_permissions(spec))
                     .await
             }
@@ -499,12 +479,8 @@ impl Operator {
     ///
     /// # Errors
     /// If no manager answers, or the revision does not exist.
-    pub async fn rollback_target(
-        &self,
-        spec: Option<&Spec>,
-        wanted: Option<&str>,
-    ) -> Result<RevisionId, OperatorError> {
-        let reached = self.reach_for(spec).await?;
+    pub async fn rollback_target(&self, wanted: Option<&str>) -> Result<RevisionId, OperatorError> {
+        let reached = self.reach_for(None).await?;
         kit_planner::rollback_target(self.state_at(&reached)?, wanted).map_err(refused)
     }
 
@@ -562,11 +538,7 @@ impl Operator {
     ///
     /// # Errors
     /// If no manager answers, or the cluster is being destroyed.
-    pub async fn pause(
-        &self,
-        spec: Option<&Spec>,
-        why: Option<&str>,
-    ) -> Result<Changed, OperatorError> {
+    pub async fn pause(&self, why: Option<&str>) -> Result<Changed, OperatorError> {
         let by = author();
         // A long reason is shortened, so that the name fits.
         let room =
@@ -576,7 +548,7 @@ impl Operator {
             || format!("no reason given ({by})"),
             |why| format!("{} ({by})", cut(why)),
         );
-        self.change_state(spec, None, &|cluster_state| {
+        self.change_state(None, None, &|cluster_state| {
             kit_planner::pause(cluster_state, &why).map_err(refused)
         })
         .await
@@ -591,8 +563,7 @@ impl Operator {
         spec: Option<&Spec>,
         what: &Resume,
     ) -> Result<Changed, OperatorError> {
-        let reached = self.reach_for(spec).await?;
-        let committed = self.committed_spec(&reached).await?;
+        let committed = self.committed_spec(spec).await?;
         self.change_state(spec, None, &|cluster_state| {
             kit_planner::resume(cluster_state, &committed, what).map_err(refused)
         })
@@ -610,8 +581,7 @@ impl Operator {
         address: &Address,
         source: Option<&VolumeSource>,
     ) -> Result<Changed, OperatorError> {
-        let reached = self.reach_for(None).await?;
-        let committed = self.committed_spec(&reached).await?;
+        let committed = self.committed_spec(None).await?;
         self.change_state(None, None, &|cluster_state| {
             kit_planner::order(cluster_state, &committed, address, source).map_err(refused)
         })
@@ -642,7 +612,7 @@ impl Operator {
             }
             Some((_, None)) if address.slot().is_some() => "only members have volumes",
             Some((_, None)) => "it has no volume",
-            Some(_) if self.connection.provider().snapshots().is_none() => {
+            Some(_) if self.provider().snapshots().is_none() => {
                 "the provider of this cluster takes none"
             }
             Some((_, Some(volume))) if volume.snapshots.is_none() => {
@@ -650,7 +620,7 @@ impl Operator {
             }
             Some(_) | None => "the first one is taken after the time in `every`",
         };
-        let uid = self.existing_claim().await?.uid;
+        let uid = self.existing_uid().await?;
         let snapshots = self.snapshots_of(&uid, address).await?;
         let mut retired = self.list(&uid, known.as_ref()).await?.retired;
         retired.retain(|volume| volume.ownership.address == *address);
@@ -671,7 +641,7 @@ impl Operator {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<Vec<Snapshot>, OperatorError> {
-        let Some(snapshots) = self.connection.provider().snapshots() else {
+        let Some(snapshots) = self.provider().snapshots() else {
             return Ok(Vec::new());
         };
         self.call_provider(snapshots.snapshots_of(uid, address))
@@ -688,7 +658,7 @@ impl Operator {
         spec: Option<&Spec>,
         managers: &BTreeSet<MachineId>,
     ) -> Result<Changed, OperatorError> {
-        self.change_state(spec, None, &|cluster_state: &ClusterState| {
+        self.change_state(spec, None, &|cluster_state| {
             Ok(kit_planner::destroy(cluster_state, managers))
         })
         .await
@@ -718,8 +688,9 @@ impl Operator {
     }
 
     /// Returns the specification of the committed revision.
-    async fn committed_spec(&self, reached: &Reached) -> Result<Arc<Spec>, OperatorError> {
-        self.spec_at(reached, &self.state_at(reached)?.revision)
+    async fn committed_spec(&self, spec: Option<&Spec>) -> Result<Arc<Spec>, OperatorError> {
+        let reached = self.reach_for(spec).await?;
+        self.spec_at(&reached, &self.state_at(&reached)?.revision)
             .await
     }
 
@@ -754,10 +725,8 @@ impl Operator {
         revision: &Revision,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let (reached, id) = (
-            self.reach_for(Some(&revision.spec)).await?,
-            &revision.spec.revision,
-        );
+        let reached = self.reach_for(Some(&revision.spec)).await?;
+        let id = &revision.spec.revision;
         if self.spec_at(&reached, id).await.is_ok() {
             return Ok(());
         }

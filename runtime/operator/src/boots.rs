@@ -105,7 +105,7 @@ impl Operator {
         if watch.booted.contains(id) {
             return Ok(());
         }
-        let Some(console) = self.connection.provider().console() else {
+        let Some(console) = self.provider().console() else {
             return Ok(());
         };
         let output = match self.within_time_limit(console.output(id)).await {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kit_controller::spec_of;
 use kit_graph::Graph;
 use kit_model::{
-    ClusterClaim, ClusterState, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned,
+    ClusterState, ClusterUid, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned,
 };
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::{OperatorError, ResultExt as _, codes};
@@ -145,10 +145,9 @@ impl Operator {
             Some(spec) => candidates(Some(spec), None),
             None if self.connection.manager().is_some() => Vec::new(),
             None => {
-                let cluster_claim = self.existing_claim().await?;
-                let inventory = self.list(&cluster_claim.uid, None).await?;
-                self.candidates(&cluster_claim.uid, None, Some(&inventory))
-                    .await
+                let uid = self.existing_uid().await?;
+                let inventory = self.list(&uid, None).await?;
+                self.candidates(&uid, None, Some(&inventory)).await
             }
         };
         match self.reach_any_manager(&members).await {
@@ -199,9 +198,10 @@ impl Operator {
         })
     }
 
-    /// Returns the claim of a cluster that must exist.
-    pub(crate) async fn existing_claim(&self) -> Result<ClusterClaim, OperatorError> {
-        self.cluster_claim().await?.ok_or_else(|| self.not_formed())
+    /// Returns the ID of a cluster that must exist.
+    pub(crate) async fn existing_uid(&self) -> Result<ClusterUid, OperatorError> {
+        let claim = self.cluster_claim().await?;
+        Ok(claim.ok_or_else(|| self.not_formed())?.uid)
     }
 
     /// Error of a command that needs a cluster with an initialized Swarm.
@@ -209,7 +209,7 @@ impl Operator {
     pub fn not_formed(&self) -> OperatorError {
         OperatorError::new(
             codes::NOT_FORMED,
-            format!("cluster {} is not created yet", self.connection.cluster()),
+            format!("cluster {} is not created yet", self.cluster()),
         )
         .with_help("create it with `kitc apply FILE`")
     }

@@ -97,7 +97,7 @@ pub(crate) fn changes(
         .filter(|(_, machine)| machine.state == MachineState::ShuttingDown);
     let leaving = leaving.map(|(address, machine)| (address, vec![machine]));
     for (address, machines) in live.into_iter().chain(leaving) {
-        if spec.content_of(address).is_none() {
+        if !spec.contains(address) {
             list.add_removed_member(address, &machines);
         }
     }
@@ -141,12 +141,7 @@ impl ChangeList<'_> {
 
     fn add_resources(&mut self) {
         for resource in &self.spec.resources {
-            match self
-                .inventory
-                .resources
-                .iter()
-                .find(|found| found.address == resource.address)
-            {
+            match self.inventory.resource(&resource.address) {
                 None => self.add(
                     &resource.address,
                     ChangeKind::Create,
@@ -162,7 +157,7 @@ impl ChangeList<'_> {
                     let fields = before
                         .map(|it| changed_fields(&it.instance.properties, after))
                         .unwrap_or_default();
-                    self.add(&resource.address, ChangeKind::Update, fields.join(", "));
+                    self.add(&resource.address, ChangeKind::Update, fields);
                 }
                 Some(_) => {}
             }
@@ -186,7 +181,7 @@ impl ChangeList<'_> {
                     self.add(
                         &address,
                         ChangeKind::Update,
-                        changed_fields(before.properties, after.properties).join(", "),
+                        changed_fields(before.properties, after.properties),
                     );
                 }
                 None if is_data && self.volume_id(address).is_none() => {
@@ -244,7 +239,7 @@ impl ChangeList<'_> {
         } = *self;
         let member = spec.members.get(address);
         let keeps = self.volume_note(group, address);
-        let own = member.and_then(|member| member.ip);
+        let own = spec.ip_of(address);
         let mut ips = machines.iter().filter_map(|machine| machine.ip);
         let of_another = ips.find(|ip| Some(*ip) != own && self.pinned.contains(ip));
         let is_outdated = |machine: &&Machine| match inventory.is_unreachable(&machine.id) {
@@ -325,7 +320,7 @@ fn machine_changes(committed: Option<&Spec>, spec: &Spec, address: &Address) -> 
     );
     let fields = match (&before, &after) {
         (Some(before), Some(after)) => changed_fields(&before.properties, &after.properties),
-        _ => Vec::new(),
+        _ => String::new(),
     };
     // The machine's hash includes the fingerprints of its secrets.
     let secret = before == after
@@ -338,12 +333,12 @@ fn machine_changes(committed: Option<&Spec>, spec: &Spec, address: &Address) -> 
         true if committed.and_then(service) != service(spec) => "its service changed".to_owned(),
         true if secret => "a secret changed".to_owned(),
         true => "created from an earlier revision".to_owned(),
-        false => fields.join(", "),
+        false => fields,
     }
 }
 
-fn changed_fields(before: &Properties, after: &Properties) -> Vec<String> {
-    let changed = before
+fn changed_fields(before: &Properties, after: &Properties) -> String {
+    before
         .keys()
         .chain(after.keys())
         .sorted()
@@ -354,8 +349,8 @@ fn changed_fields(before: &Properties, after: &Properties) -> Vec<String> {
                 (Some(before), Some(after)) => format!("{name} {before} -> {after}"),
                 _ => format!("{name} changed"),
             })
-        });
-    changed.collect()
+        })
+        .join(", ")
 }
 
 /// A value of one word. Longer ones are not shown.
@@ -370,16 +365,19 @@ fn short(value: &Value) -> Option<String> {
 
 /// The settings of a group's nodes that differ between two revisions.
 fn node_changes(before: &GroupSpec, after: &GroupSpec) -> String {
-    let names: BTreeSet<&String> = before.labels.keys().chain(after.labels.keys()).collect();
+    let names = before
+        .labels
+        .keys()
+        .chain(after.labels.keys())
+        .sorted()
+        .dedup();
     let of = |group: &GroupSpec, name: &String| {
         group
             .labels
             .get(name)
             .map_or("none".to_owned(), Clone::clone)
     };
-    let differs = names
-        .into_iter()
-        .filter(|name| before.labels.get(*name) != after.labels.get(*name));
+    let differs = names.filter(|name| before.labels.get(*name) != after.labels.get(*name));
     let mut changed: Vec<String> = differs
         .map(|name| format!("label {name} {} -> {}", of(before, name), of(after, name)))
         .collect();

@@ -122,7 +122,7 @@ impl Operator {
         let addresses: BTreeSet<Address> = listed
             .chain(spec.volumes().map(|volume| volume.address))
             .collect();
-        let capability = self.connection.provider().snapshots();
+        let capability = self.provider().snapshots();
         let outlive = capability.is_some_and(|it| it.outlive_their_volume());
         for address in addresses {
             match self.snapshots_of(uid, &address).await {
@@ -160,10 +160,7 @@ impl Operator {
                 return Ok(inventory);
             }
             if Instant::now() >= deadline {
-                return Err(not_all_is_seen(
-                    self.connection.cluster(),
-                    &inventory.unclear,
-                ));
+                return Err(not_all_is_seen(self.cluster(), &inventory.unclear));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -178,7 +175,7 @@ impl Operator {
         let Some(claim) = self.cluster_claim().await? else {
             return Err(OperatorError::new(
                 codes::NO_CLUSTER,
-                format!("cluster {} does not exist", self.connection.cluster()),
+                format!("cluster {} does not exist", self.cluster()),
             )
             .with_help("it was destroyed with its volumes, or never created"));
         };
@@ -205,12 +202,8 @@ impl Operator {
         if retained.is_empty() {
             // While a volume exists, the name stays claimed: a new cluster with this name could not
             // use the volume.
-            self.call_provider(
-                self.connection
-                    .provider()
-                    .release_cluster(self.connection.cluster(), &uid),
-            )
-            .await?;
+            self.call_provider(self.provider().release_cluster(self.cluster(), &uid))
+                .await?;
         }
         Ok(Destroyed {
             machines,
@@ -265,7 +258,7 @@ impl Operator {
                 requested_at.insert(address.clone(), Instant::now());
                 deadline = deadline.min(Instant::now() + RESOURCES_TIME_LIMIT);
                 progress.step(&format!("{address}: delete"));
-                let provider = self.connection.provider();
+                let provider = self.provider();
                 if let Err(error) = self
                     .within_time_limit(provider.remove_resource(uid, address))
                     .await
@@ -279,7 +272,7 @@ impl Operator {
             if !permanent.is_empty() {
                 let why = format!(
                     "the provider refuses to destroy a part of {}",
-                    self.connection.cluster()
+                    self.cluster()
                 );
                 return Err(OperatorError::new(codes::PROVIDER_SILENT, why)
                     .with_causes(permanent)
@@ -352,9 +345,8 @@ impl Operator {
         };
         progress.step("destruction committed; repairs have ended");
         if changed.now.value.lease == LeaseState::Open {
-            let policy = self.connection.policy();
             progress.waits_for("the controller's lease to expire");
-            sleep(policy.takeover_wait).await;
+            sleep(self.connection.policy().takeover_wait).await;
         }
         Ok(0)
     }
@@ -432,7 +424,7 @@ impl Operator {
                 let may_retry =
                     matches!(volume.state, VolumeState::Held(_)) && Instant::now() < deadline;
                 match self
-                    .within_time_limit(self.connection.provider().remove_volume(uid, &volume.id))
+                    .within_time_limit(self.provider().remove_volume(uid, &volume.id))
                     .await
                 {
                     Ok(()) => break,
@@ -496,19 +488,20 @@ fn check_hosts_answer(inventory: &Inventory) -> Result<(), OperatorError> {
 
 /// Error for an incomplete listing.
 fn not_all_is_seen(cluster: &str, unclear: &[String]) -> OperatorError {
-    let why = match unclear {
-        [] => format!("the provider returned an incomplete list of the resources of {cluster}"),
-        ids => format!(
-            "{} belongs to {cluster}, but other tags of Kit are missing or invalid",
-            ids.join(", ")
+    let (why, help) = match unclear {
+        [] => (
+            format!("the provider returned an incomplete list of the resources of {cluster}"),
+            "nothing was changed; run the same command again",
+        ),
+        ids => (
+            format!(
+                "{} belongs to {cluster}, but other tags of Kit are missing or invalid",
+                ids.join(", ")
+            ),
+            "restore the `kit:` tags, or remove them if the resource does not belong to the cluster",
         ),
     };
-    OperatorError::new(codes::NOT_ALL_SEEN, why).with_help(match unclear {
-        [] => "nothing was changed; run the same command again",
-        _ => {
-            "restore the `kit:` tags, or remove them if the resource does not belong to the cluster"
-        }
-    })
+    OperatorError::new(codes::NOT_ALL_SEEN, why).with_help(help)
 }
 
 /// Returns the machines of managers that are not terminated. `spec` may be outdated, so a member

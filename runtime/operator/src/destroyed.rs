@@ -75,7 +75,7 @@ impl Operator {
 
     /// Error for a destroyed cluster whose volumes were kept.
     pub(crate) fn destroyed(&self, volumes: &[VolumeId]) -> OperatorError {
-        let name = self.connection.cluster();
+        let name = self.cluster();
         let ids = volumes.iter().join(", ");
         OperatorError::new(
             codes::DESTROYED,

@@ -87,7 +87,7 @@ pub struct PlannedStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Refusal {
     /// Error code (`kitc explain`).
-    pub code: String,
+    pub code: &'static str,
     pub why: String,
     /// The suggested fix.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -97,7 +97,7 @@ pub struct Refusal {
 impl From<OperatorError> for Refusal {
     fn from(error: OperatorError) -> Self {
         Self {
-            code: error.code.to_owned(),
+            code: error.code,
             why: error.message,
             help: error.help,
         }
@@ -177,7 +177,7 @@ impl Operator {
         if !planned.formed {
             planned
                 .warnings
-                .extend(self.connection.provider().warnings(spec, None).await);
+                .extend(self.provider().warnings(spec, None).await);
         }
         let checked = match self.check_machines(spec, &planned.changes).await {
             Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
@@ -231,7 +231,7 @@ impl Operator {
                 if let Some(destroyed) = self.if_destroyed(Some(&new.spec)).await {
                     return Err(destroyed);
                 }
-                if self.connection.route() == Route::ProviderOnly {
+                if self.route() == Route::ProviderOnly {
                     return Err(self.needs_a_manager(&new.spec).await);
                 }
                 return Err(why.clone().with_help(
@@ -249,12 +249,8 @@ impl Operator {
             .extend(view.warnings(&new.spec.scaled(cluster_state)));
         plan.warnings.extend(repair);
         if let Some(committed) = view.committed() {
-            plan.warnings.extend(
-                self.connection
-                    .provider()
-                    .warnings(&new.spec, Some(committed))
-                    .await,
-            );
+            plan.warnings
+                .extend(self.provider().warnings(&new.spec, Some(committed)).await);
         }
         if cluster_state.revision != new.spec.revision {
             plan.values = self
@@ -273,12 +269,12 @@ impl Operator {
         if !self.is_destroyed(&new.spec).await {
             return self.dry_run(new).await;
         }
-        let cluster_claim = self.existing_claim().await?;
-        let inventory = self.list(&cluster_claim.uid, Some(&new.spec)).await?;
+        let uid = self.existing_uid().await?;
+        let inventory = self.list(&uid, Some(&new.spec)).await?;
         let (absent, mut attempts) = (BTreeSet::new(), RetryTracker::default());
         let plan = kit_planner::restart(
             &new.spec,
-            &cluster_claim.uid,
+            &uid,
             &inventory,
             &absent,
             &mut attempts,
@@ -305,7 +301,7 @@ impl Operator {
         let Ok(Ok(bytes)) = timeout(self.time_limit(), store.revision(base)).await else {
             return Vec::new();
         };
-        match (Graph::from_bytes(&bytes), Graph::from_bytes(&new.bytes)) {
+        match (Graph::from_bytes(&bytes), new.graph()) {
             (Ok(before), Ok(after)) => changed_values(&before, &after),
             _ => Vec::new(),
         }
@@ -494,7 +490,7 @@ fn dry_run_of(
 pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue> {
     let old = leaves(before);
     let new = leaves(after);
-    let addresses: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let addresses = old.keys().merge(new.keys()).dedup();
     let mut changed = Vec::new();
     for address in addresses {
         let (was, is) = (old.get(address), new.get(address));
@@ -505,12 +501,12 @@ pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue>
             OriginKind::Param(ref name) => Some(name.clone()),
             _ => None,
         };
-        let not_given = is_from_input(was).filter(|_| is_from_input(is).is_none());
+        let unset_parameter = is_from_input(was).filter(|_| is_from_input(is).is_none());
         changed.push(ChangedValue {
             address: address.clone(),
             before: was.map(|one| one.value.clone()),
             after: is.map(|one| one.value.clone()),
-            unset_parameter: not_given,
+            unset_parameter,
         });
     }
     let name_of = |name: &String, graph: &Graph| {
@@ -523,7 +519,8 @@ pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue>
         .fingerprints
         .keys()
         .chain(after.fingerprints.keys())
-        .collect::<BTreeSet<_>>()
+        .sorted()
+        .dedup()
     {
         if before.fingerprints.get(name) != after.fingerprints.get(name) {
             let (before, after) = (name_of(name, before), name_of(name, after));
@@ -540,16 +537,16 @@ pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue>
 
 /// Returns all values of a graph with their origin, by address.
 fn leaves(graph: &Graph) -> BTreeMap<String, Explained> {
-    let roots = ["cluster", "outputs"].into_iter().map(str::to_owned);
-    let roots = roots.chain(
-        graph
-            .resources
-            .iter()
-            .map(|resource| resource.address.clone()),
-    );
-    let roots = roots.chain(graph.groups.iter().map(|group| group.name.clone()));
-    roots
-        .flat_map(|root| graph.explain(&root))
+    let resources = graph
+        .resources
+        .iter()
+        .map(|resource| resource.address.as_str());
+    let groups = graph.groups.iter().map(|group| group.name.as_str());
+    ["cluster", "outputs"]
+        .into_iter()
+        .chain(resources)
+        .chain(groups)
+        .flat_map(|root| graph.explain(root))
         .map(|one| (one.address.clone(), one))
         .collect()
 }

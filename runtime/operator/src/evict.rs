@@ -61,7 +61,6 @@ impl Operator {
         let swarm = self.view(Some(spec)).await?.swarm;
         let nodes = swarm.map_err(|error| failed(error.into()))?.nodes;
         let hosts = self
-            .connection
             .provider()
             .hosts()
             .ok_or_else(|| failed("this provider has no hosts".to_owned()))?;

@@ -158,8 +158,7 @@ impl Operator {
         recovery: &Recovery,
         arguments: &[&str],
     ) -> Result<Vec<u8>, AccessError> {
-        let ip = spec.members.get(member).and_then(|member| member.ip);
-        match (&recovery.tunnel, ip) {
+        match (&recovery.tunnel, spec.ip_of(member)) {
             (Some(tunnel), Some(ip)) => Ok(tunnel.run_kitc(ip, arguments).await?),
             _ => self.connection.run_kitc(member, arguments).await,
         }

@@ -175,7 +175,7 @@ impl Operator {
             };
             let Some(remedy) = why
                 .split_once(':')
-                .and_then(|(code, _)| self.connection.provider().remedy(code))
+                .and_then(|(code, _)| self.provider().remedy(code))
             else {
                 continue;
             };
@@ -315,7 +315,7 @@ pub(crate) fn targets_of(spec: &Spec) -> usize {
 /// Returns the number of resources, members and slots that are not ready or outdated.
 fn missing(spec: &Spec, found: &[Drift]) -> usize {
     let is_wanted = |address: &Address| {
-        spec.content_of(address).is_some()
+        spec.contains(address)
             || spec
                 .resources
                 .iter()

@@ -123,12 +123,7 @@ const MAX_ROWS_PER_GROUP: usize = 12;
 
 impl Report {
     pub(crate) fn health_of(&self) -> Health {
-        let count = |state| {
-            self.members
-                .iter()
-                .filter(|member| member.state == state)
-                .count()
-        };
+        let any = |state| self.members.iter().any(|member| member.state == state);
         let is_changing = |member: &MemberReport| match member.state {
             MemberState::Ready => member.outdated,
             // After an election, which is part of each update, the nodes are unknown for some
@@ -147,9 +142,9 @@ impl Report {
             () if self.unreachable.is_some() => Health::Down,
             () if self.needs_person() => Health::ActionRequired,
             () if self.paused.is_some() => Health::Paused,
-            () if count(MemberState::NotReady) > 0 => Health::Degraded,
+            () if any(MemberState::NotReady) => Health::Degraded,
             () if self.members.iter().any(is_changing) => Health::Updating,
-            () if self.members.is_empty() || count(MemberState::Unknown) > 0 || !self.listed => {
+            () if self.members.is_empty() || any(MemberState::Unknown) || !self.listed => {
                 Health::Unknown
             }
             () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
@@ -173,7 +168,8 @@ impl Report {
                 .any(|condition| condition.action_required)
     }
 
-    fn all_conditions(&self) -> impl Iterator<Item = &ConditionReport> {
+    /// Returns the conditions of the cluster, and then those of its members.
+    pub fn all_conditions(&self) -> impl Iterator<Item = &ConditionReport> {
         self.conditions
             .iter()
             .chain(self.members.iter().flat_map(|member| &member.conditions))
@@ -220,11 +216,8 @@ impl Report {
                 )
             }
             Health::Down => {
-                let managers = || self.members.iter().filter(|member| member.is_manager());
-                let (running, all) = (
-                    managers().filter(|member| member.is_running()).count(),
-                    managers().count(),
-                );
+                let running = count(|member| member.is_manager() && member.is_running());
+                let all = count(MemberReport::is_manager);
                 if !self.listed {
                     return "Down: no manager answers".to_owned();
                 }
@@ -387,11 +380,9 @@ impl Report {
                 .why
                 .iter()
                 .map(|_| format!("docker service ps --no-trunc {}", shortage.service));
-            let commands = commands.collect();
             causes.push(ConditionGroup {
-                text: shortage.to_string(),
-                action_required: false,
-                commands,
+                commands: commands.collect(),
+                ..remark(shortage.to_string())
             });
         }
         if let more @ 1.. = self

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kit_controller::spec_of;
 use kit_graph::Graph;
-use kit_model::{RevisionId, Spec, Timestamp};
+use kit_model::{RevisionId, Timestamp};
 use kit_system::OperatorError;
 use serde::Serialize;
 
@@ -37,8 +37,8 @@ impl Operator {
     ///
     /// # Errors
     /// If no manager answers, or nothing was committed yet.
-    pub async fn history(&self, spec: Option<&Spec>) -> Result<Vec<HistoryEntry>, OperatorError> {
-        let reached = self.reach_for(spec).await?;
+    pub async fn history(&self) -> Result<Vec<HistoryEntry>, OperatorError> {
+        let reached = self.reach_for(None).await?;
         let cluster_state = self.state_at(&reached)?;
         let mut entries: Vec<HistoryEntry> = Vec::new();
         let mut after: Option<Graph> = None;

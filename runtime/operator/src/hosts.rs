@@ -29,7 +29,7 @@ fn answering_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
         .collect()
 }
 
-fn refused(error: ProviderError) -> OperatorError {
+pub(crate) fn refused(error: ProviderError) -> OperatorError {
     OperatorError::new(codes::HOST_REFUSED, error.message)
 }
 
@@ -54,7 +54,7 @@ impl Operator {
         spec: &Spec,
         changes: &mut Vec<PlannedChange>,
     ) -> Result<(), OperatorError> {
-        let Some(hosts) = self.connection.provider().hosts() else {
+        let Some(hosts) = self.provider().hosts() else {
             return Ok(());
         };
         for (address, host) in hosts.check_hosts(spec).await.map_err(refused)? {
@@ -84,7 +84,7 @@ impl Operator {
         spec: &Spec,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let Some(hosts) = self.connection.provider().hosts() else {
+        let Some(hosts) = self.provider().hosts() else {
             return Ok(());
         };
         let prepared = hosts.prepare_hosts(spec, &|line| progress.step(line)).await;
@@ -121,7 +121,6 @@ impl Operator {
         let needed = majority(u32::try_from(voters).unwrap_or(u32::MAX)) as usize;
         let mut left = answering_managers(spec, inventory);
         let Some(hosts) = self
-            .connection
             .provider()
             .hosts()
             .filter(|_| !inventory.problems.is_empty())
@@ -130,11 +129,7 @@ impl Operator {
         };
         if left.len() >= needed || recovery.force_new_cluster.is_none() {
             let restarted = self.restart_hosts(uid, managers, inventory, progress).await;
-            let boot_timeout = self.connection.policy().host_boot_timeout;
-            let boot_timeout = spec.manager_group().map_or(boot_timeout, |group| {
-                group.at_least_start_timeout(boot_timeout)
-            });
-            let deadline = Instant::now() + boot_timeout;
+            let deadline = Instant::now() + self.boot_timeout(spec);
             while left.len() < needed
                 && left.len() + restarted >= needed
                 && Instant::now() < deadline
@@ -174,7 +169,7 @@ impl Operator {
             .filter(|other| *other != member)
             .cloned()
             .collect();
-        if self.connection.route() != Route::Direct {
+        if self.route() != Route::Direct {
             let why =
                 "only an operator with a login to each host can leave managers out of a recovery";
             return Err(OperatorError::new(codes::MANAGERS_LOST, why)
@@ -243,10 +238,9 @@ impl Operator {
         let led = self.manager_with_leader(spec, &answering, recovery);
         let lost = async {
             match self
-                .connection
                 .provider()
                 .hosts()
-                .filter(|_| self.connection.route() == Route::Direct)
+                .filter(|_| self.route() == Route::Direct)
             {
                 Some(hosts) => hosts.confirm_lost_managers().await,
                 None => Ok(()),

@@ -38,7 +38,7 @@ impl Operator {
             );
             match reason
                 .split_once(':')
-                .and_then(|(code, _)| self.connection.provider().remedy(code))
+                .and_then(|(code, _)| self.provider().remedy(code))
             {
                 Some(remedy) => {
                     return Err(

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_model::{ClusterClaim, ClusterUid, Inventory, ProviderError, Spec};
+use kit_model::{ClusterClaim, ClusterUid, Inventory, Provider, ProviderError, Spec};
 use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
 
-use crate::Connection;
+use crate::{Connection, Route};
 
 /// Operations of an operator on one cluster.
 #[derive(Clone)]
@@ -39,20 +39,50 @@ impl Operator {
         }
     }
 
+    /// Returns the cluster's name.
+    #[must_use]
+    pub fn cluster(&self) -> &str {
+        self.connection.cluster()
+    }
+
+    /// Returns the cluster's provider.
+    #[must_use]
+    pub fn provider(&self) -> &Arc<dyn Provider> {
+        self.connection.provider()
+    }
+
+    /// Returns how this process reaches the cluster.
+    #[must_use]
+    pub fn route(&self) -> Route {
+        self.connection.route()
+    }
+
     /// Returns a message about machines and volumes in the words of the cluster's provider.
     #[must_use]
     pub fn translate(&self, message: &str) -> String {
-        self.connection.provider().wording().translate(message)
+        self.provider().wording().translate(message)
     }
 
     /// True if the cluster's machines are hosts that Kit did not create.
     #[must_use]
     pub fn has_hosts(&self) -> bool {
-        self.connection.provider().hosts().is_some()
+        self.provider().hosts().is_some()
     }
 
     pub(crate) fn time_limit(&self) -> Duration {
         self.connection.policy().call_timeout
+    }
+
+    /// Returns how long the machine of a manager may take to boot.
+    pub(crate) fn boot_timeout(&self, spec: &Spec) -> Duration {
+        let policy = self.connection.policy();
+        let timeout = if self.has_hosts() {
+            policy.host_boot_timeout
+        } else {
+            policy.join_timeout
+        };
+        spec.manager_group()
+            .map_or(timeout, |group| group.at_least_start_timeout(timeout))
     }
 
     /// Returns the cluster's claim on its name, if it exists.
@@ -60,12 +90,8 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, OperatorError> {
-        self.call_provider(
-            self.connection
-                .provider()
-                .cluster_claim(self.connection.cluster()),
-        )
-        .await
+        self.call_provider(self.provider().cluster_claim(self.cluster()))
+            .await
     }
 
     /// Returns the cluster's inventory.
@@ -84,8 +110,7 @@ impl Operator {
             .sorted()
             .dedup()
             .collect();
-        self.call_provider(self.connection.provider().list(uid, &ips))
-            .await
+        self.call_provider(self.provider().list(uid, &ips)).await
     }
 
     /// Lists the cluster's resources. None if it does not exist, or the provider does not answer.
@@ -112,7 +137,7 @@ impl Operator {
 
     /// Adds what a person must do about the provider's error `code`, if the provider knows that.
     pub(crate) fn with_remedy(&self, error: OperatorError, code: &str) -> OperatorError {
-        match self.connection.provider().remedy(code) {
+        match self.provider().remedy(code) {
             Some(remedy) => error.with_help(remedy),
             None => error,
         }

@@ -39,7 +39,7 @@ impl Operator {
             )
             .with_help("leave out `--allow-outage`: managers are replaced one after another"));
         };
-        let uid = self.existing_claim().await?.uid;
+        let uid = self.existing_uid().await?;
         let deadline = Instant::now() + time_limit;
         let mut attempts = RetryTracker::default();
         let mut first_absent: BTreeMap<Address, BootInstant> = BTreeMap::new();

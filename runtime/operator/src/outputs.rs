@@ -56,11 +56,7 @@ fn resolve(value: &Value, inventory: &Inventory) -> Value {
 /// `managers.m1.machine.public_ip`.
 fn runtime_field(field: &str, inventory: &Inventory) -> Option<String> {
     let (owner, name) = field.rsplit_once('.')?;
-    if let Some(resource) = inventory
-        .resources
-        .iter()
-        .find(|resource| resource.address.as_str() == owner)
-    {
+    if let Some(resource) = inventory.resource(&owner.into()) {
         return (name == "id").then(|| resource.id.to_string());
     }
     let (member, part) = owner.rsplit_once('.')?;

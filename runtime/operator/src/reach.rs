@@ -72,9 +72,9 @@ impl Operator {
         }
         following.ok_or_else(|| {
             let message = if errors.is_empty() {
-                format!("cluster {} has no manager yet", self.connection.cluster())
+                format!("cluster {} has no manager yet", self.cluster())
             } else {
-                format!("no manager of {} answers", self.connection.cluster())
+                format!("no manager of {} answers", self.cluster())
             };
             OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(errors).with_help(
                 "`kitc status` shows which machines run; if the Swarm just lost its leader, try again in 20 s",
@@ -90,8 +90,7 @@ impl Operator {
     ) -> Result<Reached, OperatorError> {
         let error = match self.reach(candidates).await {
             Err(error)
-                if self.connection.manager().is_none()
-                    && self.connection.route() != Route::ProviderOnly =>
+                if self.connection.manager().is_none() && self.route() != Route::ProviderOnly =>
             {
                 error
             }

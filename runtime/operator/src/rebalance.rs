@@ -108,11 +108,11 @@ impl Operator {
         }
         let state = view.state().ok_or_else(|| self.not_formed())?;
         let later = |why: String| {
-            let error = OperatorError::new(
+            OperatorError::new(
                 codes::CHANGE_REFUSED,
                 format!("cannot rebalance now: {why}"),
-            );
-            error.with_help("run the same command again when `kitc status` is Healthy")
+            )
+            .with_help("run the same command again when `kitc status` is Healthy")
         };
         let changing = state.operations.keys().map(|address| address.as_str());
         if let Some(name) = changing
@@ -148,8 +148,7 @@ impl Operator {
             let services = health_of_services(&swarm);
             let is_known = services.is_some();
             let failed = |why: String| {
-                let error = OperatorError::new(codes::NOT_CONVERGED, why);
-                error.with_help(format!(
+                OperatorError::new(codes::NOT_CONVERGED, why).with_help(format!(
                     "`docker service ps --no-trunc {name}` on a manager shows its tasks; \
                      once they run, `kitc rebalance` restores its update settings"
                 ))

@@ -212,7 +212,7 @@ impl RecoveryRun<'_> {
     }
 
     fn is_api_only(&self) -> bool {
-        self.operator.connection.route() == Route::ProviderOnly
+        self.operator.route() == Route::ProviderOnly
     }
 
     /// Returns the result of the recovery for an operator that reaches only the provider.
@@ -325,7 +325,7 @@ impl Operator {
         };
         if let Recovered::StartedAgain(lost) = &recovered
             && !lost.is_empty()
-            && self.connection.route() != Route::ProviderOnly
+            && self.route() != Route::ProviderOnly
         {
             // By choosing one manager, the operator approved that the others rejoin as new nodes.
             self.change_state(Some(spec), None, &|cluster_state| {
@@ -345,7 +345,7 @@ impl Operator {
         spec: &Spec,
         recovery: &Recovery,
     ) -> Result<(ClusterUid, Inventory), OperatorError> {
-        let uid = self.existing_claim().await?.uid;
+        let uid = self.existing_uid().await?;
         // The quorum needs a removed manager until its demotion is committed.
         let voting = self.revision_with_removed_voters().await;
         let spec = voting.as_deref().unwrap_or(spec);
@@ -362,7 +362,7 @@ impl Operator {
             .await
             .ok()
             .map(|reached| reached.via);
-        if self.connection.route() == Route::ProviderOnly {
+        if self.route() == Route::ProviderOnly {
             answers = self
                 .manager_with_leader(spec, &present_managers(spec, &inventory), recovery)
                 .await;
@@ -398,7 +398,7 @@ impl Operator {
         inventory: &Inventory,
         recovery: &Recovery,
     ) -> Option<Vec<String>> {
-        if self.connection.route() != Route::ProviderOnly || recovery.tunnel.is_some() {
+        if self.route() != Route::ProviderOnly || recovery.tunnel.is_some() {
             return None;
         }
         let mut errors = Vec::new();
@@ -426,7 +426,7 @@ impl Operator {
         spec: &Spec,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let uid = self.existing_claim().await?.uid;
+        let uid = self.existing_uid().await?;
         // The file may have other managers than the Swarm.
         let mut restarted = self
             .cached(&uid)
@@ -463,19 +463,11 @@ impl Operator {
     ) -> Result<Recovered, OperatorError> {
         let time_limit = spec.time_for_starts(TIME_LIMIT);
         let deadline = Instant::now() + time_limit;
-        let policy = self.connection.policy();
         // Time for managers that run to elect a leader. It exceeds the minute that the check of
         // their certificates may take. Machines that this recovery starts must boot first.
-        let boot_timeout = if self.has_hosts() {
-            policy.host_boot_timeout
-        } else {
-            policy.join_timeout
-        };
-        let boot_timeout = spec.manager_group().map_or(boot_timeout, |group| {
-            group.at_least_start_timeout(boot_timeout)
-        });
+        let boot_timeout = self.boot_timeout(spec);
         let election_timeout = if start == Start::AsFound {
-            2 * policy.after_election
+            2 * self.connection.policy().after_election
         } else {
             boot_timeout
         };
@@ -526,7 +518,7 @@ impl Operator {
         let (mut causes, mut failing) = (Vec::new(), Vec::new());
         let managers = present_managers(spec, inventory);
         for member in &managers {
-            let leadership = match self.connection.route() == Route::ProviderOnly {
+            let leadership = match self.route() == Route::ProviderOnly {
                 true => match self.state_of(spec, member, recovery).await {
                     Ok(_) => Leadership::NoLeader(
                         "its Docker is not running, or knows no leader".to_owned(),
@@ -670,8 +662,7 @@ fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
                 .map(|holder| &holder.machine);
             inventory.machines_of(address).any(|machine| {
                 machine.state == MachineState::Unknown
-                    || machine.state == MachineState::Running
-                        && holder.is_some_and(|holder| *holder == machine.id)
+                    || machine.state == MachineState::Running && holder == Some(&machine.id)
             })
         })
         .cloned()

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{Address, ClusterState, Leadership, Level, Spec, StepLog, SwarmView};
+use kit_system::OperatorError;
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
-use kit_system::{OperatorError, codes};
 use tokio::time::sleep;
 
 use crate::Operator;
+use crate::hosts::refused;
 
 /// Interval at which a manager looks for marked hosts. Without one, it sends no request.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -24,7 +25,7 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer, or a manager does not store the new list of hosts.
     pub async fn prune_hosts(&self, step: StepLog<'_>) -> Result<(), OperatorError> {
-        let Some(hosts) = self.connection.provider().hosts() else {
+        let Some(hosts) = self.provider().hosts() else {
             return Ok(());
         };
         let mut members = hosts.removed_hosts();
@@ -41,10 +42,7 @@ impl Operator {
         if members.is_empty() {
             return Ok(());
         }
-        hosts
-            .prune_hosts(&members, step)
-            .await
-            .map_err(|error| OperatorError::new(codes::HOST_REFUSED, error.message))
+        hosts.prune_hosts(&members, step).await.map_err(refused)
     }
 
     /// Runs [`Self::prune_hosts`] whenever `manager`, which is this machine, is the Swarm leader.
@@ -65,7 +63,6 @@ impl Operator {
         loop {
             sleep(POLL_INTERVAL).await;
             if self
-                .connection
                 .provider()
                 .hosts()
                 .is_none_or(|hosts| hosts.removed_hosts().is_empty())
@@ -95,7 +92,7 @@ impl Operator {
 /// host in its listings.
 fn has_left(member: &Address, committed: &Spec, state: &ClusterState, swarm: &SwarmView) -> bool {
     state.paused.is_none()
-        && committed.content_of(member).is_none()
+        && !committed.contains(member)
         && state.intent(member).is_none()
         && swarm
             .nodes

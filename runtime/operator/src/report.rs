@@ -7,9 +7,9 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_controller::{PublishedStatus, STATUS_AT_LEAST_EVERY, status_in};
 use kit_model::{
-    Address, Availability, ClusterState, Condition, HostProblem, Inventory, LeaseState,
+    Address, Availability, ClusterState, Condition, HostProblem, HostWork, Inventory, LeaseState,
     LoadBalancer, MachineState, Node, NodeId, NodeRole, NodeState, OperationKind, Reachability,
-    RevisionId, Role, Spec, Timestamp, VolumeState, serde_millis,
+    RevisionId, Role, Spec, Timestamp, serde_millis, short_duration,
 };
 use kit_planner::{ControllerRole, Drift, DriftKind, Next, Outlook, drift, outlook};
 use kit_system::OperatorError;
@@ -240,8 +240,7 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn report(&self, spec: Option<&Spec>) -> Result<Report, OperatorError> {
-        let view = self.view(spec).await?;
-        Ok(self.report_of(&view, spec))
+        Ok(self.report_of(&self.view(spec).await?, spec))
     }
 
     fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
@@ -265,7 +264,7 @@ impl Operator {
         let members = input.members(spec);
         let unreachable = view.via.as_ref().err();
         let mut report = Report {
-            cluster: self.connection.cluster().to_owned(),
+            cluster: self.cluster().to_owned(),
             health: Health::Unknown,
             converged,
             uid: view
@@ -277,7 +276,7 @@ impl Operator {
             leader: view.leader.clone(),
             quorum: swarm.and_then(|swarm| Quorum::of(swarm, inventory)),
             via: view.via.clone().ok(),
-            swarm_visible: self.connection.route() != Route::ProviderOnly,
+            swarm_visible: self.route() != Route::ProviderOnly,
             unreachable: unreachable.map(|error| error.message.clone()),
             unreachable_causes: unreachable
                 .map(|error| error.causes.clone())
@@ -377,10 +376,10 @@ fn collect_conditions(
             .or_default()
             .push(ConditionReport::new(None, &reason));
     }
-    if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
-        add_ip_conflicts(&mut conditions, spec, inventory);
-    }
     if let Ok(inventory) = &view.inventory {
+        if let Some(spec) = spec {
+            add_ip_conflicts(&mut conditions, spec, inventory);
+        }
         add_host_problems(&mut conditions, inventory, view.leader.is_some());
     }
     conditions
@@ -490,9 +489,9 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
                     because: because.to_owned(),
                 }
             }
-            None if inventory.busy.get(&machine.id) == Some(&kit_model::HostWork::Setup) => {
+            None if inventory.busy.get(&machine.id) == Some(&HostWork::Setup) => {
                 Condition::HostBusy {
-                    work: kit_model::HostWork::Setup,
+                    work: HostWork::Setup,
                 }
             }
             _ => continue,
@@ -541,15 +540,11 @@ fn conditions_of_no_member(
 }
 
 fn resources_of(view: &ClusterView, spec: Option<&Spec>) -> Vec<ResourceReport> {
-    let live = view
-        .inventory
-        .as_ref()
-        .map(|inventory| inventory.resources.as_slice())
-        .unwrap_or_default();
+    let inventory = view.inventory.as_ref().ok();
     spec.iter()
         .flat_map(|spec| &spec.resources)
         .map(|resource| {
-            let found = live.iter().find(|found| found.address == resource.address);
+            let found = inventory.and_then(|inventory| inventory.resource(&resource.address));
             ResourceReport {
                 address: resource.address.clone(),
                 id: found.map(|found| found.id.to_string()),
@@ -614,27 +609,15 @@ fn controller_down(view: &ClusterView) -> Option<String> {
     {
         return None;
     }
-    let Some(last) = view
-        .controllers
-        .values()
-        .map(|controller| controller.at)
-        .max()
-    else {
+    let controllers = || view.controllers.values();
+    let Some(last) = controllers().map(|controller| controller.at).max() else {
         return Some("never started".to_owned());
     };
-    if !view
-        .controllers
-        .values()
-        .any(|controller| is_up(view, controller))
-    {
-        let age = kit_model::short_duration(now - last);
+    if !controllers().any(|controller| is_up(view, controller)) {
+        let age = short_duration(now - last);
 
         return Some(
-            match view
-                .controllers
-                .values()
-                .any(|controller| has_process(view, controller))
-            {
+            match controllers().any(|controller| has_process(view, controller)) {
                 true => format!("not responding since {age}"),
                 false => format!("not running since {age}"),
             },
@@ -725,7 +708,7 @@ impl Operator {
             error: (!running).then(|| {
                 format!(
                     "the controller of {member} has not responded since {}",
-                    kit_model::short_duration(age)
+                    short_duration(age)
                 )
             }),
             role: Some(published.status.role),
@@ -802,10 +785,7 @@ impl<'a> ReportInput<'a> {
                 }
             }
             for volume in &inventory.volumes {
-                let held_by = match &volume.state {
-                    VolumeState::Held(hold) => Some(hold.machine.to_string()),
-                    VolumeState::Creating | VolumeState::Available | VolumeState::Unknown => None,
-                };
+                let held_by = volume.holder().map(|hold| hold.machine.to_string());
                 let size = details(volume.id.as_str()).size;
                 let report = VolumeReport {
                     id: volume.id.to_string(),
@@ -833,12 +813,11 @@ impl<'a> ReportInput<'a> {
         let mut members: Vec<MemberReport> = Vec::new();
         for group in spec.iter().flat_map(|spec| spec.groups.values()) {
             members.extend(group.addresses().map(|address| {
-                let ip = spec.and_then(|spec| spec.members.get(&address)?.ip);
+                let ip = spec.and_then(|spec| spec.ip_of(&address));
                 self.member(address, ip, Some(group.role))
             }));
         }
-        let is_wanted =
-            |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
+        let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.contains(address));
         let existing = self
             .machines
             .keys()

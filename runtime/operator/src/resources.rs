@@ -56,8 +56,7 @@ impl Operator {
                 token,
             ));
         }
-        self.connection
-            .provider()
+        self.provider()
             .check_machines(spec, &machines)
             .await
             .map_err(|(address, why)| {
@@ -98,7 +97,7 @@ impl Operator {
         if new.resources.iter().all(is_known) && new.volumes().all(is_same) && has_same_tags {
             return Ok(());
         }
-        let uid = self.existing_claim().await?.uid;
+        let uid = self.existing_uid().await?;
         let deadline = Instant::now() + TIME_LIMIT;
         let mut attempts = RetryTracker::default();
         let mut waits_for = String::new();

@@ -116,7 +116,7 @@ impl Operator {
         for (member, format) in managers.members.iter().zip(formats) {
             match format {
                 Some(format) if format < needed.format => old.push(member.as_str()),
-                None if self.connection.route() != Route::Simulated => unknown.push(member.clone()),
+                None if self.route() != Route::Simulated => unknown.push(member.clone()),
                 Some(_) | None => {}
             }
         }
@@ -132,7 +132,7 @@ impl Operator {
             old.join(", "),
             needed.format
         );
-        let help = match self.connection.route() != Route::Simulated {
+        let help = match self.route() != Route::Simulated {
             true => {
                 "run `kitc upgrade`, with the same --via if you gave one, and then this command again"
             }
@@ -143,7 +143,7 @@ impl Operator {
 
     /// Returns the newest format that the controller of `member` reads, from its status file.
     async fn newest_format_of(&self, member: &Address) -> Option<u32> {
-        if self.connection.route().reaches_other_machines() {
+        if self.route().reaches_other_machines() {
             let bytes = timeout(
                 self.time_limit(),
                 self.connection.remote_file(member, STATUS),

@@ -10,7 +10,7 @@ use kit_controller::{
 };
 use kit_model::{
     Address, BlockedCondition, ClusterClaim, ClusterState, ClusterUid, Condition, EffectError,
-    HostState, Inventory, IpNet, Leadership, LeaseHolder, Now, Spec, SwarmView, Versioned, overlap,
+    Inventory, IpNet, Leadership, LeaseHolder, Now, Role, Spec, SwarmView, Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
 use kit_system::OperatorError;
@@ -128,7 +128,7 @@ impl ClusterView {
             drained.filter_map(|node| node.address.as_ref()).collect();
         let is_drained =
             |address: &Address| drained.contains(address) && state.intent(address).is_none();
-        let in_swarm = |role| matches!(role, kit_model::Role::Manager | kit_model::Role::Worker);
+        let in_swarm = |role| matches!(role, Role::Manager | Role::Worker);
         let groups = spec
             .groups
             .values()
@@ -238,13 +238,13 @@ impl Operator {
             cached,
             controllers,
             seen_elsewhere,
-            remote_controllers: self.connection.route() != Route::Simulated,
+            remote_controllers: self.route() != Route::Simulated,
             memory,
         })
     }
 
     fn view_of_unclaimed(&self, at: Now) -> ClusterView {
-        let why = format!("cluster {} does not exist", self.connection.cluster());
+        let why = format!("cluster {} does not exist", self.cluster());
         let no_manager = OperatorError::new(kit_system::codes::NOT_FORMED, why.clone());
         ClusterView {
             at,
@@ -287,8 +287,7 @@ impl Operator {
         // All controllers that ever ran here: one of a simulated machine continues when that is
         // gone.
         self.member_directories()
-            .iter()
-            .filter_map(|directory| status_in(directory).ok()?)
+            .filter_map(|directory| status_in(&directory).ok()?)
             .map(|published| (published.controller.clone(), published))
             .collect()
     }
@@ -301,7 +300,7 @@ impl Operator {
     ) -> (BTreeMap<Address, PublishedStatus>, Vec<PublishedState>) {
         let mut controllers = BTreeMap::new();
         let mut memories = Vec::new();
-        if self.connection.route().reaches_other_machines()
+        if self.route().reaches_other_machines()
             && let Ok(copies) = CopiedFiles::create()
         {
             let through = self.connection.manager();
@@ -369,11 +368,7 @@ impl Operator {
 
     /// True if the cached cluster state changed within `time`.
     pub(crate) fn state_changed_within(&self, time: Duration) -> bool {
-        let caches = self
-            .member_directories()
-            .into_iter()
-            .chain([self.own_cache()]);
-        let changed = caches.filter_map(|path| {
+        let changed = self.cache_directories().filter_map(|path| {
             path.join("head.json")
                 .metadata()
                 .ok()?
@@ -415,10 +410,9 @@ impl Operator {
 
     /// Returns the caches of controllers and operators on this machine.
     fn caches(&self) -> Vec<StateDirectory> {
-        let members = self.member_directories().into_iter();
         // Opening a missing directory would create it.
-        let places = members
-            .chain([self.own_cache()])
+        let places = self
+            .cache_directories()
             .filter(|path| path.join("head.json").exists());
         places
             .filter_map(|path| StateDirectory::open(path).ok())
@@ -456,14 +450,18 @@ impl Operator {
     }
 
     /// Returns the directories of controllers on this machine.
-    fn member_directories(&self) -> Vec<PathBuf> {
+    fn member_directories(&self) -> impl Iterator<Item = PathBuf> {
         let members = std::fs::read_dir(self.connection.directory().join("members"));
         members
             .into_iter()
             .flatten()
             .flatten()
             .map(|entry| entry.path())
-            .collect()
+    }
+
+    /// Returns the directories that may have a copy of the cluster state.
+    fn cache_directories(&self) -> impl Iterator<Item = PathBuf> {
+        self.member_directories().chain([self.own_cache()])
     }
 
     /// Returns the directory in which operators on this machine cache the cluster state.
@@ -487,14 +485,6 @@ impl Operator {
         let _ = state
             .revisions()
             .prune_unnamed(cluster_state.value.revisions());
-    }
-
-    /// Returns the state of the machine of `member`, with its boot ID.
-    pub async fn machine_of(&self, member: &Address) -> HostState {
-        let context = self.connection.context_of(member);
-        timeout(self.time_limit(), context.host.state())
-            .await
-            .unwrap_or_else(|_| HostState::Down("no answer in time".to_owned()))
     }
 
     /// Returns the leadership that the Docker Engine of `member` reports.

@@ -66,15 +66,6 @@ codes! {
     DATA_NOT_ON_VOLUME = "KIT8049", "Docker's data is not on the member's volume";
 }
 
-/// Returns the static code with this text.
-#[must_use]
-pub fn code_of(text: &str) -> Option<&'static str> {
-    CODES
-        .iter()
-        .map(|info| info.code)
-        .find(|code| *code == text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

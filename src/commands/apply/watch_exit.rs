@@ -44,6 +44,6 @@ pub(crate) fn print_notice(operator: &Operator, over: &DestroyOutcome) {
     let _ = writeln!(
         std::io::stderr(),
         "cluster {} was destroyed; {volumes}",
-        operator.connection.cluster()
+        operator.cluster()
     );
 }

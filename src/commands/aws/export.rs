@@ -133,12 +133,7 @@ impl Input {
         use crate::data_sources::DataSourceResolver;
         use crate::output::findings::Findings;
 
-        let resolver = || {
-            DataSourceResolver::new(
-                &self.file,
-                crate::state_directory::default_state_directory(),
-            )
-        };
+        let resolver = || DataSourceResolver::for_file(&self.file);
         let Compiled {
             graph, parameters, ..
         } = self.built(&mut resolver(), console)?;

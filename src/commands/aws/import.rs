@@ -89,7 +89,7 @@ impl Import {
             let committed = Revision::of(&operator.committed_graph().await?.1)?.spec;
             if let Some(new) = of_machines
                 .iter()
-                .find(|address| committed.content_of(address).is_none())
+                .find(|address| !committed.contains(address))
             {
                 let why = format!(
                     "the committed revision does not contain {new}, so the managers would terminate its machine"

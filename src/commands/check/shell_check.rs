@@ -1,7 +1,7 @@
 //! Syntax check of the scripts in a file: `sh -n`, or the shell in the script's first line. Nothing
 //! is executed.
 
-use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{Read as _, Seek as _, Write as _};
 use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -115,7 +115,7 @@ fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, ShellErr
     let mut script = tempfile::tempfile().map_err(failed)?;
     script
         .write_all(text.as_bytes())
-        .and_then(|()| script.seek(SeekFrom::Start(0)))
+        .and_then(|()| script.rewind())
         .map_err(failed)?;
     let mut stderr = tempfile::tempfile().map_err(failed)?;
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -144,8 +144,8 @@ fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, ShellErr
     };
     let mut bytes = Vec::new();
     stderr
-        .seek(SeekFrom::Start(0))
-        .and_then(|_| stderr.take(MAX_ANSWER_BYTES).read_to_end(&mut bytes))
+        .rewind()
+        .and_then(|()| stderr.take(MAX_ANSWER_BYTES).read_to_end(&mut bytes))
         .map_err(failed)?;
     Ok(Answer {
         accepted: status.success(),

@@ -11,7 +11,6 @@ use crate::data_sources::{AnswerOrigin, DataSourceResolver};
 use crate::input::arguments::InputArgs;
 use crate::input::load::{load, load_modules};
 use crate::output::findings::Findings;
-use crate::state_directory::default_state_directory;
 use crate::{Console, Failure, codes, files};
 
 /// Prefix of the values that operators set for a cluster.
@@ -54,12 +53,12 @@ impl Question {
         file: Option<&Path>,
         input_args: &InputArgs,
         console: &mut Console,
-    ) -> Result<Question, Failure> {
-        Question::read(path, Written::Path, file, input_args)?.validated(console)
+    ) -> Result<Self, Failure> {
+        Self::read(path, Written::Path, file, input_args)?.validated(console)
     }
 
     /// Returns the query if it has no errors. Prints them otherwise.
-    fn validated(self, console: &mut Console) -> Result<Question, Failure> {
+    fn validated(self, console: &mut Console) -> Result<Self, Failure> {
         self.findings.fail_on_errors(console)?;
         Ok(self)
     }
@@ -69,7 +68,7 @@ impl Question {
         by: Written<'_>,
         file: Option<&Path>,
         input_args: &InputArgs,
-    ) -> Result<Question, Failure> {
+    ) -> Result<Self, Failure> {
         let written = path.strip_prefix("meta.").unwrap_or(path);
         let mut findings = Findings::default();
         let (name, own) = match file {
@@ -103,7 +102,7 @@ impl Question {
         let (inputs, input_errors) = input_args.read(&mut findings.sources);
         findings.diagnostics.extend(input_errors);
         let file = file.unwrap_or(Path::new("")).to_owned();
-        Ok(Question {
+        Ok(Self {
             file,
             findings,
             inputs,
@@ -118,7 +117,7 @@ impl Question {
         &mut self,
         console: &mut Console,
     ) -> Result<(Value, Option<AnswerOrigin>), Failure> {
-        let mut resolver = DataSourceResolver::new(&self.file, default_state_directory());
+        let mut resolver = DataSourceResolver::for_file(&self.file);
         match self.ask(&mut resolver) {
             Some(value) => Ok((value, resolver.into_origins().into_values().next_back())),
             None => {
@@ -262,10 +261,7 @@ pub(super) fn value_if_any(
     if question.findings.has_errors() {
         return None;
     }
-    question.ask(&mut DataSourceResolver::new(
-        &question.file,
-        default_state_directory(),
-    ))
+    question.ask(&mut DataSourceResolver::for_file(&question.file))
 }
 
 /// Checks an assignment against the declarations of the file. Returns the name of the file's

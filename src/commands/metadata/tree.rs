@@ -26,7 +26,7 @@ pub(super) fn ls(below: &ListArgs, console: &mut Console) -> Result<Exit, Failur
             .iter()
             .map(|node| json!({ "name": node.name, "path": node.path, "branch": is_branch(node) }))
             .collect();
-        writeln!(out, "{:#}", serde_json::Value::from(names))?;
+        writeln!(out, "{:#}", json!(names))?;
         return Ok(Exit::Success);
     }
     for node in found {
@@ -47,7 +47,7 @@ pub(super) fn tree(below: &ListArgs, console: &mut Console) -> Result<Exit, Fail
     let out = console.out();
     if below.of.format == Format::Json {
         let nodes: Vec<_> = found.iter().map(|node| in_json(node, &below.of)).collect();
-        writeln!(out, "{:#}", serde_json::Value::from(nodes))?;
+        writeln!(out, "{:#}", json!(nodes))?;
         return Ok(Exit::Success);
     }
     let width = column_width(&lines);

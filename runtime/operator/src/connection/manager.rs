@@ -121,7 +121,10 @@ impl Connection {
                 Endpoints::ThroughManager(manager, tunnel),
             ),
         };
-        let provider = provider.unwrap_or_else(|error| Arc::new(UnavailableProvider(error)));
+        let provider = provider.unwrap_or_else(|error| {
+            let error = ProviderError::new(error.code, error.message).permanent();
+            Arc::new(UnavailableProvider(error))
+        });
         let connection = Self {
             cluster: graph.cluster.name,
             directory,
@@ -319,7 +322,7 @@ fn managers_of(graph: &Graph) -> BTreeMap<IpAddr, Address> {
     };
     let managers = spec.managers().iter();
     managers
-        .filter_map(|address| Some((spec.members.get(address)?.ip?, address.clone())))
+        .filter_map(|address| Some((spec.ip_of(address)?, address.clone())))
         .collect()
 }
 
@@ -396,18 +399,12 @@ impl LeaderDetector for UnreachableHost {
 
 /// A provider that cannot be used on this machine. The cluster state and the revisions are still
 /// available.
-struct UnavailableProvider(OperatorError);
-
-impl UnavailableProvider {
-    fn provider_error(&self) -> ProviderError {
-        ProviderError::new(self.0.code, &self.0.message).permanent()
-    }
-}
+struct UnavailableProvider(ProviderError);
 
 #[async_trait]
 impl Provider for UnavailableProvider {
     async fn cluster_claim(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        Err(self.provider_error())
+        Err(self.0.clone())
     }
 
     async fn claim_cluster(
@@ -415,7 +412,7 @@ impl Provider for UnavailableProvider {
         _cluster: &str,
         _uid: ClusterUid,
     ) -> Result<ClusterClaim, ProviderError> {
-        Err(self.provider_error())
+        Err(self.0.clone())
     }
 
     async fn release_cluster(
@@ -423,11 +420,11 @@ impl Provider for UnavailableProvider {
         _cluster: &str,
         _uid: &ClusterUid,
     ) -> Result<(), ProviderError> {
-        Err(self.provider_error())
+        Err(self.0.clone())
     }
 
     async fn list(&self, _uid: &ClusterUid, _ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
-        Err(self.provider_error())
+        Err(self.0.clone())
     }
 
     async fn send(
@@ -444,7 +441,7 @@ impl Provider for UnavailableProvider {
         _uid: &ClusterUid,
         _address: &Address,
     ) -> Result<(), ProviderError> {
-        Err(self.provider_error())
+        Err(self.0.clone())
     }
 
     async fn remove_volume(
@@ -452,6 +449,6 @@ impl Provider for UnavailableProvider {
         _uid: &ClusterUid,
         _volume: &kit_model::VolumeId,
     ) -> Result<(), ProviderError> {
-        Err(self.provider_error())
+        Err(self.0.clone())
     }
 }

@@ -17,7 +17,10 @@ use crate::logins::{Logins, ManagerLogin, running_managers};
 pub(super) const NOT_CONNECTED: &str = "has no running machine that has joined the Swarm";
 
 /// Lists a cluster. The listing is empty if the cluster does not exist.
-async fn inventory_of(provider: &dyn Provider, cluster: &str) -> Result<Inventory, ProviderError> {
+pub(super) async fn inventory_of(
+    provider: &dyn Provider,
+    cluster: &str,
+) -> Result<Inventory, ProviderError> {
     match provider.cluster_claim(cluster).await? {
         Some(claim) => provider.list(&claim.uid, &[]).await,
         None => Ok(Inventory::default()),

@@ -10,7 +10,7 @@ use kit_controller::{Context, spec_of};
 use kit_graph::Graph;
 use kit_model::{
     Address, BootDocument, BootReport, Host, HostState, MachineState, Now, Policy, StateStore as _,
-    millis,
+    Versioned, millis,
 };
 use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, SimSettings};
 use kit_system::clock::Clock;
@@ -134,7 +134,7 @@ fn unusable(error: SimFileError) -> OperatorError {
     } else {
         codes::STATE_UNREADABLE
     };
-    OperatorError::new(code, error.to_string())
+    OperatorError::new(code, error)
 }
 
 impl SimulatedCloud {
@@ -248,21 +248,14 @@ impl SimulatedHost {
     /// Lets the simulated machines of stateful services follow the orders of this leader, as its
     /// join service does for real ones.
     async fn order_services(&self, findings: &[(Address, BootReport)]) {
-        let Ok(Some(cluster_state)) = self.on_member.cluster_state().await else {
-            return;
-        };
-        let Ok(bytes) = self.on_member.revision(&cluster_state.value.revision).await else {
-            return;
-        };
-        let Ok(spec) = spec_of(&bytes, &cluster_state.value.revision) else {
-            return;
-        };
-        // After an error, the next observation tries again.
-        let _ = self.on_member.order_services(&kit_planner::memberships(
-            &cluster_state.value,
-            &spec,
-            findings,
-        ));
+        if let Ok(Some(Versioned { value: state, .. })) = self.on_member.cluster_state().await
+            && let Ok(bytes) = self.on_member.revision(&state.revision).await
+            && let Ok(spec) = spec_of(&bytes, &state.revision)
+        {
+            let memberships = kit_planner::memberships(&state, &spec, findings);
+            // After an error, the next observation tries again.
+            let _ = self.on_member.order_services(&memberships);
+        }
     }
 }
 

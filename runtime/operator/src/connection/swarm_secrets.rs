@@ -8,6 +8,7 @@ use kit_swarm::ManagerEngine;
 use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::direct::MemberMachine;
+use super::search::inventory_of;
 use super::{Connection, Endpoints};
 
 impl Connection {
@@ -74,17 +75,8 @@ impl Connection {
             }
             Endpoints::Direct(machines) => machines,
         };
-        let (provider, cluster) = (&self.provider, &self.cluster);
-
-        let Some(cluster_claim) = provider
-            .cluster_claim(cluster)
-            .await
-            .with_code(codes::PROVIDER_SILENT)?
-        else {
-            return Ok(None);
-        };
-        let inventory = provider
-            .list(&cluster_claim.uid, &[])
+        let cluster = &self.cluster;
+        let inventory = inventory_of(&*self.provider, cluster)
             .await
             .with_code(codes::PROVIDER_SILENT)?;
         if !kit_planner::is_formed(&inventory) {

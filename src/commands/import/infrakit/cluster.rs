@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use itertools::Itertools as _;
 use kit_lang::KEYWORDS;
 
 use super::groups::{Allocation, Group, Role};
@@ -414,10 +415,7 @@ pub(super) fn map<'t>(pairs: impl IntoIterator<Item = (&'t str, &'t str)>) -> St
         };
         format!("{key} = {}", quoted(value))
     };
-    format!(
-        "{{ {} }}",
-        pairs.into_iter().map(entry).collect::<Vec<_>>().join(", ")
-    )
+    format!("{{ {} }}", pairs.into_iter().map(entry).join(", "))
 }
 
 /// Converts to a host name: lower-case letters, digits and hyphens, starting with a letter.
