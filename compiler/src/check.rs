@@ -34,12 +34,12 @@ pub(crate) use self::recorded_types::RecordedTypes;
 use crate::cycles::{self, Step};
 use crate::diagnostics;
 use crate::hir::{
-    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId, Program, Target,
-    TextSpan, UnaryOp,
+    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, FieldTy, Item, MemberDecl, MemberId, Program,
+    Target, TextSpan, Ty, UnaryOp,
 };
 use crate::names::{FxIndexMap, Name, own};
 use crate::report::Report;
-use crate::types::{FieldTy, Ty, widen};
+use crate::types::widen;
 
 /// The maximum length of a chain of definitions and their expressions. The checker and the
 /// evaluator are recursive.
@@ -142,15 +142,15 @@ pub(crate) struct MemberInfo {
 }
 
 impl MemberInfo {
-    fn and(self, other: MemberInfo) -> MemberInfo {
-        MemberInfo {
+    fn and(self, other: Self) -> Self {
+        Self {
             has_ip: self.has_ip && other.has_ip,
             has_volume: self.has_volume && other.has_volume,
         }
     }
 
-    fn or(self, other: MemberInfo) -> MemberInfo {
-        MemberInfo {
+    fn or(self, other: Self) -> Self {
+        Self {
             has_ip: self.has_ip || other.has_ip,
             has_volume: self.has_volume || other.has_volume,
         }

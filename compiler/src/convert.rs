@@ -7,11 +7,11 @@ use kit_lang::ast::LiteralValue;
 use kit_lang::{Code, Diagnostic, Span};
 
 use crate::examples;
-use crate::hir::Program;
+use crate::hir::{Lit, Program, Ty};
 use crate::inputs::ParamValue;
 use crate::json_spans::{self, JsonSpans};
-use crate::report::{DiagnosticExt as _, listed};
-use crate::types::{Lit, Ty, widen};
+use crate::report::listed;
+use crate::types::widen;
 use crate::value::{Data, Origin, Resource, RuntimeValue, Script, Value, ValueMap, show_value};
 
 /// The maximum number of errors in one value.

@@ -5,7 +5,7 @@ use kit_lang::{Diagnostic, Span};
 
 use crate::hir::{DeclKind, FieldTy, Program};
 use crate::names::{BUILT_IN_TYPES, DECLARED_BY_FILES, is_word_char};
-use crate::report::{DiagnosticExt as _, Suggester, listed};
+use crate::report::{Suggester, listed};
 use crate::{codes, stdlib};
 
 /// `` `name`: expected int, found string``; `subject` is the name, or empty.
@@ -79,7 +79,7 @@ fn undefined_name(span: Span, name: &str) -> Diagnostic {
 }
 
 pub(crate) fn undefined<'n>(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     name: &str,
     known: impl IntoIterator<Item = &'n str> + Clone,
@@ -148,7 +148,7 @@ pub(crate) fn value_by_name(span: Span, field: Span, prefix: &str, name: &str) -
 }
 
 pub(crate) fn undefined_type<'n>(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     name: &str,
     declared: impl IntoIterator<Item = &'n str>,
@@ -170,7 +170,7 @@ pub(crate) fn undefined_type<'n>(
 }
 
 pub(crate) fn not_in_module<'n>(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     module: &str,
     name: &str,
@@ -274,7 +274,7 @@ pub(crate) fn not_in_component(span: Span, keyword: &str) -> Diagnostic {
 }
 
 pub(crate) fn unknown_module<'n>(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     path: &str,
     known: impl IntoIterator<Item = &'n str> + Clone,
@@ -444,7 +444,7 @@ pub(crate) fn resource_for_config(span: Span, subject: &str, kind: &str) -> Diag
 }
 
 pub(crate) fn not_allowed(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     subject: &str,
     value: &str,
@@ -561,7 +561,7 @@ pub(crate) fn record_too_large(span: Span, max: usize) -> Diagnostic {
 // Fields and items
 
 pub(crate) fn unknown_field<'n>(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     owner: &str,
     field: &str,
@@ -585,7 +585,7 @@ fn is_count(name: &str) -> bool {
 }
 
 pub(crate) fn unknown_attribute(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     owner: &str,
     field: &str,
@@ -601,7 +601,7 @@ pub(crate) fn unknown_attribute(
 }
 
 pub(crate) fn unknown_member<'n>(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     group: &str,
     member: &str,
@@ -745,7 +745,7 @@ pub(crate) fn data_source_called(span: Span, name: &str) -> Diagnostic {
 }
 
 pub(crate) fn unknown_method(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     owner: &str,
     method: &str,
@@ -783,7 +783,7 @@ pub(crate) fn unreachable_arm(span: Span, reason: &str) -> Diagnostic {
 
 /// `value` is empty for a range.
 pub(crate) fn impossible_pattern(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     value: &str,
     allowed: &[String],
@@ -963,7 +963,7 @@ pub(crate) fn script_variable_value(span: Span, found: &str, written: Option<&st
 // Data sources
 
 pub(crate) fn unknown_data_source<'n>(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     prefix: &str,
     name: &str,
@@ -998,7 +998,7 @@ pub(crate) fn incomplete_data_source(span: Span, name: &str) -> Diagnostic {
 }
 
 pub(crate) fn undeclarable_data_source(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     name: &str,
 ) -> Diagnostic {
@@ -1031,7 +1031,7 @@ pub(crate) fn test_twice(span: Span, first: Span, name: &str) -> Diagnostic {
 }
 
 pub(crate) fn unknown_test_field(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     name: &str,
     known: &str,
@@ -1057,7 +1057,7 @@ pub(crate) fn invalid_expected_error(span: Span, field: &str) -> Diagnostic {
 }
 
 pub(crate) fn unknown_parameter<'n>(
-    names: &mut Suggester<'_>,
+    names: &mut Suggester,
     span: Span,
     name: &str,
     known: impl IntoIterator<Item = &'n str> + Clone,

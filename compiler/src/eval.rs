@@ -36,7 +36,7 @@ use crate::hir::{Arm, DefKind, DefRef, Expr, ExprId, Pattern, Piece, Program, Un
 use crate::inputs::Answer;
 use crate::json_spans::JsonSpans;
 use crate::names::FxIndexMap;
-use crate::report::{Cause, DiagnosticExt as _, Report};
+use crate::report::{Cause, Report};
 use crate::value::{
     Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Value, ValueMap, write_scalar,
 };
@@ -360,6 +360,18 @@ impl<'a> Evaluator<'a> {
                 });
         }
         Value::error(Origin::expr(module, expr))
+    }
+
+    /// Reports an error at the origin of a value, and returns the error value.
+    pub(crate) fn fail_at(
+        &mut self,
+        code: Code,
+        origin: Origin,
+        message: impl FnOnce() -> String,
+    ) -> Value {
+        let span = self.origin_span(origin);
+        self.report.error(code, span, message);
+        Value::error(origin)
     }
 
     /// An expression as the cause of a diagnostic. It is the same in each instance of a component.

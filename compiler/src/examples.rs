@@ -2,8 +2,7 @@
 
 use kit_graph::{Properties, Value as GraphValue};
 
-use crate::hir::Program;
-use crate::types::{Lit, Ty};
+use crate::hir::{Lit, Program, Ty};
 
 /// An example of a type as JSON.
 pub(crate) fn as_json(program: &Program, ty: &Ty) -> String {

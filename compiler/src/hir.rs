@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use ipnet::IpNet;
 pub(crate) use kit_lang::ast::{BinaryOp, UnaryOp};
-use kit_lang::{SourceId, Span};
+use kit_lang::{SourceId, Span, to_u32};
 
 pub(crate) use self::name_use::{BuiltIn, NameUse, Target};
 pub(crate) use self::program::{ParamsFile, Program};
@@ -46,7 +46,7 @@ pub(crate) struct TextSpan {
 impl TextSpan {
     /// The range of `length` bytes from `start`.
     pub(crate) fn at(start: u32, length: usize) -> Self {
-        let end = start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX));
+        let end = start.saturating_add(to_u32(length));
         Self { start, end }
     }
 
@@ -508,26 +508,6 @@ pub(crate) fn is_comparison(op: BinaryOp) -> bool {
             | BinaryOp::Greater
             | BinaryOp::GreaterOrEqual
     )
-}
-
-/// The operator in the source text.
-pub(crate) fn symbol_of(op: BinaryOp) -> &'static str {
-    match op {
-        BinaryOp::Add => "+",
-        BinaryOp::Subtract => "-",
-        BinaryOp::Multiply => "*",
-        BinaryOp::Equal => "==",
-        BinaryOp::NotEqual => "!=",
-        BinaryOp::Less => "<",
-        BinaryOp::LessOrEqual => "<=",
-        BinaryOp::Greater => ">",
-        BinaryOp::GreaterOrEqual => ">=",
-        BinaryOp::And => "&&",
-        BinaryOp::Or => "||",
-        BinaryOp::Coalesce => "??",
-        BinaryOp::In => "in",
-        BinaryOp::Range => "..=",
-    }
 }
 
 /// A part of a string with interpolations.

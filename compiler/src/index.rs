@@ -68,9 +68,7 @@ impl Index {
         }
         for uses in uses.values_mut() {
             // Components are recorded once for each instance.
-            uses.sort_by(|a, b| {
-                (a.span.start, a.span.end, &a.symbol).cmp(&(b.span.start, b.span.end, &b.symbol))
-            });
+            uses.sort_by(|a, b| (a.span, &a.symbol).cmp(&(b.span, &b.symbol)));
             uses.dedup_by(|again, first| {
                 let same = again.span == first.span && again.symbol == first.symbol;
                 first.declares |= same && again.declares;

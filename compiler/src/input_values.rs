@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use kit_lang::{Diagnostic, Span};
 
 use crate::eval::{InputValue, ParamBinding};
-use crate::hir::Program;
+use crate::hir::{Program, Ty};
 use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
 use crate::report::Report;
 use crate::sources::Sources;
-use crate::types::Ty;
 use crate::value::{Origin, Value};
 use crate::{codes, convert, diagnostics};
 

@@ -8,7 +8,7 @@ use kit_graph::Value;
 use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::codes;
-use crate::json_object::{Entry, entries, span_of};
+use crate::json_object::{Entry, entries};
 use crate::json_spans::JsonSpans;
 use crate::sources::Sources;
 
@@ -130,7 +130,7 @@ impl Inputs {
     /// If there is no name or no `=`.
     pub fn set(&mut self, sources: &mut Sources, assignment: &str) -> Result<(), Box<Diagnostic>> {
         let source = sources.add("--set", assignment);
-        let span = |start: usize, end: usize| span_of(source, start, end);
+        let span = |start, end| Span::from_bytes(source, start..end);
         let name = assignment.split('=').next().unwrap_or_default();
         if name.is_empty() || name.len() == assignment.len() {
             let diagnostic = Diagnostic::error(
@@ -163,7 +163,7 @@ impl Inputs {
     pub fn variable(&mut self, sources: &mut Sources, variable: &str, name: &str, text: &str) {
         let source = sources.add(variable, text);
         let value = ParamValue::Text(text.to_owned());
-        let span = span_of(source, 0, text.len());
+        let span = Span::from_bytes(source, 0..text.len());
         let parts = JsonSpans::of_json(text, span);
         self.param(
             name,
@@ -180,9 +180,9 @@ impl Inputs {
     /// Adds a secret parameter. Diagnostics have the text `label` instead of the value.
     pub fn secret(&mut self, sources: &mut Sources, label: &str, name: &str, text: String) {
         let source = sources.add("--secret", label);
-        let span = span_of(source, 0, label.len());
+        let span = Span::from_bytes(source, 0..label.len());
         let name_span = if label.starts_with(name) {
-            span_of(source, 0, name.len())
+            Span::from_bytes(source, 0..name.len())
         } else {
             span
         };
@@ -214,9 +214,9 @@ impl Inputs {
         let json = serde_json::to_string(&value).unwrap_or_default();
         let source = sources.add(revision, format!("{name} = {json}"));
         let start = name.len() + " = ".len();
-        let span = span_of(source, start, start + json.len());
+        let span = Span::from_bytes(source, start..start + json.len());
         let parts = JsonSpans::of_json(&json, span);
-        let name_span = span_of(source, 0, name.len());
+        let name_span = Span::from_bytes(source, 0..name.len());
         let value = ParamValue::Data(value);
         self.param(
             name,

@@ -31,15 +31,6 @@ pub(crate) struct Entry {
     pub(crate) parts: Option<Rc<JsonSpans>>,
 }
 
-pub(crate) fn span_of(source: SourceId, start: usize, end: usize) -> Span {
-    let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-    Span {
-        source,
-        start: offset(start),
-        end: offset(end),
-    }
-}
-
 /// The fields of a JSON object, and its errors. `example` is a valid object for the messages.
 pub(crate) fn entries(
     sources: &Sources,
@@ -62,9 +53,9 @@ pub(crate) fn entries(
     for (key, raw) in raw {
         // The raw value is a slice of the text.
         let start = (raw.get().as_ptr() as usize).saturating_sub(text.as_ptr() as usize);
-        let span = span_of(source, start, start + raw.get().len());
+        let span = Span::from_bytes(source, start..start + raw.get().len());
         let name = between_quotes(text, before, start)
-            .map_or(span, |(start, end)| span_of(source, start, end));
+            .map_or(span, |(start, end)| Span::from_bytes(source, start..end));
         before = start + raw.get().len();
         if let Some(first) = seen.get(&key) {
             errors.push(duplicate(&key, name, *first));
@@ -103,7 +94,11 @@ fn invalid_object(
 ) -> Diagnostic {
     let at = offset_of(text, error.line(), error.column());
     let found = |message: String| {
-        Diagnostic::error(codes::INPUT_UNREADABLE, span_of(source, at, at), message)
+        Diagnostic::error(
+            codes::INPUT_UNREADABLE,
+            Span::from_bytes(source, at..at),
+            message,
+        )
     };
     let first = text.trim_start().chars().next();
     let is_json = matches!(first, Some('{' | '[' | '"'));
@@ -172,7 +167,7 @@ fn find_errors(text: &str, at: Span, depth: u32, errors: &mut Vec<Diagnostic>) {
     for (key, raw) in raw_entries(text) {
         let start = at.start as usize
             + (raw.get().as_ptr() as usize).saturating_sub(text.as_ptr() as usize);
-        let span = span_of(at.source, start, start + raw.get().len());
+        let span = Span::from_bytes(at.source, start..start + raw.get().len());
         if let Some(first) = seen.get(&key) {
             errors.push(duplicate(&key, span, *first));
             continue;

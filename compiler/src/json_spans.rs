@@ -3,7 +3,7 @@
 use std::fmt;
 use std::rc::Rc;
 
-use kit_lang::{SourceId, Span};
+use kit_lang::{SourceId, Span, to_u32};
 use serde::de::{Deserializer as _, Error as _, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde_json::value::RawValue;
 
@@ -25,8 +25,7 @@ impl JsonSpans {
     }
 
     fn read(text: &str, source: SourceId, start: u32) -> Rc<Self> {
-        let offset =
-            |length: usize| start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX));
+        let offset = |length: usize| start.saturating_add(to_u32(length));
         let mut inside = Vec::new();
         if text.trim_start().starts_with(['[', '{']) {
             let entries = raw_entries(text);

@@ -10,7 +10,7 @@ use crate::eval::expand::Expanded;
 use crate::examples;
 use crate::hir::MetaKind;
 use crate::inputs::{Inputs, MAX_LOOKUP_ROUNDS};
-use crate::report::{DiagnosticExt as _, Report};
+use crate::report::Report;
 use crate::value::Data;
 
 /// A query of a data source.
@@ -45,12 +45,9 @@ pub(crate) fn next_lookups(
     has_cluster: bool,
     report: &mut Report,
 ) -> Option<Vec<Lookup>> {
-    let span = needed.first().map(|lookup| lookup.span).unwrap_or_default();
+    let span = needed.first()?.span;
     // The settings of the provider come first.
-    let first = needed
-        .first()
-        .map(|lookup| lookup.path.clone())
-        .unwrap_or_default();
+    let first = needed.first()?.path.clone();
     needed.retain(|lookup| !has_cluster || lookup.ambient || lookup.provider.is_some());
     if needed.is_empty() {
         report.error(codes::NEEDED_EARLIER, span, || {
@@ -131,34 +128,26 @@ pub(crate) fn needed(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Vec<Look
         .lookups
         .iter()
         .filter(|(_, lookup)| !lookup.answered)
-        .map(|(key, lookup)| {
+        .filter_map(|(key, lookup)| {
             let path = program.meta_name(&lookup.path);
-            let (ambient, secret, optional, placeholder) =
-                match program.meta_entry(&lookup.path).map(|entry| &entry.kind) {
-                    Some(MetaKind::Value { ambient, ty, .. }) => {
-                        // Data sources of a file do not depend on the provider.
-                        let own = !program.module(lookup.path.module).is_std;
-                        (
-                            *ambient || own,
-                            program.is_secret(ty),
-                            program.is_optional(program.strip_secret(ty)),
-                            examples::placeholder(program, ty, &path),
-                        )
-                    }
-                    _ => (false, false, false, kit_graph::Value::Null),
-                };
-            Lookup {
+            let MetaKind::Value { ambient, ty, .. } = &program.meta_entry(&lookup.path)?.kind
+            else {
+                return None;
+            };
+            // Data sources of a file do not depend on the provider.
+            let ambient = *ambient || !program.module(lookup.path.module).is_std;
+            Some(Lookup {
                 key: key.clone(),
-                path,
                 args: lookup.args.clone(),
                 ambient,
-                secret,
-                optional,
+                secret: program.is_secret(ty),
+                optional: program.is_optional(program.strip_secret(ty)),
                 cluster: cluster.clone(),
                 provider: provider.clone().filter(|_| !ambient),
-                placeholder,
+                placeholder: examples::placeholder(program, ty, &path),
+                path,
                 span: lookup.span,
-            }
+            })
         })
         .collect()
 }

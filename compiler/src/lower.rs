@@ -14,7 +14,7 @@ use kit_graph::{
 use crate::codes;
 use crate::eval::expand::{Expanded, MemberValue};
 use crate::eval::{Evaluator, MAX_PARTS};
-use crate::hir::{DefKind, DefRef, ExprId};
+use crate::hir::{DefKind, DefRef, ExprId, Program};
 use crate::names::own;
 use crate::sources::Sources;
 use crate::value::{Data, Origin, OriginKind, ResourceConfig, Value};
@@ -25,6 +25,7 @@ const MAX_GRAPH_PARTS: usize = 2_000_000;
 
 /// Creates the graph of a program without errors.
 pub(crate) struct Lowering<'l, 'a> {
+    program: &'a Program,
     evaluator: &'l mut Evaluator<'a>,
     sources: &'l Sources,
     provenance: Vec<(String, kit_graph::Origin)>,
@@ -41,6 +42,7 @@ pub(crate) struct Lowering<'l, 'a> {
 impl<'l, 'a> Lowering<'l, 'a> {
     pub(crate) fn new(evaluator: &'l mut Evaluator<'a>, sources: &'l Sources) -> Self {
         Self {
+            program: evaluator.program,
             evaluator,
             sources,
             provenance: Vec::new(),
@@ -56,7 +58,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
 
     /// Returns the graph, or none after an error.
     pub(crate) fn graph(mut self, expanded: &Expanded) -> Option<(Graph, Vec<u8>)> {
-        let program = self.evaluator.program;
+        let program = self.program;
         let cluster = self.cluster(expanded)?;
         let mut resources = Vec::new();
         let mut groups = Vec::new();
@@ -114,9 +116,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         Some(Cluster {
             name: text.to_string(),
             provider: self.instance("cluster.provider", config, &[]),
-            leader: expanded
-                .leader
-                .map(|def| self.evaluator.program.path_of(def)),
+            leader: expanded.leader.map(|def| self.program.path_of(def)),
         })
     }
 
@@ -124,7 +124,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
     fn instance(&mut self, path: &str, config: &ResourceConfig, but: &[&str]) -> Instance {
         let properties = self.properties(path, config.def, &config.fields, but);
         Instance {
-            kind: self.evaluator.program.path_of(config.def),
+            kind: self.program.path_of(config.def),
             properties,
         }
     }
@@ -136,7 +136,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         fields: &[Value],
         but: &[&str],
     ) -> Properties {
-        let program = self.evaluator.program;
+        let program = self.program;
         let mut properties = Properties::new();
         for (field, value) in program.schema(def).fields.iter().zip(fields) {
             let name = program.names.text(field.name);
@@ -154,14 +154,12 @@ impl<'l, 'a> Lowering<'l, 'a> {
 
     /// Converts a value and records the origins of its parts.
     fn value(&mut self, path: &str, value: &Value) -> GraphValue {
-        let program = self.evaluator.program;
+        let program = self.program;
         if let Some(open) = value.first_unresolved() {
             // Errors are reported before. This check prevents incomplete graphs.
-            let span = self.evaluator.origin_span(open.origin);
             let message = || format!("`{path}` has no value");
             self.evaluator
-                .report
-                .error(codes::NEEDED_EARLIER, span, message);
+                .fail_at(codes::NEEDED_EARLIER, open.origin, message);
             return GraphValue::Null;
         }
         self.parts += value.parts(MAX_PARTS);
@@ -247,15 +245,15 @@ impl<'l, 'a> Lowering<'l, 'a> {
     }
 
     fn too_large(&mut self, value: &Value) {
-        let span = self.evaluator.origin_span(value.origin);
         let message = || format!("the graph has more than {MAX_GRAPH_PARTS} values");
         if !std::mem::replace(&mut self.is_too_large, true) {
-            self.evaluator.report.error(codes::TOO_MUCH, span, message);
+            self.evaluator
+                .fail_at(codes::TOO_MUCH, value.origin, message);
         }
     }
 
     fn record_origins(&mut self, path: &str, value: &Value) {
-        let program = self.evaluator.program;
+        let program = self.program;
         match &value.data {
             Data::Record(fields) => {
                 for (name, field) in fields.iter() {
@@ -278,7 +276,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         let span = self.evaluator.origin_span(origin);
         let source = self.sources.get(span.source)?;
         let place = source.position(span.start);
-        let program = self.evaluator.program;
+        let program = self.program;
         let kind = match origin.kind {
             OriginKind::Default => GraphOrigin::Default,
             OriginKind::Param => GraphOrigin::Param(
@@ -315,7 +313,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
 
     fn resources(&mut self, def: DefRef, resources: &mut Vec<Resource>) {
         let value = self.evaluator.def_value(def);
-        let name = self.evaluator.program.path_of(def);
+        let name = self.program.path_of(def);
         match &value.data {
             Data::Config(config) => self.resource(name, config, resources),
             Data::Map(entries) => {
@@ -339,7 +337,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         config: &ResourceConfig,
         resources: &mut Vec<Resource>,
     ) {
-        if self.evaluator.program.component(config.def).is_some() {
+        if self.program.component(config.def).is_some() {
             // The resources of an instance have definitions of their own.
             return;
         }
@@ -354,7 +352,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
 
     fn group(&mut self, def: DefRef, role: Option<DefRef>) -> Option<Group> {
         let role = role?;
-        let name = self.evaluator.program.path_of(def);
+        let name = self.program.path_of(def);
         let machine = self.evaluator.group_machine(def);
         let Data::Config(config) = &machine.data else {
             self.evaluator.expect_error(machine.origin);
@@ -367,14 +365,10 @@ impl<'l, 'a> Lowering<'l, 'a> {
             .map(|state| state.role.clone())
             .unwrap_or_default();
         let role = Instance {
-            kind: self.evaluator.program.path_of(role),
+            kind: self.program.path_of(role),
             properties: self.properties(&name, role, &fields, &[]),
         };
-        let counted = self
-            .evaluator
-            .program
-            .group_field(def, own::COUNT)
-            .is_some();
+        let counted = self.program.group_field(def, own::COUNT).is_some();
         let machine_at = format!("{name}.machine");
         let (machine, population) = if counted {
             let count = self.evaluator.group_count(def);
@@ -477,7 +471,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
     }
 
     fn member(&mut self, path: &str, machine: &ResourceConfig, member: &MemberValue) -> Member {
-        let program = self.evaluator.program;
+        let program = self.program;
         let ip = match &member.ip.data {
             Data::Ip(ip) => {
                 self.record_origin(join(path, "ip"), member.ip.origin);
@@ -520,7 +514,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         machine: &ResourceConfig,
         member: &MemberValue,
     ) -> Member {
-        let program = self.evaluator.program;
+        let program = self.program;
         let ip = match &member.ip.data {
             Data::Ip(ip) => Some(*ip),
             _ => None,

@@ -84,9 +84,7 @@ fn nodes(
     let written = |expr| {
         let span = program.expr_span(module, expr);
         let text = sources.text(span.source);
-        text.get(span.start as usize..span.end as usize)
-            .unwrap_or_default()
-            .to_owned()
+        text.get(span.bytes()).unwrap_or_default().to_owned()
     };
     entries
         .iter()

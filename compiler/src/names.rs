@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use indexmap::{IndexMap, IndexSet};
+use kit_lang::to_u32;
 use rustc_hash::FxBuildHasher;
 
 /// A map in the order of insertion, with a fast hasher.
@@ -32,6 +33,7 @@ pub(crate) mod own {
         "count", "id", "ip", "it", "machine", "members", "name", "volume",
     ];
     pub(crate) const COUNT: Name = Name(0);
+    pub(crate) const ID: Name = Name(1);
     pub(crate) const IP: Name = Name(2);
     pub(crate) const MACHINE: Name = Name(4);
     pub(crate) const VOLUME: Name = Name(7);
@@ -52,7 +54,7 @@ impl Names {
             None => self.texts.insert_full(Rc::from(text)).0,
         };
         // A source has less than 4 GiB, so the number fits.
-        Name(u32::try_from(index).unwrap_or(u32::MAX))
+        Name(to_u32(index))
     }
 
     /// Reserves space for more names.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use kit_lang::ast::{self, AstNode as _};
-use kit_lang::{Diagnostic, SourceId, Span};
+use kit_lang::{Diagnostic, SourceId, Span, to_u32};
 
 use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
@@ -79,11 +79,8 @@ fn items(parsed: &kit_lang::Parse, source: SourceId) -> Vec<Item> {
     let mut all = Vec::new();
     for node in parsed.syntax().children() {
         let span = Span::new(source, node.text_range());
-        let written = text
-            .get(span.start as usize..span.end as usize)
-            .unwrap_or_default();
-        let start =
-            span.start + u32::try_from(written.len() - written.trim_start().len()).unwrap_or(0);
+        let written = text.get(span.bytes()).unwrap_or_default();
+        let start = span.start + to_u32(written.len() - written.trim_start().len());
         let first_word = words_of(written).next().unwrap_or_default();
         let place = |length: usize| TextSpan::at(start, length).in_source(source);
         let field = ast::Field::cast(node.clone());
@@ -160,12 +157,7 @@ pub(crate) fn read(
             found.extend(diagnostics::without_values(inside));
         }
         report.extend(found);
-        let end = u32::try_from(text.len()).unwrap_or(u32::MAX);
-        let rest = hidden_from.map(|start| Span {
-            source: *source,
-            start,
-            end,
-        });
+        let rest = hidden_from.map(|start| Span::from_bytes(*source, start as usize..text.len()));
         let secrets = items
             .iter()
             .filter(|item| program.may_be_secret(&item.name));

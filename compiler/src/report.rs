@@ -29,7 +29,7 @@ pub(crate) struct Report {
     sink: DiagnosticSink,
     /// Causes and numbers of repetitions, by the index of the first diagnostic.
     repetitions: BTreeMap<usize, (Cause, usize)>,
-    comparisons: usize,
+    suggester: Suggester,
     /// Label of all diagnostics, unless they have a place in it: the instance of a component.
     pub(crate) context: Option<(Span, String)>,
     /// Text that an unclosed bracket puts into the wrong block. Its errors follow from the bracket.
@@ -39,7 +39,7 @@ pub(crate) struct Report {
 impl Report {
     /// Adds a diagnostic. It is not created if the report is full, and dropped if the report has it
     /// already.
-    pub(crate) fn push(&mut self, create: impl FnOnce(&mut Suggester<'_>) -> Diagnostic) {
+    pub(crate) fn push(&mut self, create: impl FnOnce(&mut Suggester) -> Diagnostic) {
         if self.sink.is_full() {
             if self
                 .sink
@@ -77,7 +77,7 @@ impl Report {
         cause: Cause,
         code: Code,
         span: Span,
-        create: impl FnOnce(&mut Suggester<'_>) -> Diagnostic,
+        create: impl FnOnce(&mut Suggester) -> Diagnostic,
     ) {
         let diagnostics = self.sink.as_slice();
         let is_same =
@@ -115,10 +115,8 @@ impl Report {
         }
     }
 
-    fn create(&mut self, create: impl FnOnce(&mut Suggester<'_>) -> Diagnostic) -> Diagnostic {
-        let mut diagnostic = create(&mut Suggester {
-            comparisons: &mut self.comparisons,
-        });
+    fn create(&mut self, create: impl FnOnce(&mut Suggester) -> Diagnostic) -> Diagnostic {
+        let mut diagnostic = create(&mut self.suggester);
         if let Some((span, message)) = &self.context {
             let mut places = std::iter::once(diagnostic.span)
                 .chain(diagnostic.labels.iter().map(|label| label.span));
@@ -137,7 +135,7 @@ impl Report {
     }
 
     /// Adds a warning if there is room.
-    pub(crate) fn warn(&mut self, create: impl FnOnce(&mut Suggester<'_>) -> Diagnostic) {
+    pub(crate) fn warn(&mut self, create: impl FnOnce(&mut Suggester) -> Diagnostic) {
         if !self.sink.is_full() {
             self.push(create);
         }
@@ -158,11 +156,9 @@ impl Report {
         text: &str,
         candidates: impl IntoIterator<Item = &'c str>,
     ) -> Option<&'c str> {
-        Suggester {
-            comparisons: &mut self.comparisons,
-        }
-        .nearest(text, candidates)
-        .map(|(name, _)| name)
+        self.suggester
+            .nearest(text, candidates)
+            .map(|(name, _)| name)
     }
 
     pub(crate) fn retain_warnings(&mut self, keep: impl FnMut(&Diagnostic) -> bool) {
@@ -208,11 +204,12 @@ impl Report {
 }
 
 /// Suggests names for misspelt ones.
-pub(crate) struct Suggester<'a> {
-    comparisons: &'a mut usize,
+#[derive(Debug, Default)]
+pub(crate) struct Suggester {
+    comparisons: usize,
 }
 
-impl Suggester<'_> {
+impl Suggester {
     /// The candidate that is most similar to `text`, and true if the difference is certainly a
     /// typing error.
     fn nearest<'c>(
@@ -232,10 +229,10 @@ impl Suggester<'_> {
             if candidate == text || candidate.chars().count().abs_diff(length) > limit {
                 continue;
             }
-            if *self.comparisons >= MAX_COMPARISONS {
+            if self.comparisons >= MAX_COMPARISONS {
                 break;
             }
-            *self.comparisons += 1;
+            self.comparisons += 1;
             let distance = match candidate.eq_ignore_ascii_case(text) {
                 true => 1,
                 false => strsim::damerau_levenshtein(text, candidate),
@@ -276,11 +273,11 @@ impl Suggester<'_> {
                 .is_some_and(|rest| rest.ends_with(['_', '.', '-']));
             short.len() > 2 && (begins || ends)
         };
-        let left = MAX_COMPARISONS.saturating_sub(*self.comparisons);
+        let left = MAX_COMPARISONS.saturating_sub(self.comparisons);
         let compared = candidates
             .into_iter()
             .take(left)
-            .inspect(|_| *self.comparisons += 1);
+            .inspect(|_| self.comparisons += 1);
         let mut similar =
             compared.filter(|candidate| is_part(text, candidate) || is_part(candidate, text));
         similar.next().filter(|_| similar.next().is_none())
@@ -331,34 +328,5 @@ pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     match all.len().saturating_sub(MAX_LISTED) {
         0 => listed,
         rest => format!("{listed} and {rest} more"),
-    }
-}
-
-/// Optional parts of a diagnostic.
-pub(crate) trait DiagnosticExt {
-    fn maybe_help(self, help: Option<String>) -> Self;
-    fn maybe_label(self, label: Option<(Span, impl Into<String>)>) -> Self;
-    /// Adds a help text unless there is one, such as a suggestion.
-    fn or_help(self, help: impl Into<String>) -> Self;
-}
-
-impl DiagnosticExt for Diagnostic {
-    fn maybe_help(self, help: Option<String>) -> Self {
-        match help {
-            Some(help) => self.with_help(help),
-            None => self,
-        }
-    }
-
-    fn maybe_label(self, label: Option<(Span, impl Into<String>)>) -> Self {
-        match label {
-            Some((span, message)) => self.with_label(span, message),
-            None => self,
-        }
-    }
-
-    fn or_help(mut self, help: impl Into<String>) -> Self {
-        self.help.get_or_insert(help.into());
-        self
     }
 }

@@ -14,7 +14,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use kit_lang::ast::{self, AstNode};
-use kit_lang::{Diagnostic, SourceId, Span};
+use kit_lang::{Diagnostic, SourceId, Span, to_u32};
 
 use self::components::Outer;
 use crate::diagnostics;
@@ -309,7 +309,7 @@ impl Resolver<'_> {
     }
 
     fn push(&mut self, expr: Expr, span: TextSpan) -> ExprId {
-        let id = ExprId(u32::try_from(self.built.exprs.len()).unwrap_or(u32::MAX));
+        let id = ExprId(to_u32(self.built.exprs.len()));
         self.built.exprs.push(expr);
         self.built.spans.push(span);
         id

@@ -8,11 +8,10 @@ use kit_lang::ast::{AstNode as _, Decl};
 use serde_json::{Map, Value, json};
 
 use crate::compile::{Findings, load};
-use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item, Program, Refinement, UnaryOp};
+use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item, Lit, Program, Refinement, Ty, UnaryOp};
 use crate::inputs::SCHEMA_KEY;
 use crate::report::Report;
 use crate::sources::Sources;
-use crate::types::{Lit, Ty};
 
 /// Returns the schema of the parameters of a file.
 ///

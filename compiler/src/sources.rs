@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kit_lang::{Parse, Source, SourceId, Span};
+use kit_lang::{Parse, Source, SourceId, Span, to_u32};
 
 /// Source texts: the file of the cluster, modules, flags and parameter files.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Sources {
     /// The ID of the next text.
     #[must_use]
     pub fn next_id(&self) -> SourceId {
-        SourceId(u32::try_from(self.all.len()).unwrap_or(u32::MAX))
+        SourceId(to_u32(self.all.len()))
     }
 
     /// Returns a text.

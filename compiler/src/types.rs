@@ -4,8 +4,7 @@ use std::rc::Rc;
 
 use itertools::Itertools as _;
 
-use crate::hir::Program;
-pub(crate) use crate::hir::{FieldTy, Lit, RecordTy, Ty};
+use crate::hir::{FieldTy, Lit, Program, RecordTy, Ty};
 
 /// The maximum number of literals in an inferred union. A type with more becomes a plain string or
 /// integer.
@@ -141,8 +140,8 @@ impl Program {
             (Ty::Error, _) | (_, Ty::Error) => return Some(Ty::Error),
             (Ty::None, Ty::Opt(_) | Ty::None) => return Some(b.clone()),
             (Ty::Opt(_), Ty::None) => return Some(a.clone()),
-            (Ty::None, other) | (other, Ty::None) => return Some(Ty::Opt(Rc::new(other.clone()))),
-            (Ty::Opt(x), Ty::Opt(y)) => return self.join(x, y).map(|ty| Ty::Opt(Rc::new(ty))),
+            (Ty::None, other) | (other, Ty::None) => return Some(Ty::optional(other.clone())),
+            (Ty::Opt(x), Ty::Opt(y)) => return self.join(x, y).map(Ty::optional),
             _ => {}
         }
         if a != b
@@ -161,9 +160,9 @@ impl Program {
         }
         match (a, b) {
             (Ty::Opt(x), y) | (y, Ty::Opt(x)) => {
-                return self.join(x, y).map(|ty| Ty::Opt(Rc::new(ty)));
+                return self.join(x, y).map(Ty::optional);
             }
-            (Ty::List(x), Ty::List(y)) => return self.join(x, y).map(|ty| Ty::List(Rc::new(ty))),
+            (Ty::List(x), Ty::List(y)) => return self.join(x, y).map(Ty::list),
             (Ty::Map(x), Ty::Map(y)) => return self.join(x, y).map(|ty| Ty::Map(Rc::new(ty))),
             (Ty::Record(x), Ty::Record(y)) => return self.join_records(x, y),
             _ => {}
@@ -202,7 +201,7 @@ impl Program {
             })
         };
         let fields = a.fields.iter().map(joined).collect::<Option<_>>()?;
-        Some(Ty::Record(Rc::new(RecordTy { fields })))
+        Some(Ty::record(fields))
     }
 
     /// True for scalar types, including named ones.
@@ -237,9 +236,7 @@ impl Program {
                     ty: self.without_secrets(&field.ty),
                     ..field.clone()
                 };
-                Ty::Record(Rc::new(RecordTy {
-                    fields: record.fields.iter().map(public_field).collect(),
-                }))
+                Ty::record(record.fields.iter().map(public_field).collect())
             }
             other => other.clone(),
         }
@@ -365,9 +362,7 @@ pub(crate) fn general(ty: &Ty) -> Ty {
                 ty: general(&field.ty),
                 ..field.clone()
             });
-            Ty::Record(Rc::new(RecordTy {
-                fields: fields.collect(),
-            }))
+            Ty::record(fields.collect())
         }
         other => base(other),
     }

@@ -316,36 +316,39 @@ impl Value {
     }
 
     #[inline]
-    fn any_inside(&self, is_wanted: impl Fn(&Value) -> bool) -> bool {
+    fn any_inside(&self, mut is_wanted: impl FnMut(&Value) -> bool) -> bool {
         self.find_inside(|value| is_wanted(value).then_some(()))
             .is_some()
+    }
+
+    /// Visits the values directly inside this one.
+    pub(crate) fn for_each_inside(&self, mut visit: impl FnMut(&Value)) {
+        self.any_inside(|value| {
+            visit(value);
+            false
+        });
     }
 
     /// The number of values in this value, including itself, up to a limit.
     pub(crate) fn parts(&self, most: usize) -> usize {
         fn count(value: &Value, most: usize, parts: &mut usize) {
             *parts += 1;
-            let mut all = |values: &mut dyn Iterator<Item = &Value>| {
-                for value in values {
-                    if *parts > most {
-                        return;
-                    }
-                    count(value, most, parts);
-                }
-            };
             match &value.data {
-                Data::List(items) => all(&mut items.iter()),
-                Data::Map(entries) => all(&mut entries.values()),
-                Data::Script(script) => all(&mut script.variables.values()),
-                Data::Record(fields) => all(&mut fields.iter().map(|(_, value)| value)),
-                Data::Config(config) => all(&mut config.fields.iter()),
                 // In the graph, it is a list.
                 Data::Range(first, last) if first <= last => {
                     *parts = parts.saturating_add(
                         usize::try_from(last.abs_diff(*first)).unwrap_or(usize::MAX),
                     );
                 }
-                _ => {}
+                _ => {
+                    value.any_inside(|inner| {
+                        let is_full = *parts > most;
+                        if !is_full {
+                            count(inner, most, parts);
+                        }
+                        is_full
+                    });
+                }
             }
         }
         let mut parts = 0;

@@ -58,8 +58,8 @@ impl Severity {
     /// Returns `error` or `warning`.
     pub fn as_str(self) -> &'static str {
         match self {
-            Severity::Error => "error",
-            Severity::Warning => "warning",
+            Self::Error => "error",
+            Self::Warning => "warning",
         }
     }
 }
@@ -107,9 +107,9 @@ pub struct Diagnostic {
 }
 
 impl Diagnostic {
-    pub fn error(code: Code, span: Span, message: impl Into<String>) -> Diagnostic {
+    pub fn error(code: Code, span: Span, message: impl Into<String>) -> Self {
         let message = message.into();
-        Diagnostic {
+        Self {
             code,
             severity: Severity::Error,
             message,
@@ -120,16 +120,16 @@ impl Diagnostic {
         }
     }
 
-    pub fn warning(code: Code, span: Span, message: impl Into<String>) -> Diagnostic {
-        Diagnostic {
+    pub fn warning(code: Code, span: Span, message: impl Into<String>) -> Self {
+        Self {
             severity: Severity::Warning,
-            ..Diagnostic::error(code, span, message)
+            ..Self::error(code, span, message)
         }
     }
 
     /// Adds an additional position.
     #[must_use]
-    pub fn with_label(mut self, span: Span, message: impl Into<String>) -> Diagnostic {
+    pub fn with_label(mut self, span: Span, message: impl Into<String>) -> Self {
         self.labels.push(Label {
             span,
             message: message.into(),
@@ -139,19 +139,39 @@ impl Diagnostic {
 
     /// Adds advice.
     #[must_use]
-    pub fn with_help(mut self, help: impl Into<String>) -> Diagnostic {
+    pub fn with_help(mut self, help: impl Into<String>) -> Self {
         self.help = Some(help.into());
+        self
+    }
+
+    /// Adds advice, if there is any.
+    #[must_use]
+    pub fn maybe_help(self, help: Option<String>) -> Self {
+        Self {
+            help: help.or(self.help),
+            ..self
+        }
+    }
+
+    /// Adds an additional position, if there is one.
+    #[must_use]
+    pub fn maybe_label(self, label: Option<(Span, impl Into<String>)>) -> Self {
+        match label {
+            Some((span, message)) => self.with_label(span, message),
+            None => self,
+        }
+    }
+
+    /// Adds a help text unless there is one, such as a suggestion.
+    #[must_use]
+    pub fn or_help(mut self, help: impl Into<String>) -> Self {
+        self.help.get_or_insert(help.into());
         self
     }
 
     /// Adds a fix that replaces the text at `span`. Its title is the advice, if there is one.
     #[must_use]
-    pub fn with_fix(
-        mut self,
-        span: Span,
-        replacement: impl Into<String>,
-        safe: bool,
-    ) -> Diagnostic {
+    pub fn with_fix(mut self, span: Span, replacement: impl Into<String>, safe: bool) -> Self {
         let replacement = replacement.into();
         let title = self
             .help
@@ -179,8 +199,8 @@ pub struct DiagnosticSink {
 
 impl DiagnosticSink {
     /// Creates an empty collection.
-    pub fn new() -> DiagnosticSink {
-        DiagnosticSink::default()
+    pub fn new() -> Self {
+        Self::default()
     }
 
     /// Adds a diagnostic.
@@ -259,13 +279,7 @@ impl DiagnosticSink {
 
     /// Returns the kept diagnostics by position.
     pub fn into_sorted(mut self) -> Vec<Diagnostic> {
-        self.kept.sort_by_key(|diagnostic| {
-            (
-                diagnostic.span.source,
-                diagnostic.span.start,
-                diagnostic.span.end,
-            )
-        });
+        self.kept.sort_by_key(|diagnostic| diagnostic.span);
         self.kept
     }
 }

@@ -198,8 +198,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
         )
         .with_help(r#"escape sequences are \" \\ \n \r \t \${ and \u{…}; a backslash is \\"#),
         Problem::Literal(problem) => {
-            let mut diagnostic = new(problem.code, &problem.message);
-            diagnostic.help.clone_from(&problem.help);
+            let diagnostic = new(problem.code, &problem.message).maybe_help(problem.help.clone());
             match &problem.instead {
                 Some((literal, safe)) => {
                     diagnostic.with_fix(span(start, end), literal.as_str(), *safe)

@@ -42,6 +42,6 @@ pub use parse::{Parse, parse};
 pub use plain_token::names_a_type;
 pub use reparse::{Change, reparse};
 pub use rowan::{NodeOrToken, TextRange, TextSize};
-pub use source::{LineColumn, LineIndex, MAX_SOURCE_BYTES, Source, SourceId, Span, decode};
+pub use source::{LineColumn, LineIndex, MAX_SOURCE_BYTES, Source, SourceId, Span, decode, to_u32};
 pub use syntax_kind::{Kit, SyntaxElement, SyntaxKind, SyntaxNode, SyntaxToken};
 pub use wrap::format_within;

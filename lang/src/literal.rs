@@ -59,15 +59,15 @@ impl LiteralValue {
     /// The token kind of the value.
     pub fn kind(&self) -> SyntaxKind {
         match self {
-            LiteralValue::Bool(true) => SyntaxKind::TRUE_KW,
-            LiteralValue::Bool(false) => SyntaxKind::FALSE_KW,
-            LiteralValue::None => SyntaxKind::NONE_KW,
-            LiteralValue::Int(_) => SyntaxKind::INT,
-            LiteralValue::Ip(_) => SyntaxKind::IP,
-            LiteralValue::Cidr(_) => SyntaxKind::CIDR,
-            LiteralValue::Bytes(_) => SyntaxKind::BYTES,
-            LiteralValue::DurationMs(_) => SyntaxKind::DURATION,
-            LiteralValue::Percent(_) => SyntaxKind::PERCENT,
+            Self::Bool(true) => SyntaxKind::TRUE_KW,
+            Self::Bool(false) => SyntaxKind::FALSE_KW,
+            Self::None => SyntaxKind::NONE_KW,
+            Self::Int(_) => SyntaxKind::INT,
+            Self::Ip(_) => SyntaxKind::IP,
+            Self::Cidr(_) => SyntaxKind::CIDR,
+            Self::Bytes(_) => SyntaxKind::BYTES,
+            Self::DurationMs(_) => SyntaxKind::DURATION,
+            Self::Percent(_) => SyntaxKind::PERCENT,
         }
     }
 }
@@ -85,8 +85,8 @@ pub struct LiteralProblem {
 }
 
 impl LiteralProblem {
-    fn new(code: Code, message: String) -> LiteralProblem {
-        LiteralProblem {
+    fn new(code: Code, message: String) -> Self {
+        Self {
             code,
             message,
             help: None,
@@ -94,20 +94,20 @@ impl LiteralProblem {
         }
     }
 
-    fn bad_number(message: String) -> LiteralProblem {
-        LiteralProblem::new(codes::BAD_NUMBER, message)
+    fn bad_number(message: String) -> Self {
+        Self::new(codes::BAD_NUMBER, message)
     }
 
-    fn help(self, help: impl Into<String>) -> LiteralProblem {
-        LiteralProblem {
+    fn help(self, help: impl Into<String>) -> Self {
+        Self {
             help: Some(help.into()),
             ..self
         }
     }
 
     /// Suggests a literal that is certainly meant.
-    fn instead(self, literal: String) -> LiteralProblem {
-        LiteralProblem {
+    fn instead(self, literal: String) -> Self {
+        Self {
             instead: Some((literal.clone(), true)),
             ..self.help(format!("use `{literal}`"))
         }

@@ -69,7 +69,7 @@ impl Parse {
             .iter()
             .map(|error| diagnostics::diagnostic(error, text, source))
             .collect();
-        all.sort_by_key(|diagnostic| (diagnostic.span.start, diagnostic.span.end));
+        all.sort_by_key(|diagnostic| diagnostic.span);
         all
     }
 }

@@ -18,7 +18,7 @@ pub(crate) enum Precedence {
 
 impl Precedence {
     pub(crate) fn is_right(self) -> bool {
-        self == Precedence::Coalesce
+        self == Self::Coalesce
     }
 }
 

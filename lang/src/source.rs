@@ -39,8 +39,8 @@ impl Span {
     pub fn from_bytes(source: SourceId, bytes: Range<usize>) -> Span {
         Span {
             source,
-            start: offset(bytes.start),
-            end: offset(bytes.end),
+            start: to_u32(bytes.start),
+            end: to_u32(bytes.end),
         }
     }
 
@@ -65,8 +65,8 @@ pub struct Source {
 
 impl Source {
     /// Creates a source file.
-    pub fn new(id: SourceId, name: impl Into<String>, text: impl Into<String>) -> Source {
-        Source {
+    pub fn new(id: SourceId, name: impl Into<String>, text: impl Into<String>) -> Self {
+        Self {
             id,
             name: name.into(),
             text: text.into(),
@@ -102,21 +102,21 @@ pub struct LineIndex {
 
 impl LineIndex {
     /// Computes the index of a text.
-    pub fn new(text: &str) -> LineIndex {
+    pub fn new(text: &str) -> Self {
         let mut starts = vec![0];
         starts.extend(
             text.bytes()
                 .enumerate()
                 .filter(|(_, byte)| *byte == b'\n')
-                .map(|(at, _)| offset(at + 1)),
+                .map(|(at, _)| to_u32(at + 1)),
         );
-        LineIndex { starts }
+        Self { starts }
     }
 
     /// Returns line and column of a byte offset. Offsets after the end count as the end, and
     /// offsets inside a character as that character.
     pub fn position(&self, text: &str, at: u32) -> LineColumn {
-        let at = at.min(offset(text.len()));
+        let at = at.min(to_u32(text.len()));
         let line = self.starts.partition_point(|start| *start <= at).max(1);
         let start = self.starts.get(line - 1).copied().unwrap_or(0) as usize;
         let before = &text.as_bytes()[start.min(text.len())..at as usize];
@@ -126,8 +126,8 @@ impl LineIndex {
             column = column.saturating_sub(1);
         }
         LineColumn {
-            line: offset(line),
-            column: offset(column + 1),
+            line: to_u32(line),
+            column: to_u32(column + 1),
         }
     }
 
@@ -143,8 +143,9 @@ impl LineIndex {
     }
 }
 
-/// Converts an offset. `decode` limits the size of texts to 32 bits.
-fn offset(at: usize) -> u32 {
+/// Converts an offset, a length or an index. `decode` limits the size of texts to 32 bits.
+#[inline]
+pub fn to_u32(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 

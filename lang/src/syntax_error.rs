@@ -87,7 +87,7 @@ pub(crate) struct SyntaxError {
 
 impl SyntaxError {
     /// The same error in a text where it begins at `to`, not at `from`.
-    pub(crate) fn moved(&self, from: usize, to: usize) -> SyntaxError {
+    pub(crate) fn moved(&self, from: usize, to: usize) -> Self {
         let moved = |at: usize| (at + to).saturating_sub(from);
         let problem = match &self.problem {
             Problem::Unclosed { end } => Problem::Unclosed { end: moved(*end) },
@@ -96,7 +96,7 @@ impl SyntaxError {
             },
             other => other.clone(),
         };
-        SyntaxError {
+        Self {
             problem,
             start: moved(self.start),
             end: moved(self.end),

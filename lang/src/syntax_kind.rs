@@ -208,18 +208,18 @@ syntax_kinds! {
 impl SyntaxKind {
     /// True for whitespace, newlines and comments, which do not affect the meaning.
     pub fn is_trivia(self) -> bool {
-        self <= SyntaxKind::DOC_COMMENT
+        self <= Self::DOC_COMMENT
     }
 
     /// True for names and keywords.
     pub(crate) fn is_word(self) -> bool {
-        matches!(self, SyntaxKind::IDENT | SyntaxKind::TYPE_IDENT)
-            || (SyntaxKind::USE_KW..=SyntaxKind::NONE_KW).contains(&self)
+        matches!(self, Self::IDENT | Self::TYPE_IDENT)
+            || (Self::USE_KW..=Self::NONE_KW).contains(&self)
     }
 
     /// True for comments and documentation comments.
     pub fn is_comment(self) -> bool {
-        matches!(self, SyntaxKind::COMMENT | SyntaxKind::DOC_COMMENT)
+        matches!(self, Self::COMMENT | Self::DOC_COMMENT)
     }
 }
 

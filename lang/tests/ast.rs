@@ -289,5 +289,5 @@ fn positions_exclude_whitespace() {
     let shown = |span: kit_lang::Span| &text[span.start as usize..span.end as usize];
     assert_eq!(shown(binding.span(SourceId(0))), "let x = a  +  b");
     assert_eq!(shown(sum.left().unwrap().span(SourceId(0))), "a");
-    assert_eq!(shown(sum.op_span(SourceId(0)).unwrap()), "+");
+    assert_eq!(sum.op_token().unwrap().text(), "+");
 }

@@ -96,23 +96,11 @@ impl Graph {
 /// Adds the names of all secrets in `properties` to `names`.
 pub fn secrets_in<'g>(properties: &'g Properties, names: &mut BTreeSet<&'g str>) {
     for value in properties.values() {
-        value.secrets(names);
-    }
-}
-
-impl Value {
-    fn secrets<'g>(&'g self, names: &mut BTreeSet<&'g str>) {
-        match self {
-            Self::Null | Self::Bool(_) | Self::Int(_) | Self::String(_) | Self::Ref(_) => {}
-            Self::Secret(name) => {
+        value.each_leaf(&mut |leaf| {
+            if let Value::Secret(name) = leaf {
                 names.insert(name);
             }
-            Self::List(items) | Self::Concat(items) => {
-                items.iter().for_each(|item| item.secrets(names))
-            }
-            Self::Map(entries) => secrets_in(entries, names),
-            Self::Script(script) => secrets_in(&script.variables, names),
-        }
+        });
     }
 }
 

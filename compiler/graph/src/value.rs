@@ -143,17 +143,25 @@ impl Value {
 
     /// Calls `visit` for each address that the value refers to.
     pub fn each_ref(&self, visit: &mut impl FnMut(&str)) {
-        match self {
-            Self::Ref(address) => visit(address),
-            Self::List(items) | Self::Concat(items) => {
-                items.iter().for_each(|item| item.each_ref(visit))
+        self.each_leaf(&mut |leaf| {
+            if let Self::Ref(address) = leaf {
+                visit(address);
             }
-            Self::Map(fields) => fields.values().for_each(|item| item.each_ref(visit)),
+        });
+    }
+
+    /// Visits the values that contain no others, at any depth.
+    pub(crate) fn each_leaf<'v>(&'v self, visit: &mut impl FnMut(&'v Self)) {
+        match self {
+            Self::List(items) | Self::Concat(items) => {
+                items.iter().for_each(|item| item.each_leaf(visit))
+            }
+            Self::Map(fields) => fields.values().for_each(|item| item.each_leaf(visit)),
             Self::Script(script) => script
                 .variables
                 .values()
-                .for_each(|item| item.each_ref(visit)),
-            Self::Null | Self::Bool(_) | Self::Int(_) | Self::String(_) | Self::Secret(_) => {}
+                .for_each(|item| item.each_leaf(visit)),
+            leaf => visit(leaf),
         }
     }
 }

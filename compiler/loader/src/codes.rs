@@ -1,30 +1,24 @@
 //! Error codes of this crate, each with a page for `kitc explain`.
 
-use kit_lang::{Code, CodeInfo};
+// All codes are registered, even if their feature is not enabled.
+#![cfg_attr(not(feature = "fetch"), allow(dead_code))]
 
-macro_rules! codes {
-    ($($name:ident = $code:literal, $title:literal;)*) => {
-        // All codes are registered, even if their feature is not enabled.
-        $(#[doc = $title] #[cfg_attr(not(feature = "fetch"), allow(dead_code))] pub(crate) const $name: Code = Code($code);)*
+kit_lang::declare_codes! {
+    /// Error codes of the loader, sorted.
+    CODES;
 
-        /// Error codes of the loader, sorted.
-        pub const CODES: &[CodeInfo] = &[
-            $(CodeInfo { code: Code($code), title: $title, page: include_str!(concat!("../codes/", $code, ".md")) },)*
-        ];
-    };
-}
+    pub(crate) const {
+        TESTED_FILE_MISSING = "KIT0021", "tested file not found";
+        NOT_A_TEST = "KIT0022", "test file contains something other than tests";
 
-codes! {
-    TESTED_FILE_MISSING = "KIT0021", "tested file not found";
-    NOT_A_TEST = "KIT0022", "test file contains something other than tests";
-
-    INVALID_PATH = "KIT1101", "invalid module path";
-    MODULE_MISSING = "KIT1102", "module file not found";
-    NOT_A_FILE = "KIT1103", "module is not a regular file";
-    UNREADABLE = "KIT1104", "module cannot be read";
-    TOO_MANY_MODULES = "KIT1105", "too many modules";
-    NOT_LOCKED = "KIT1106", "remote module is not locked";
-    LOCK_MISMATCH = "KIT1107", "module does not match kit.lock";
-    INVALID_LOCK = "KIT1108", "lock file cannot be read";
-    DOWNLOAD_FAILED = "KIT1109", "module cannot be downloaded";
+        INVALID_PATH = "KIT1101", "invalid module path";
+        MODULE_MISSING = "KIT1102", "module file not found";
+        NOT_A_FILE = "KIT1103", "module is not a regular file";
+        UNREADABLE = "KIT1104", "module cannot be read";
+        TOO_MANY_MODULES = "KIT1105", "too many modules";
+        NOT_LOCKED = "KIT1106", "remote module is not locked";
+        LOCK_MISMATCH = "KIT1107", "module does not match kit.lock";
+        INVALID_LOCK = "KIT1108", "lock file cannot be read";
+        DOWNLOAD_FAILED = "KIT1109", "module cannot be downloaded";
+    }
 }

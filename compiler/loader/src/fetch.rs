@@ -30,8 +30,8 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
+    fn default() -> Self {
+        Self {
             time: Duration::from_secs(30),
             bytes: 4 * 1024 * 1024,
         }
@@ -51,8 +51,8 @@ pub struct FetchError {
 }
 
 impl FetchError {
-    fn new(message: impl Into<String>) -> FetchError {
-        FetchError {
+    fn new(message: impl Into<String>) -> Self {
+        Self {
             message: message.into(),
             help: None,
             status: None,
@@ -80,9 +80,9 @@ impl Reach {
     /// Returns true if the URL may be fetched. `before` contains the URLs that redirected to it.
     fn allows(self, url: &Url, before: &[Url]) -> bool {
         match (self, url.scheme()) {
-            (Reach::Socket, "http") | (_, "https") => true,
+            (Self::Socket, "http") | (_, "https") => true,
             // A remote server must not redirect to services that only this machine can reach.
-            (Reach::HttpsOrLoopback, "http") => {
+            (Self::HttpsOrLoopback, "http") => {
                 is_loopback(url)
                     && before
                         .iter()
@@ -118,9 +118,9 @@ impl Fetcher {
     ///
     /// # Errors
     /// If `authorities` contains no certificate, or this machine has no certificate authorities.
-    pub fn new(authorities: Option<&[u8]>, limits: Limits) -> Result<Fetcher, FetchError> {
+    pub fn new(authorities: Option<&[u8]>, limits: Limits) -> Result<Self, FetchError> {
         let client = client(Reach::Https, authorities, limits, |builder| builder)?;
-        Ok(Fetcher {
+        Ok(Self {
             client,
             direct: None,
             limits,
@@ -132,15 +132,12 @@ impl Fetcher {
     ///
     /// # Errors
     /// As [`Fetcher::new`].
-    pub fn with_loopback(
-        authorities: Option<&[u8]>,
-        limits: Limits,
-    ) -> Result<Fetcher, FetchError> {
+    pub fn with_loopback(authorities: Option<&[u8]>, limits: Limits) -> Result<Self, FetchError> {
         let reach = Reach::HttpsOrLoopback;
         let client_of =
             |more: fn(ClientBuilder) -> ClientBuilder| client(reach, authorities, limits, more);
         let direct = Some(client_of(ClientBuilder::no_proxy)?);
-        Ok(Fetcher {
+        Ok(Self {
             client: client_of(|builder| builder)?,
             direct,
             limits,
@@ -153,11 +150,11 @@ impl Fetcher {
     ///
     /// # Errors
     /// If the HTTP client cannot be created.
-    pub fn over_socket(socket: &Path, limits: Limits) -> Result<Fetcher, FetchError> {
+    pub fn over_socket(socket: &Path, limits: Limits) -> Result<Self, FetchError> {
         let client = client(Reach::Socket, None, limits, |builder| {
             builder.unix_socket(socket).no_proxy()
         })?;
-        Ok(Fetcher {
+        Ok(Self {
             client,
             direct: None,
             limits,

@@ -32,7 +32,6 @@ mod lock;
 mod locked;
 #[cfg(feature = "fetch")]
 mod locking;
-mod overlay;
 mod remotes;
 mod test_files;
 
@@ -46,6 +45,5 @@ pub use lock::{LOCK_NAME, Lock, MAX_LOCK_BYTES, NoLock, Pin};
 pub use locked::{COPIES_NAME, Locked};
 #[cfg(feature = "fetch")]
 pub use locking::{Change, Locking, Write};
-pub use overlay::Overlay;
 pub use remotes::{Placed, Refusal, Remotes};
 pub use test_files::{Joined, tested, tested_file_missing, tests_of};

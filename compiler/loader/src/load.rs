@@ -260,19 +260,11 @@ impl<'a> Loader<'a> {
             Some(placed) => {
                 let source = self.sources.add(placed.name.as_str(), &*placed.text);
                 self.reported_files.push(placed.clone());
-                let at =
-                    u32::try_from(placed.text.floor_char_boundary(placed.at)).unwrap_or(u32::MAX);
-                Span {
-                    source,
-                    start: at,
-                    end: at,
-                }
+                let at = placed.text.floor_char_boundary(placed.at);
+                Span::from_bytes(source, at..at)
             }
         };
-        boxed(Diagnostic {
-            help: refused.help,
-            ..Diagnostic::error(refused.code, span, refused.message)
-        })
+        boxed(Diagnostic::error(refused.code, span, refused.message).maybe_help(refused.help))
     }
 
     /// Adds a source and schedules its own modules. If it is not valid text, reports that and

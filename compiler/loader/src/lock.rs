@@ -108,15 +108,15 @@ pub struct NoLock {
 }
 
 impl NoLock {
-    fn new(reason: impl Into<String>, at: usize) -> NoLock {
-        NoLock {
+    fn new(reason: impl Into<String>, at: usize) -> Self {
+        Self {
             reason: reason.into(),
             at,
         }
     }
 
     /// Converts a JSON error and finds its byte offset.
-    fn read(bytes: &[u8], error: &serde_json::Error) -> NoLock {
+    fn read(bytes: &[u8], error: &serde_json::Error) -> Self {
         let before = bytes
             .split_inclusive(|byte| *byte == b'\n')
             .take(error.line().saturating_sub(1));
@@ -132,7 +132,7 @@ impl NoLock {
         let found = bytes
             .windows(quoted.map_or(1, str::len))
             .rposition(is_quoted);
-        NoLock::new(
+        Self::new(
             format!("not a lock file: {reason}"),
             found.unwrap_or(at).min(bytes.len()),
         )

@@ -28,7 +28,7 @@ impl Locked {
     /// Uses the lock file in the directory of the root file, or in the current directory if the
     /// root is not a file.
     #[must_use]
-    pub fn for_root(root: Option<&Path>) -> Locked {
+    pub fn for_root(root: Option<&Path>) -> Self {
         let directory = root
             .and_then(Path::parent)
             .unwrap_or(Path::new(""))
@@ -37,7 +37,7 @@ impl Locked {
             || "FILE".to_owned(),
             |path| path.to_string_lossy().into_owned(),
         );
-        Locked {
+        Self {
             directory,
             root,
             lock: None,

@@ -66,10 +66,10 @@ impl Locking {
     ///
     /// # Errors
     /// If the existing lock file is invalid.
-    pub fn for_root(root: &Path, fetcher: Option<Fetcher>) -> Result<Locking, Refusal> {
+    pub fn for_root(root: &Path, fetcher: Option<Fetcher>) -> Result<Self, Refusal> {
         let directory = root.parent().unwrap_or(Path::new("")).to_owned();
         let lock = read_lock(&directory)?;
-        Ok(Locking {
+        Ok(Self {
             directory,
             before: lock.clone(),
             lock,
@@ -82,20 +82,20 @@ impl Locking {
 
     /// Accepts new versions of the given modules, or of all modules if there are none.
     #[must_use]
-    pub fn updating(self, addresses: impl IntoIterator<Item = String>) -> Locking {
+    pub fn updating(self, addresses: impl IntoIterator<Item = String>) -> Self {
         let these: BTreeSet<String> = addresses.into_iter().collect();
         let update = if these.is_empty() {
             Update::All
         } else {
             Update::These(these)
         };
-        Locking { update, ..self }
+        Self { update, ..self }
     }
 
     /// Downloads all modules and reports changes as errors. Writes nothing.
     #[must_use]
-    pub fn verifying(self) -> Locking {
-        Locking {
+    pub fn verifying(self) -> Self {
+        Self {
             update: Update::Verify,
             ..self
         }

@@ -38,8 +38,8 @@ pub struct Placed {
 }
 
 impl Refusal {
-    pub(crate) fn new(code: Code, message: impl Into<String>) -> Refusal {
-        Refusal {
+    pub(crate) fn new(code: Code, message: impl Into<String>) -> Self {
+        Self {
             code,
             message: message.into(),
             help: None,
@@ -47,8 +47,8 @@ impl Refusal {
         }
     }
 
-    pub(crate) fn with_help(self, help: impl Into<String>) -> Refusal {
-        Refusal {
+    pub(crate) fn with_help(self, help: impl Into<String>) -> Self {
+        Self {
             help: Some(help.into()),
             ..self
         }
@@ -57,8 +57,8 @@ impl Refusal {
 
 #[cfg(feature = "fetch")]
 impl From<crate::fetch::FetchError> for Refusal {
-    fn from(error: crate::fetch::FetchError) -> Refusal {
-        Refusal {
+    fn from(error: crate::fetch::FetchError) -> Self {
+        Self {
             code: crate::codes::DOWNLOAD_FAILED,
             message: error.message,
             help: error.help,

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use kit_compiler::{Findings, Sources};
 use kit_lang::ast::{AstNode as _, Decl};
-use kit_lang::{Diagnostic, Severity, SourceId, Span};
+use kit_lang::{Diagnostic, Severity, SourceId, Span, to_u32};
 
 use crate::codes;
 
@@ -59,21 +59,13 @@ pub struct Joined {
 impl Joined {
     /// Joins the text of a test file with the tested file. Also returns the errors of each file by
     /// itself; if there are any, checking the joined text is pointless.
-    pub fn new(
-        sources: &mut Sources,
-        name: &str,
-        tests: &str,
-        file: SourceId,
-    ) -> (Joined, Findings) {
+    pub fn new(sources: &mut Sources, name: &str, tests: &str, file: SourceId) -> (Self, Findings) {
         let whole = sources.text(file);
         let text = whole.strip_prefix(BYTE_ORDER_MARK).unwrap_or(whole);
-        let length = |text: &str| u32::try_from(text.len()).unwrap_or(u32::MAX);
-        let (tested_start, skipped) = (
-            length(tests).saturating_add(1),
-            length(whole) - length(text),
-        );
+        let tested_start = to_u32(tests.len() + 1);
+        let skipped = to_u32(whole.len() - text.len());
         let root = sources.add(name, format!("{tests}\n{text}"));
-        let joined = Joined {
+        let joined = Self {
             root,
             file,
             tested_start,
@@ -154,11 +146,11 @@ fn not_tests(source: SourceId, text: &str, parsed: &kit_lang::Parse) -> Vec<Diag
     others
         .map(|one| {
             let span = one.span(source);
-            let word = text.get(span.start as usize..span.end as usize);
+            let word = text.get(span.bytes());
             let word = word
                 .and_then(|text| text.split_whitespace().next())
                 .unwrap_or_default();
-            let end = span.start + u32::try_from(word.len()).unwrap_or(0);
+            let end = span.start + to_u32(word.len());
             Diagnostic::error(
                 codes::NOT_A_TEST,
                 Span { end, ..span },

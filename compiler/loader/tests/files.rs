@@ -1,12 +1,15 @@
 //! Tests of programs with several files.
 
+mod overlay;
+
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use kit_compiler::{Findings, Sources, check};
 use kit_lang::SourceId;
-use kit_loader::{Disk, Files, Locked, Overlay, load};
+use kit_loader::{Disk, Files, Locked, load};
+use overlay::Overlay;
 
 struct Directory(tempfile::TempDir);
 

@@ -1,15 +1,13 @@
 //! Fields, attributes and indexes.
 
-use std::rc::Rc;
-
 use kit_lang::Span;
 
 use super::secrets::COMPUTED;
 use super::{Checker, MemberInfo, ValueContext};
 use crate::diagnostics;
-use crate::hir::{BuiltIn, DefRef, Expr, ExprId, Target};
+use crate::hir::{BuiltIn, DefRef, Expr, ExprId, Target, Ty};
 use crate::names::{Name, own};
-use crate::types::{Ty, base as base_of, general, widen};
+use crate::types::{base as base_of, general, widen};
 
 /// Fields of every member.
 const MEMBER_FIELDS: [&str; 4] = ["id", "ip", "machine", "volume"];
@@ -195,7 +193,7 @@ impl Checker<'_> {
                 (Ty::Ref(*volume), has.has_volume)
             }
         };
-        if is_present { ty } else { Ty::Opt(Rc::new(ty)) }
+        if is_present { ty } else { Ty::optional(ty) }
     }
 
     pub(super) fn index(&mut self, base: ExprId, index: ExprId) -> Ty {
@@ -258,7 +256,7 @@ pub(crate) fn attribute(ty: &Ty, name: &str) -> Option<Ty> {
         // `[]` has elements of no type.
         (Ty::List(element), "first" | "last") if matches!(**element, Ty::Never) => Ty::None,
         (Ty::List(element), "first" | "last") => Ty::Opt(element.clone()),
-        (Ty::Map(_), "keys") => Ty::List(Rc::new(Ty::Str)),
+        (Ty::Map(_), "keys") => Ty::list(Ty::Str),
         (Ty::Map(value), "values") => Ty::List(value.clone()),
         (Ty::Str, "length") | (Ty::Script, "length" | "compressed_length") => Ty::Int,
         _ => return None,

@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{DefRef, Expr, ExprId, ForItem, Item, Target, TextSpan};
+use crate::hir::{DefRef, Expr, ExprId, FieldTy, ForItem, Item, RecordTy, Target, TextSpan, Ty};
 use crate::names::{Name, own};
-use crate::types::{FieldTy, MAX_TYPE_PARTS, RecordTy, Ty, general, widen};
+use crate::types::{MAX_TYPE_PARTS, general, widen};
 
 /// The common type of elements or entries.
 #[derive(Debug)]
@@ -279,11 +279,11 @@ impl Checker<'_> {
             let ty = self.infer(*value);
             fields.push(FieldTy::plain(*name, ty, *span, self.module));
         }
-        let ty = Ty::Record(Rc::new(RecordTy { fields }));
+        let ty = Ty::record(fields);
         if self.program.parts_of(&ty) > MAX_TYPE_PARTS {
-            let span = self.expr_span(expr);
-            self.report
-                .push(|_| diagnostics::record_too_large(span, MAX_TYPE_PARTS));
+            self.reject(expr, |span| {
+                diagnostics::record_too_large(span, MAX_TYPE_PARTS)
+            });
             return Ty::Error;
         }
         ty
@@ -310,13 +310,8 @@ impl Checker<'_> {
                 common.ty = joined;
             }
             None => {
-                let (expected, found) = (
-                    program.show(&general(&common.ty)),
-                    program.show(&general(&ty)),
-                );
-                self.reject(value, |span| {
-                    diagnostics::mismatch(span, "", &expected, &found)
-                });
+                self.mark_error(value);
+                self.report_mismatch(self.expr_span(value), &general(&common.ty), &general(&ty));
             }
         }
     }

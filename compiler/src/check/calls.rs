@@ -2,8 +2,7 @@
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{DefKind, DefRef, ExprId, FnParam, MetaPath};
-use crate::types::Ty;
+use crate::hir::{DefKind, DefRef, ExprId, FnParam, MetaPath, Ty};
 
 impl Checker<'_> {
     pub(super) fn call(&mut self, expr: ExprId, function: DefRef, args: &[ExprId]) -> Ty {
@@ -31,17 +30,15 @@ impl Checker<'_> {
             .map_or(0, |last| last + 1);
         if args.len() < required || args.len() > params.len() {
             self.argument_count(expr, name, params, args.len());
-            self.mark_error(expr);
         }
     }
 
     fn argument_count(&mut self, call: ExprId, name: &str, params: &[FnParam], found: usize) {
-        let span = self.expr_span(call);
-        let names = params
-            .iter()
-            .map(|param| self.program.names.text(param.name));
-        self.report
-            .push(|_| diagnostics::argument_count(span, name, names, found));
+        let program = self.program;
+        let names = params.iter().map(|param| program.names.text(param.name));
+        self.reject(call, |span| {
+            diagnostics::argument_count(span, name, names, found)
+        });
     }
 
     /// Checks the default values of the parameters of a function or a data source.
@@ -67,9 +64,7 @@ impl Checker<'_> {
         match (params, args) {
             (None, None) => {}
             (None, Some(_)) => {
-                let span = self.expr_span(expr);
-                self.report
-                    .push(|_| diagnostics::data_source_called(span, &name));
+                self.reject(expr, |span| diagnostics::data_source_called(span, &name));
                 return Ty::Error;
             }
             (Some(params), Some(args)) => self.arguments(expr, &name, params, args),

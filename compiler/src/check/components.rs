@@ -5,9 +5,8 @@ use kit_lang::Span;
 use super::{Checker, State, ValueContext};
 use crate::cycles::{self, Step};
 use crate::diagnostics;
-use crate::hir::{DefRef, ExprId, Target};
+use crate::hir::{DefRef, ExprId, Target, Ty};
 use crate::names::Name;
-use crate::types::Ty;
 
 impl Checker<'_> {
     /// Checks the body of a component once for all its instances.

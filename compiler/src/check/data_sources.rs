@@ -4,8 +4,7 @@ use kit_lang::Span;
 
 use super::Checker;
 use crate::diagnostics;
-use crate::hir::{FnParam, MetaEntry, MetaKind, Program};
-use crate::types::Ty;
+use crate::hir::{FnParam, MetaEntry, MetaKind, Program, Ty};
 
 /// The form of the entries of a source.
 #[derive(Clone, Copy, PartialEq)]

@@ -6,11 +6,10 @@ use super::mismatch::declaration;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{
-    BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FnParam, Item, Program, ROLE_VARIABLES,
-    Refinement, TextSpan,
+    BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FieldTy, FnParam, Item, Program,
+    ROLE_VARIABLES, RecordTy, Refinement, TextSpan, Ty,
 };
-use crate::report::DiagnosticExt as _;
-use crate::types::{FieldTy, RecordTy, Ty, widen};
+use crate::types::widen;
 
 /// Fields of the `cluster` block.
 const CLUSTER_FIELDS: [&str; 3] = ["name", "provider", "leader"];
@@ -104,7 +103,7 @@ impl Checker<'_> {
             Ty::Config(of) if is_map => Ty::Map(Rc::new(Ty::Ref(*of))),
             Ty::Config(of) if program.is_optional(&ty) => {
                 self.checked.optional_resources.insert(def);
-                Ty::Opt(Rc::new(Ty::Ref(*of)))
+                Ty::optional(Ty::Ref(*of))
             }
             Ty::Config(of) => Ty::Ref(*of),
             _ => {
@@ -217,22 +216,19 @@ fn role_variables(program: &Program) -> [Ty; ROLE_VARIABLES.len()] {
         let name = program.names.find(text)?;
         Some(FieldTy::plain(name, ty, TextSpan::default(), 0))
     };
-    let record = |fields: [(&str, Ty); 3]| {
-        Ty::Record(Rc::new(RecordTy {
-            fields: fields.into_iter().filter_map(field).collect(),
-        }))
-    };
+    let record =
+        |fields: [(&str, Ty); 3]| Ty::record(fields.into_iter().filter_map(field).collect());
     let member = record([
         ("id", Ty::Str),
-        ("ip", Ty::Opt(Rc::new(Ty::Ip))),
+        ("ip", Ty::optional(Ty::Ip)),
         ("volume", Ty::Any),
     ]);
     let machine = record([("id", Ty::Str), ("network", Ty::Str), ("cidr", Ty::Cidr)]);
     [
         Ty::Int,
-        Ty::List(Rc::new(member)),
+        Ty::list(member),
         Ty::Bool,
-        Ty::List(Rc::new(machine.clone())),
+        Ty::list(machine.clone()),
         machine,
         Ty::Bool,
         Ty::Bool,

@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use super::{Checker, MAX_DEPENDENCY_DEPTH, ValueContext, too_deep};
 use crate::diagnostics;
-use crate::hir::{Expr, ExprId, Item, Piece, UnaryOp};
-use crate::types::{Lit, Ty, general};
+use crate::hir::{Expr, ExprId, Item, Lit, Piece, Ty, UnaryOp};
+use crate::types::general;
 
 impl Checker<'_> {
     /// Infers the type of an expression. An expression with an error has the error type, which fits

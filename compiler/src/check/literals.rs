@@ -4,8 +4,7 @@ use std::net::IpAddr;
 
 use kit_lang::SyntaxKind;
 
-use crate::hir::Expr;
-use crate::types::Ty;
+use crate::hir::{Expr, Ty};
 
 /// Help for a literal where another type is expected, and the replacement if it is certain.
 pub(crate) fn literal_hint(literal: &Expr, expected: &Ty) -> Option<(String, Option<String>)> {

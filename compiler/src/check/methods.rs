@@ -1,13 +1,11 @@
 //! Methods of built-in types.
 
-use std::rc::Rc;
-
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{BuiltIn, ExprId, Program};
+use crate::hir::{BuiltIn, ExprId, Program, Ty};
 use crate::names::Name;
-use crate::types::{Ty, base, general};
+use crate::types::{base, general};
 
 /// The signature of a method.
 pub(crate) struct Method {
@@ -52,7 +50,7 @@ pub(crate) fn method_of(program: &Program, ty: &Ty, name: &str) -> Option<Method
         (Ty::Str, "contains" | "starts_with" | "ends_with") => (vec![Ty::Str], Ty::Bool),
         (Ty::Str, "lower" | "upper" | "trim") => (vec![], Ty::Str),
         (Ty::Str, "replace") => (vec![Ty::Str, Ty::Str], Ty::Str),
-        (Ty::Str, "split") => (vec![Ty::Str], Ty::List(Rc::new(Ty::Str))),
+        (Ty::Str, "split") => (vec![Ty::Str], Ty::list(Ty::Str)),
         (Ty::List(element), "distinct") if !program.comparable(element, element) => return None,
         (Ty::List(_), "distinct" | "reverse") => (vec![], ty.clone()),
         (Ty::List(element), "join")
@@ -114,10 +112,10 @@ impl Checker<'_> {
             }
         }
         if method.params.len() != args.len() {
-            let span = self.expr_span(expr);
             let (expected, found) = (method.params.len(), args.len());
-            self.report
-                .push(|_| diagnostics::method_argument_count(span, text, expected, found));
+            self.reject(expr, |span| {
+                diagnostics::method_argument_count(span, text, expected, found)
+            });
             return Ty::Error;
         }
         method.result

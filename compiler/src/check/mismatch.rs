@@ -5,11 +5,17 @@ use kit_lang::Span;
 use super::literals::literal_hint;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{Expr, ExprId, Program};
-use crate::report::DiagnosticExt as _;
-use crate::types::{Lit, Ty, general, widen};
+use crate::hir::{Expr, ExprId, Lit, Program, Ty};
+use crate::types::{general, widen};
 
 impl<'a> Checker<'a> {
+    /// Reports two types that do not fit, without a subject or a hint.
+    pub(super) fn report_mismatch(&mut self, span: Span, expected: &Ty, found: &Ty) {
+        let (expected, found) = (self.program.show(expected), self.program.show(found));
+        self.report
+            .push(|_| diagnostics::mismatch(span, "", &expected, &found));
+    }
+
     /// Reports a value of type `found` where `expected` is needed.
     pub(super) fn mismatch(
         &mut self,

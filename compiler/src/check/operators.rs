@@ -1,13 +1,11 @@
 //! Operators.
 
-use std::rc::Rc;
-
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item, is_comparison, symbol_of};
+use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item, Lit, Ty, is_comparison};
 use crate::names::own;
-use crate::types::{Lit, Ty, base, general, widen};
+use crate::types::{base, general, widen};
 
 impl Checker<'_> {
     /// True for a name with fields. Only the type of such an expression may be inferred twice: the
@@ -35,7 +33,7 @@ impl Checker<'_> {
                 if self.report.error_count() == before {
                     self.check(right, &Ty::Int, ValueContext::Computed);
                 }
-                return Ty::List(Rc::new(Ty::Int));
+                return Ty::list(Ty::Int);
             }
             _ => {}
         }
@@ -71,13 +69,12 @@ impl Checker<'_> {
         }
         let result = self.result_type(op, (left, &left_ty), (right, &right_ty));
         let Some(result) = result else {
-            let span = self.expr_span(expr);
             let (left_name, right_name) = (program.show(&general(&a)), program.show(&general(&b)));
             let hint = super::literal_hint(self.expr(right), &a)
                 .or_else(|| super::literal_hint(self.expr(left), &b));
-            self.report.push(|_| {
+            self.reject(expr, |span| {
                 let hint = hint.map(|(help, _)| help);
-                diagnostics::operands(span, symbol_of(op), &left_name, &right_name, hint)
+                diagnostics::operands(span, op.as_str(), &left_name, &right_name, hint)
             });
             return Ty::Error;
         };
@@ -95,11 +92,11 @@ impl Checker<'_> {
             let found = self.infer(left);
             if let Ty::Opt(_) = program.strip(&found) {
                 let (left, right) = (program.show(&found), self.infer(right));
-                let span = self.expr_span(expr);
                 let hint = Some("use `??` for a default value".to_owned());
                 let right = program.show(&general(&right));
-                self.report
-                    .push(|_| diagnostics::operands(span, "||", &left, &right, hint));
+                self.reject(expr, |span| {
+                    diagnostics::operands(span, "||", &left, &right, hint)
+                });
                 return Ty::Error;
             }
         }
@@ -168,7 +165,7 @@ impl Checker<'_> {
         let common = |a: &Ty, b: &Ty| {
             program
                 .join(a, b)
-                .map(|common| Ty::Opt(Rc::new(general(&common))))
+                .map(|common| Ty::optional(general(&common)))
         };
         if op != BinaryOp::In {
             if let Some(common) = common(&a, &b) {
@@ -179,7 +176,7 @@ impl Checker<'_> {
             && let Some(common) = common(&a, &whole(of))
         {
             self.complete(left.0, &a, &common);
-            self.complete(right.0, &b, &Ty::List(Rc::new(common)));
+            self.complete(right.0, &b, &Ty::list(common));
         }
     }
 
@@ -273,10 +270,7 @@ impl Checker<'_> {
                 ty
             }
             None => {
-                let span = self.expr_span(right.0);
-                let (expected, found) = (program.show(&inner), program.show(&widen(right.1)));
-                self.report
-                    .push(|_| diagnostics::mismatch(span, "", &expected, &found));
+                self.report_mismatch(self.expr_span(right.0), &inner, &widen(right.1));
                 Ty::Error
             }
         }

@@ -1,13 +1,11 @@
 //! `match`: types of patterns, unreachable arms and missing values.
 
-use std::rc::Rc;
-
 use kit_lang::Span;
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{Arm, BinaryOp, Expr, ExprId, Pattern, Program, UnaryOp};
-use crate::types::{Lit, Ty, widen};
+use crate::hir::{Arm, BinaryOp, Expr, ExprId, Lit, Pattern, Program, Ty, UnaryOp};
+use crate::types::widen;
 
 /// Values that an earlier pattern matches.
 #[derive(Clone, Copy)]
@@ -159,9 +157,7 @@ impl<'a> Checker<'a> {
             || allowed.iter().flatten().any(is_matched)
             || allowed.is_none();
         if !program.comparable(&ty, value) {
-            let (expected, found) = (program.show(value), program.show(&widen(&ty)));
-            self.report
-                .push(|_| diagnostics::mismatch(span, "", &expected, &found));
+            self.report_mismatch(span, value, &widen(&ty));
         } else if !is_known {
             let allowed = super::literal_texts(program, value);
             let text = super::literal_texts(program, &ty)
@@ -236,9 +232,7 @@ impl<'a> Checker<'a> {
     ) -> Ty {
         let program = self.program;
         if !program.comparable(ty, value) {
-            let (expected, found) = (program.show(value), program.show(ty));
-            self.report
-                .push(|_| diagnostics::mismatch(span, "", &expected, &found));
+            self.report_mismatch(span, value, ty);
             return Ty::Error;
         }
         if matched
@@ -342,11 +336,7 @@ fn either(types: impl IntoIterator<Item = Ty>) -> Ty {
         1 => all.swap_remove(0),
         _ => Ty::Union(all.into()),
     };
-    if is_optional {
-        Ty::Opt(Rc::new(ty))
-    } else {
-        ty
-    }
+    if is_optional { Ty::optional(ty) } else { ty }
 }
 
 /// True if patterns match all values of a type that is not a union.

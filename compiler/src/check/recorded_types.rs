@@ -1,7 +1,6 @@
 //! Types recorded for editors.
 
-use crate::hir::{ExprId, Program};
-use crate::types::Ty;
+use crate::hir::{ExprId, Program, Ty};
 
 /// The types of expressions, by module and expression.
 #[derive(Debug, Default)]

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Checker;
 use crate::diagnostics;
-use crate::hir::{DefKind, DefRef, Expr, ExprId, Program};
-use crate::types::Ty;
+use crate::hir::{DefKind, DefRef, Expr, ExprId, Program, Ty};
 use crate::walk::parts_of_expr;
 
 /// Constants of a module that depend on a parameter, a resource or a group, and the first of these.

@@ -2,8 +2,8 @@
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{Expr, ExprId, Item};
-use crate::types::{Ty, general};
+use crate::hir::{Expr, ExprId, Item, Ty};
+use crate::types::general;
 
 impl Checker<'_> {
     /// Checks the items after the `with` of a script.

@@ -4,8 +4,7 @@ use kit_lang::{Diagnostic, Span};
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{BinaryOp, Expr, ExprId};
-use crate::types::Ty;
+use crate::hir::{BinaryOp, Expr, ExprId, Ty};
 
 /// The use of a secret by an operator, a method or a field.
 pub(super) const COMPUTED: &str = "be used in a condition or calculation";

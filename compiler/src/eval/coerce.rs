@@ -7,10 +7,8 @@ use std::rc::Rc;
 use kit_lang::{Code, Diagnostic, Span};
 
 use super::Evaluator;
-use crate::hir::{DefKind, DefRef, ExprId, Program};
+use crate::hir::{DefKind, DefRef, ExprId, FieldTy, Lit, Program, RecordTy, Ty};
 use crate::json_spans::{self, JsonSpans};
-use crate::report::DiagnosticExt as _;
-use crate::types::{FieldTy, Lit, RecordTy, Ty};
 use crate::value::{Data, Origin, OriginKind, Value, ValueMap, show_value};
 use crate::{codes, diagnostics};
 

@@ -2,13 +2,11 @@
 
 use std::rc::Rc;
 
-use super::Flow;
 use super::resource_configs::with_data;
-use super::{Evaluator, Invariants, MAX_ELEMENTS};
-use crate::codes;
-use crate::diagnostics;
+use super::{Evaluator, Flow, Invariants, MAX_ELEMENTS};
 use crate::hir::{ExprId, ForItem, Item};
 use crate::value::{Data, Origin, Value, ValueMap};
+use crate::{codes, diagnostics};
 
 impl<'a> Evaluator<'a> {
     /// `{ … }`: a record, or a map if it has keys or a `for`.
@@ -54,7 +52,7 @@ impl<'a> Evaluator<'a> {
                             let error = diagnostics::field_twice(span, first, &key);
                             let help =
                                 format!("the key is \"{key}\"; use `\"${{{key}}}\" = …` for the value of the variable");
-                            if is_variable { error.with_help(help) } else { error }
+                            error.maybe_help(is_variable.then_some(help))
                         });
                         return Err(Value::error(value.origin));
                     }

@@ -5,9 +5,7 @@ use std::rc::Rc;
 use kit_lang::Diagnostic;
 
 use super::{ErrorSite, Evaluator, InputValue, Mode, ParamBinding, Slot, Task};
-use crate::hir::{DefKind, DefRef, Expr, ExprId, ExprRef, Refinement};
-use crate::report::DiagnosticExt as _;
-use crate::types::{FieldTy, Ty};
+use crate::hir::{DefKind, DefRef, Expr, ExprId, ExprRef, FieldTy, Refinement, Ty};
 use crate::value::{Data, Origin, OriginKind, Unknown, Value, show_value};
 use crate::{codes, diagnostics};
 

@@ -13,14 +13,13 @@ pub(super) mod subnets;
 
 use std::rc::Rc;
 
-use kit_lang::{Diagnostic, Span};
+use kit_lang::{Diagnostic, Span, to_u32};
 
 use self::groups::{MAX_ID_BYTES, is_label};
 use super::{Evaluator, LeaderGroup, Mode, RecordedGroup, RecordedValues, Slot};
 use crate::codes;
 use crate::hir::{DefKind, DefRef, ExprId, MemberDecl};
 use crate::names::{FxIndexMap, Name};
-use crate::report::DiagnosticExt as _;
 use crate::value::{
     Data, Origin, OriginKind, Resource, ResourceConfig, ResourceKind, Unknown, Value,
 };
@@ -388,7 +387,7 @@ impl<'a> Evaluator<'a> {
 
     /// An origin that is not an expression.
     pub(crate) fn span_origin(&mut self, span: Span) -> Origin {
-        let index = u32::try_from(self.spans.len()).unwrap_or(u32::MAX);
+        let index = to_u32(self.spans.len());
         self.spans.push(span);
         Origin {
             kind: OriginKind::Place,

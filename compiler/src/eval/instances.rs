@@ -6,8 +6,7 @@ use kit_lang::Span;
 
 use super::{ErrorSite, Evaluator, Slot};
 use crate::codes;
-use crate::hir::{DefRef, ExprId, Refinement};
-use crate::types::Ty;
+use crate::hir::{DefRef, ExprId, Refinement, Ty};
 use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, Unknown, Value};
 
 /// The maximum number of instances in a file.
@@ -136,8 +135,7 @@ impl Evaluator<'_> {
             .map_or(1, |outer| outer.depth + 1);
         let address = self.address(resource);
         if depth > MAX_INSTANCE_DEPTH || self.instances.len() >= MAX_INSTANCES {
-            let span = self.origin_span(origin);
-            self.report.error(codes::TOO_MUCH, span, || {
+            self.fail_at(codes::TOO_MUCH, origin, || {
                 format!("more than {MAX_INSTANCE_DEPTH} nested instances, or more than {MAX_INSTANCES} in total")
             });
             return None;

@@ -2,13 +2,13 @@
 
 use std::fmt::Write as _;
 
+use kit_graph::Value as GraphValue;
 use kit_lang::{Diagnostic, Span};
 
 use super::{ErrorSite, Evaluator};
 use crate::disclosure::{is_local, is_sent, refused};
 use crate::hir::{Expr, ExprId, FnParam, MetaKind, MetaPath};
 use crate::inputs::Answer;
-use crate::report::DiagnosticExt as _;
 use crate::value::{Data, Origin, OriginKind, Unknown, Value};
 use crate::{codes, convert};
 
@@ -17,11 +17,11 @@ use crate::{codes, convert};
 pub(crate) struct PendingLookup {
     pub(crate) path: MetaPath,
     /// The arguments, with default values.
-    pub(crate) args: Vec<(String, kit_graph::Value)>,
+    pub(crate) args: Vec<(String, GraphValue)>,
     pub(crate) span: Span,
     pub(crate) answered: bool,
     /// The answer, unless it is secret.
-    pub(crate) data: Option<kit_graph::Value>,
+    pub(crate) data: Option<GraphValue>,
 }
 
 impl Evaluator<'_> {
@@ -106,11 +106,11 @@ impl Evaluator<'_> {
         params: Option<&[FnParam]>,
         args: Option<&[ExprId]>,
         origin: Origin,
-    ) -> Result<(String, Vec<(String, kit_graph::Value)>), Value> {
+    ) -> Result<(String, Vec<(String, GraphValue)>), Value> {
         let program = self.program;
         let mut key = program.meta_name(path);
         let is_of_pages = key.split('.').next() == Some(PAGES);
-        let mut argument_values: Vec<(String, kit_graph::Value)> = Vec::new();
+        let mut argument_values: Vec<(String, GraphValue)> = Vec::new();
         let Some(params) = params else {
             return Ok((key, argument_values));
         };
@@ -235,15 +235,15 @@ const DIGITS: usize = 16;
 
 /// An argument in the key of a query. Graphs and snapshots contain the key, so the query string of
 /// a URL is replaced by a digest: it may be an access key.
-fn key_text(value: &kit_graph::Value, is_of_pages: bool) -> String {
+fn key_text(value: &GraphValue, is_of_pages: bool) -> String {
     if is_of_pages
-        && let kit_graph::Value::String(text) = value
+        && let GraphValue::String(text) = value
         && let Some((page, rest)) = text.find(['?', '#']).map(|at| text.split_at(at))
     {
         let digest = kit_graph::sha256_hex(rest.as_bytes());
         let digits = digest.rsplit(':').next().unwrap_or_default();
         let short_url = format!("{page}?…{}", &digits[..DIGITS.min(digits.len())]);
-        return key_text(&kit_graph::Value::String(short_url), false);
+        return key_text(&GraphValue::String(short_url), false);
     }
     serde_json::to_string(value).unwrap_or_default()
 }

@@ -1,9 +1,8 @@
 //! Cache for loops: expressions that use no changing variable are evaluated once.
 
 use super::Evaluator;
-use crate::hir::{Expr, ExprId, Item, Program};
+use crate::hir::{Expr, ExprId, FieldTy, Item, Program};
 use crate::names::FxIndexMap;
-use crate::types::FieldTy;
 use crate::value::{Origin, Value};
 
 /// Values of invariant expressions. None for expressions that change.

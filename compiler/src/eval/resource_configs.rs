@@ -2,12 +2,10 @@
 
 use std::rc::Rc;
 
-use super::Evaluator;
-use super::Flow;
+use super::{Evaluator, Flow};
 use crate::diagnostics;
-use crate::hir::{DefRef, ExprId, Item, TextSpan};
+use crate::hir::{DefRef, ExprId, FieldTy, Item, RecordTy, TextSpan, Ty};
 use crate::names::Name;
-use crate::types::{FieldTy, RecordTy, Ty};
 use crate::value::{Data, Origin, Value, ValueMap};
 
 impl<'a> Evaluator<'a> {

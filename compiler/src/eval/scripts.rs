@@ -3,10 +3,9 @@
 use kit_lang::Diagnostic;
 
 use super::Evaluator;
-use crate::codes;
-use crate::diagnostics;
 use crate::hir::Item;
 use crate::value::{Data, ResourceKind, RuntimeValue, Script, Value, ValueMap};
+use crate::{codes, diagnostics};
 
 /// The maximum number of variables of a script.
 const MAX_VARIABLES: usize = 1_000;

@@ -6,10 +6,9 @@ use kit_graph::SecretText;
 use kit_lang::Diagnostic;
 
 use super::{ErrorSite, Evaluator};
-use crate::hir::DefKind;
+use crate::hir::{DefKind, Lit, Ty};
 use crate::json_spans;
 use crate::report::Report;
-use crate::types::{Lit, Ty};
 use crate::value::{Data, Value, write_scalar};
 
 impl Evaluator<'_> {

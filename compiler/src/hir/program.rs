@@ -7,8 +7,8 @@ use std::rc::Rc;
 use kit_lang::{SourceId, Span};
 
 use super::{
-    Binding, Def, DefKind, DefRef, Expr, ExprId, FnParam, Item, MetaEntry, MetaKind, MetaPath,
-    Module, NameUse, RecordTy, Refinement, Target, TextSpan, Ty,
+    Binding, Def, DefKind, DefRef, Expr, ExprId, FnParam, Item, MemberId, MetaEntry, MetaKind,
+    MetaPath, Module, NameUse, RecordTy, Refinement, Target, TextSpan, Ty,
 };
 use crate::names::{Name, Names};
 
@@ -241,6 +241,26 @@ impl Program {
         Item::field(self.group_items(def), name)
     }
 
+    /// The role of a group, unless it has an error.
+    pub(crate) fn group_role(&self, def: DefRef) -> Option<DefRef> {
+        match self.def(def).kind {
+            DefKind::Group { role, .. } => role,
+            _ => None,
+        }
+    }
+
+    /// The members of a group that have a constant ID and are outside of `for` and `if`.
+    pub(crate) fn named_members(&self, def: DefRef) -> impl Iterator<Item = (Name, Span)> {
+        self.group_items(def)
+            .iter()
+            .filter_map(move |item| match item {
+                Item::Member(member) if let MemberId::Name(name) = member.id => {
+                    Some((name, self.span(def.module, member.span)))
+                }
+                _ => None,
+            })
+    }
+
     /// True if two expressions are the same path, such as `net.subnet`.
     pub(crate) fn same_path(&self, module: u16, a: ExprId, b: ExprId) -> bool {
         match (self.expr(module, a), self.expr(module, b)) {
@@ -315,10 +335,7 @@ impl Program {
         /// The maximum length of a path in a message.
         const MAX_LENGTH: usize = 40;
         let span = self.expr_span(module, expr);
-        let text = self
-            .texts
-            .get(&span.source)?
-            .get(span.start as usize..span.end as usize)?;
+        let text = self.texts.get(&span.source)?.get(span.bytes())?;
         let is_path = text.starts_with(|first: char| first.is_ascii_lowercase())
             && text
                 .bytes()

@@ -48,6 +48,18 @@ pub(crate) enum Ty {
 }
 
 impl Ty {
+    pub(crate) fn list(element: Self) -> Self {
+        Self::List(Rc::new(element))
+    }
+
+    pub(crate) fn optional(inner: Self) -> Self {
+        Self::Opt(Rc::new(inner))
+    }
+
+    pub(crate) fn record(fields: Vec<FieldTy>) -> Self {
+        Self::Record(Rc::new(RecordTy { fields }))
+    }
+
     /// True for scalar types.
     pub(crate) fn is_scalar(&self) -> bool {
         matches!(

@@ -3,10 +3,8 @@
 use kit_lang::Span;
 
 use super::{Index, SymbolId, Use};
-use crate::hir::{
-    BuiltIn, DefKind, DefRef, Expr, ExprId, Item, MemberId, Program, Target, TextSpan,
-};
-use crate::types::{Ty, general};
+use crate::hir::{BuiltIn, DefKind, DefRef, Expr, ExprId, Program, Target, TextSpan, Ty};
+use crate::types::general;
 use crate::value::{Data, RuntimeValue, Unknown, Value, show_value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +29,14 @@ pub enum SymbolKind {
     Method,
 }
 
+impl SymbolKind {
+    /// Whether the name belongs to a cluster, so that functions and components cannot use it.
+    #[must_use]
+    pub fn is_of_cluster(self) -> bool {
+        matches!(self, Self::Parameter | Self::Resource | Self::Group)
+    }
+}
+
 /// A symbol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
@@ -51,7 +57,7 @@ pub enum Known {
     /// The value. In a `for` it has several values, of which these are the first.
     Values(Vec<DisplayValue>),
     /// Not yet known: depends on this parameter or data source, which is declared at this place.
-    Unknown(String, Option<Span>),
+    Unknown(String, Span),
     /// Known only at run time, with a description.
     RuntimeValue(String),
     /// No value.
@@ -176,15 +182,7 @@ impl Index {
                 program.span(*module, *span)
             }
             Target::Member { group, name } => {
-                let member = program.group_items(*group).iter().find_map(|item| match item {
-                    Item::Member(member)
-                        if matches!(member.id, MemberId::Name(id) if id == *name) =>
-                    {
-                        Some(member.span)
-                    }
-                    _ => None,
-                });
-                program.span(group.module, member?)
+                program.named_members(*group).find(|(id, _)| id == name)?.1
             }
             Target::Metadata(path) => program.span(path.module, program.meta_entry(path)?.span),
             Target::BuiltIn(_) => return None,
@@ -204,10 +202,7 @@ impl Index {
                 Some((_, field)) => field.ty.clone(),
                 None => self.type_of_use(&name.symbol)?,
             },
-            _ => {
-                let (module, expr) = self.expression_of_use(name)?;
-                self.types.of(module, expr)?.clone()
-            }
+            _ => self.type_at_use(name)?,
         };
         self.declaration_of_type(&ty)
     }
@@ -291,7 +286,7 @@ impl Index {
                     Unknown::Param(def) => self.program.def_span(def),
                     Unknown::Lookup(module, expr) => self.program.expr_span(module, expr),
                 };
-                Known::Unknown(unknown.describe(&self.program), Some(span))
+                Known::Unknown(unknown.describe(&self.program), span)
             }
             Data::Runtime(runtime) => Known::RuntimeValue(match &**runtime {
                 RuntimeValue::Field(_, address) => format!("`{address}`"),
@@ -336,10 +331,12 @@ impl Index {
             .values()
             .flatten()
             .filter(|name| name.symbol == *symbol && !name.declares);
-        uses.find_map(|name| {
-            let (module, expr) = self.expression_of_use(name)?;
-            self.types.of(module, expr).cloned()
-        })
+        uses.find_map(|name| self.type_at_use(name))
+    }
+
+    fn type_at_use(&self, name: &Use) -> Option<Ty> {
+        let (module, expr) = self.expression_of_use(name)?;
+        self.types.of(module, expr).cloned()
     }
 
     pub(super) fn type_of_def(&self, def: DefRef) -> Option<Ty> {

@@ -5,9 +5,9 @@ use kit_lang::Span;
 use super::describe::SymbolKind;
 use super::{Index, Target};
 use crate::check::{attribute, attributes_of, method_names, method_of};
-use crate::hir::{DefKind, DefRef, Expr, Item, MemberId, TextSpan};
+use crate::hir::{DefKind, DefRef, Expr, FieldTy, Item, Lit, RecordTy, TextSpan, Ty};
 use crate::names::own;
-use crate::types::{FieldTy, Lit, RecordTy, Ty, base};
+use crate::types::base;
 
 /// A field that can be set or read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,8 @@ pub struct Field {
 }
 
 impl Field {
-    fn built_in(name: &str, ty: String) -> Self {
+    /// An optional field that no file declares.
+    pub fn built_in(name: &str, ty: String) -> Self {
         Self {
             name: name.to_owned(),
             ty,
@@ -61,52 +62,32 @@ impl Index {
         let built_in = |name: &str, ty: &Ty| Field::built_in(name, program.show(ty));
         match program.strip(ty) {
             Ty::Record(record) => self.all(record, Access::Read),
-            Ty::Config(def) | Ty::Ref(def) => match program.component(*def) {
-                Some(inside) => {
-                    let mut fields = self.all(program.schema(*def), Access::Read);
-                    if matches!(program.strip(ty), Ty::Ref(_)) {
-                        fields.extend(program.outputs(inside).map(|output| {
-                            let ty = self.type_of_def(output).unwrap_or(Ty::Error);
-                            Field {
-                                kind: SymbolKind::Output,
-                                declared: Some(program.def_span(output)),
-                                ..built_in(program.def_name(output), &ty)
-                            }
-                        }));
-                    }
-                    fields
+            Ty::Config(def) => self.all(program.schema(*def), Access::Given),
+            Ty::Ref(def) => {
+                let mut fields = self.all(program.schema(*def), Access::Read);
+                if let Some(inside) = program.component(*def) {
+                    fields.extend(program.outputs(inside).map(|output| {
+                        let ty = self.type_of_def(output).unwrap_or(Ty::Error);
+                        Field {
+                            kind: SymbolKind::Output,
+                            declared: Some(program.def_span(output)),
+                            ..built_in(program.def_name(output), &ty)
+                        }
+                    }));
                 }
-                None => {
-                    let live = matches!(program.strip(ty), Ty::Ref(_));
-                    let fields = self.all(program.schema(*def), Access::Read);
-                    fields
-                        .into_iter()
-                        .filter(|field| live || field.kind != SymbolKind::RuntimeField)
-                        .collect()
-                }
-            },
+                fields
+            }
             Ty::Group(def) => {
                 let mut fields = vec![
                     built_in("count", &Ty::Int),
                     built_in("members", &Ty::Members(*def)),
                     built_in("name", &Ty::Str),
                 ];
-                fields.extend(
-                    program
-                        .group_items(*def)
-                        .iter()
-                        .filter_map(|item| match item {
-                            Item::Member(member) => match member.id {
-                                MemberId::Name(name) => Some(Field {
-                                    kind: SymbolKind::Member,
-                                    declared: Some(program.span(def.module, member.span)),
-                                    ..built_in(program.names.text(name), &Ty::Member(*def))
-                                }),
-                                MemberId::Computed(_) => None,
-                            },
-                            _ => None,
-                        }),
-                );
+                fields.extend(program.named_members(*def).map(|(name, span)| Field {
+                    kind: SymbolKind::Member,
+                    declared: Some(span),
+                    ..built_in(program.names.text(name), &Ty::Member(*def))
+                }));
                 fields
             }
             Ty::Member(def) => {
@@ -267,16 +248,12 @@ impl Index {
             Ty::Script => "sh\"\"\"\"\"\"".to_owned(),
             Ty::List(_) => "[]".to_owned(),
             Ty::Opt(_) => "none".to_owned(),
-            Ty::Union(_) | Ty::Lit(_) => {
-                self.alternatives(ty).into_iter().next().unwrap_or_else(|| {
-                    match program.strip(ty) {
-                        Ty::Union(all) => all
-                            .first()
-                            .map_or_else(String::new, |first| self.example(first)),
-                        _ => String::new(),
-                    }
-                })
+            Ty::Union(_) | Ty::Lit(_) if let Some(first) = self.alternatives(ty).first() => {
+                first.clone()
             }
+            Ty::Union(all) => all
+                .first()
+                .map_or_else(String::new, |first| self.example(first)),
             // An existing resource, if there is one.
             Ty::Ref(def) => {
                 let found = program

@@ -7,7 +7,7 @@ use kit_lang::Span;
 
 use super::Index;
 use crate::eval::RecordedGroup;
-use crate::hir::{DefKind, DefRef};
+use crate::hir::DefRef;
 use crate::names::own;
 use crate::value::{Data, ResourceKind};
 
@@ -61,10 +61,7 @@ impl Index {
 
     fn group(&self, def: DefRef, recorded: &RecordedGroup) -> GroupDescription {
         let program = &self.program;
-        let role = match &program.def(def).kind {
-            DefKind::Group { role, .. } => role.map(|role| program.path_of(role)),
-            _ => None,
-        };
+        let role = program.group_role(def).map(|role| program.path_of(role));
         let members = recorded
             .members
             .iter()

@@ -32,13 +32,11 @@ impl Index {
             && let Some(file) = self.file_module(source)
         {
             let outside = self.names_of(file, true);
-            let seen = outside.into_iter().filter(|name| {
-                !matches!(
-                    name.kind,
-                    SymbolKind::Parameter | SymbolKind::Resource | SymbolKind::Group
-                )
-            });
-            all.extend(seen);
+            all.extend(
+                outside
+                    .into_iter()
+                    .filter(|name| !name.kind.is_of_cluster()),
+            );
         }
         all
     }

@@ -1,6 +1,7 @@
 //! Fields, members, rules and loops in a block.
 
-use kit_lang::ast;
+use kit_lang::ast::{self, FieldKey};
+use kit_lang::to_u32;
 
 use super::Resolver;
 use crate::diagnostics;
@@ -73,7 +74,7 @@ impl Resolver<'_> {
         if self.built.errors.touches(field) {
             return match key {
                 // Only the value has an error, so the rest of the block can be checked.
-                ast::FieldKey::Name(written) if field.has_sign() => {
+                FieldKey::Name(written) if field.has_sign() => {
                     let name = self.intern(&written);
                     Item::Field {
                         name,
@@ -85,7 +86,7 @@ impl Resolver<'_> {
             };
         }
         match key {
-            ast::FieldKey::Name(written) => {
+            FieldKey::Name(written) => {
                 let name = self.intern(&written);
                 if self.is_variable(name) {
                     self.built.variable_keys.push(Self::name_span(&written));
@@ -97,7 +98,7 @@ impl Resolver<'_> {
                     value,
                 }
             }
-            ast::FieldKey::String(key) => {
+            FieldKey::String(key) => {
                 let key = self.expr(&ast::Expr::String(key));
                 Item::Entry {
                     key,
@@ -110,11 +111,11 @@ impl Resolver<'_> {
     fn member(&mut self, member: &ast::Member) -> Item {
         let (id, span) = match member.id() {
             None => return Item::Error,
-            Some(ast::FieldKey::Name(written)) => (
+            Some(FieldKey::Name(written)) => (
                 MemberId::Name(self.intern(&written)),
                 Self::name_span(&written),
             ),
-            Some(ast::FieldKey::String(text)) => {
+            Some(FieldKey::String(text)) => {
                 let span = Self::text_span(&text);
                 let id = self.expr(&ast::Expr::String(text));
                 match &self.built.exprs[id.0 as usize] {
@@ -172,7 +173,7 @@ impl Resolver<'_> {
     ) -> Item {
         let span = Self::text_span(repeated);
         let iterated = self.value_of(repeated.iterable(), repeated);
-        let slot = u32::try_from(self.scope.len()).unwrap_or(u32::MAX);
+        let slot = to_u32(self.scope.len());
         let names: Vec<ast::Name> = repeated.names().collect();
         for name in names.iter().take(2) {
             self.enter(name);

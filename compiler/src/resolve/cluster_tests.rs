@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use kit_lang::ast;
+use kit_lang::ast::{self, TestItem};
 
 use super::Resolver;
 use crate::diagnostics;
@@ -22,18 +22,18 @@ impl Resolver<'_> {
         let mut fails_with = None;
         // A test has no order: its variables come first.
         for item in test.items() {
-            if let ast::TestItem::Let(declared) = item {
+            if let TestItem::Let(declared) = item {
                 lets.extend(self.test_let(&declared));
             }
         }
         for item in test.items() {
             match item {
-                ast::TestItem::Let(_) => {}
-                ast::TestItem::Require(require) => items.push(self.require(&require)),
-                ast::TestItem::For(repeated) => items.push(self.for_block(&repeated)),
-                ast::TestItem::If(conditional) => items.push(self.if_block(&conditional)),
-                ast::TestItem::Field(_) if self.built.errors.touches(test) => {}
-                ast::TestItem::Field(field) => self.test_field(&field, &mut fails_with),
+                TestItem::Let(_) => {}
+                TestItem::Require(require) => items.push(self.require(&require)),
+                TestItem::For(repeated) => items.push(self.for_block(&repeated)),
+                TestItem::If(conditional) => items.push(self.if_block(&conditional)),
+                TestItem::Field(_) if self.built.errors.touches(test) => {}
+                TestItem::Field(field) => self.test_field(&field, &mut fails_with),
             }
         }
         Some(TestDecl {

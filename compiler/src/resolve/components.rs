@@ -57,21 +57,28 @@ impl Outer<'_> {
         }
     }
 
+    /// Marks a module as used by one of its data sources.
     pub(super) fn mark_module_used(&self, module: u16) {
-        mark_module_used(self.by_name, self.used, module);
-    }
-}
-
-/// Marks a module as used by one of its data sources.
-pub(super) fn mark_module_used(by_name: &Bindings, used: &RefCell<Vec<bool>>, module: u16) {
-    for (index, binding) in by_name.values().enumerate() {
-        if matches!(binding, Binding::Module(Some(known), _) if *known == module) {
-            Resolver::mark_used(used, index);
+        for (index, binding) in self.by_name.values().enumerate() {
+            if binding.module() == Some(module) {
+                Resolver::mark_used(self.used, index);
+            }
         }
     }
 }
 
 impl Resolver<'_> {
+    /// The names of this module, as a component inside it sees them.
+    pub(super) fn own_names(&self) -> Outer<'_> {
+        Outer {
+            module: self.module,
+            name_spans: &self.name_spans,
+            kinds: &self.kinds,
+            by_name: &self.built.by_name,
+            used: &self.used,
+        }
+    }
+
     /// Resolves a component into a module of its own.
     pub(super) fn component(&mut self, component: &ast::Component) -> DefKind {
         let module = u16::try_from(self.program.modules.len()).unwrap_or(u16::MAX);

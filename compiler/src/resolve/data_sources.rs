@@ -1,8 +1,9 @@
 //! Data sources: their declarations, and paths such as `meta.aws.region`.
 
 use kit_lang::ast::{self, AstNode as _};
+use kit_lang::to_u32;
 
-use super::{Resolver, components};
+use super::Resolver;
 use crate::diagnostics;
 use crate::hir::{Binding, Expr, ExprId, MetaEntry, MetaKind, MetaPath, Target, TextSpan, Ty};
 use crate::names::DECLARED_BY_FILES;
@@ -136,13 +137,13 @@ impl Resolver<'_> {
             }
             return Expr::Error;
         };
-        components::mark_module_used(&self.built.by_name, &self.used, module);
+        self.own_names().mark_module_used(module);
         if let Some(outer) = &self.outer {
             outer.mark_module_used(module);
         }
         let mut target = MetaPath {
             module,
-            indexes: vec![u32::try_from(index).unwrap_or(u32::MAX)],
+            indexes: vec![to_u32(index)],
         };
         self.record(first, Target::Metadata(target.clone()));
         for (depth, written) in path.iter().enumerate().skip(1) {
@@ -163,9 +164,7 @@ impl Resolver<'_> {
                 });
                 return Expr::Error;
             };
-            target
-                .indexes
-                .push(u32::try_from(found).unwrap_or(u32::MAX));
+            target.indexes.push(to_u32(found));
             self.record(written, Target::Metadata(target.clone()));
         }
         if self.program.meta_signature(&target).is_some() {

@@ -1,7 +1,7 @@
 //! Declarations of a file.
 
 use kit_lang::SyntaxKind;
-use kit_lang::ast::{self, AstNode};
+use kit_lang::ast::{self, AstNode, Decl};
 
 use super::Resolver;
 use crate::diagnostics;
@@ -14,18 +14,18 @@ use crate::names::BUILT_IN_NAMES;
 /// order.
 impl Resolver<'_> {
     /// Declares the name of a declaration and returns its index among the definitions.
-    pub(super) fn declare(&mut self, declaration: &ast::Decl) -> Option<u32> {
+    pub(super) fn declare(&mut self, declaration: &Decl) -> Option<u32> {
         let kind = match declaration {
-            ast::Decl::Param(_) => DeclKind::Param,
-            ast::Decl::Let(_) => DeclKind::Let,
-            ast::Decl::Type(_) => DeclKind::Type,
-            ast::Decl::Fn(_) => DeclKind::Fn,
-            ast::Decl::Resource(_) => DeclKind::Resource,
-            ast::Decl::Group(_) => DeclKind::Group,
-            ast::Decl::ExternResource(_) => DeclKind::ResourceType,
-            ast::Decl::ExternRole(_) => DeclKind::Role,
-            ast::Decl::Component(_) => DeclKind::Component,
-            ast::Decl::Output(_) => DeclKind::Output,
+            Decl::Param(_) => DeclKind::Param,
+            Decl::Let(_) => DeclKind::Let,
+            Decl::Type(_) => DeclKind::Type,
+            Decl::Fn(_) => DeclKind::Fn,
+            Decl::Resource(_) => DeclKind::Resource,
+            Decl::Group(_) => DeclKind::Group,
+            Decl::ExternResource(_) => DeclKind::ResourceType,
+            Decl::ExternRole(_) => DeclKind::Role,
+            Decl::Component(_) => DeclKind::Component,
+            Decl::Output(_) => DeclKind::Output,
             _ => return None,
         };
         if self.outer.is_some() && !is_allowed_in_component(declaration) {
@@ -53,9 +53,9 @@ impl Resolver<'_> {
     }
 
     /// Resolves the body of a declaration.
-    pub(super) fn definition(&mut self, declaration: &ast::Decl) -> DefKind {
+    pub(super) fn definition(&mut self, declaration: &Decl) -> DefKind {
         match declaration {
-            ast::Decl::Param(param) => {
+            Decl::Param(param) => {
                 if self.built.errors.touches(param) {
                     let default = Some(self.error_expr(Self::text_span(param)));
                     return DefKind::Param {
@@ -73,11 +73,11 @@ impl Resolver<'_> {
                     refinement,
                 }
             }
-            ast::Decl::Let(declaration) => DefKind::Let {
+            Decl::Let(declaration) => DefKind::Let {
                 ty: self.declared_type(declaration.ty(), declaration),
                 value: self.value_of(declaration.value(), declaration),
             },
-            ast::Decl::Type(declaration) => {
+            Decl::Type(declaration) => {
                 if self.built.errors.touches(declaration) {
                     return DefKind::Type {
                         ty: Ty::Error,
@@ -88,21 +88,21 @@ impl Resolver<'_> {
                 let refinement = self.refinement(declaration.refinement());
                 DefKind::Type { ty, refinement }
             }
-            ast::Decl::Fn(function) => self.function(function),
-            ast::Decl::Resource(resource) => DefKind::Resource {
+            Decl::Fn(function) => self.function(function),
+            Decl::Resource(resource) => DefKind::Resource {
                 value: self.value_of(resource.value(), resource),
             },
-            ast::Decl::Group(group) => self.group(group),
-            ast::Decl::ExternResource(declaration) => {
+            Decl::Group(group) => self.group(group),
+            Decl::ExternResource(declaration) => {
                 let (schema, requires) = self.extern_body(declaration.items(), false);
                 DefKind::ExternResource { schema, requires }
             }
-            ast::Decl::ExternRole(declaration) => {
+            Decl::ExternRole(declaration) => {
                 let (schema, requires) = self.extern_body(declaration.items(), true);
                 DefKind::ExternRole { schema, requires }
             }
-            ast::Decl::Component(component) => self.component(component),
-            ast::Decl::Output(output) => DefKind::Output {
+            Decl::Component(component) => self.component(component),
+            Decl::Output(output) => DefKind::Output {
                 ty: self.declared_type(output.ty(), output),
                 value: self.value_of(output.value(), output),
             },
@@ -117,12 +117,12 @@ impl Resolver<'_> {
     }
 
     /// Resolves a declaration without a name in the namespace of the file.
-    pub(super) fn unnamed_declaration(&mut self, declaration: &ast::Decl) {
+    pub(super) fn unnamed_declaration(&mut self, declaration: &Decl) {
         if self.outer.is_some() && !is_allowed_in_component(declaration) {
             return;
         }
         match declaration {
-            ast::Decl::Cluster(cluster) => {
+            Decl::Cluster(cluster) => {
                 let mut items = self.block(cluster.block());
                 if self.built.errors.touches(cluster) {
                     items.push(Item::Error);
@@ -130,19 +130,19 @@ impl Resolver<'_> {
                 let keyword = TextSpan::at(Self::text_span(cluster).start, "cluster".len());
                 self.built.clusters.push(Cluster { keyword, items });
             }
-            ast::Decl::For(repeated) => {
+            Decl::For(repeated) => {
                 let item = self.for_block(repeated);
                 self.built.requires.push(item);
             }
-            ast::Decl::If(conditional) => {
+            Decl::If(conditional) => {
                 let item = self.if_block(conditional);
                 self.built.requires.push(item);
             }
-            ast::Decl::Require(require) => {
+            Decl::Require(require) => {
                 let item = self.require(require);
                 self.built.requires.push(item);
             }
-            ast::Decl::Test(test) => {
+            Decl::Test(test) => {
                 let test = self.test(test);
                 self.built.tests.extend(test);
             }
@@ -154,19 +154,19 @@ impl Resolver<'_> {
 
     /// Reports a declaration that is not allowed in a component, in a module, or outside of the
     /// standard library.
-    pub(super) fn check_allowed_here(&mut self, declaration: &ast::Decl) {
+    pub(super) fn check_allowed_here(&mut self, declaration: &Decl) {
         let (keyword, is_allowed_in_module) = match declaration {
-            ast::Decl::ExternResource(_) => ("extern resource", self.built.is_std),
-            ast::Decl::ExternRole(_) => ("extern role", self.built.is_std),
-            ast::Decl::Param(_) => ("param", false),
-            ast::Decl::Cluster(_) => ("cluster", false),
-            ast::Decl::Output(_) => ("output", false),
-            ast::Decl::Metadata(_) => ("metadata", false),
-            ast::Decl::Resource(_) => ("resource", false),
-            ast::Decl::Group(_) => ("group", false),
-            ast::Decl::Component(_) => ("component", true),
-            ast::Decl::Use(_) => ("use", true),
-            ast::Decl::Test(_) => ("test", true),
+            Decl::ExternResource(_) => ("extern resource", self.built.is_std),
+            Decl::ExternRole(_) => ("extern role", self.built.is_std),
+            Decl::Param(_) => ("param", false),
+            Decl::Cluster(_) => ("cluster", false),
+            Decl::Output(_) => ("output", false),
+            Decl::Metadata(_) => ("metadata", false),
+            Decl::Resource(_) => ("resource", false),
+            Decl::Group(_) => ("group", false),
+            Decl::Component(_) => ("component", true),
+            Decl::Use(_) => ("use", true),
+            Decl::Test(_) => ("test", true),
             _ => return,
         };
         let span = self.span(TextSpan::at(
@@ -288,15 +288,15 @@ impl Resolver<'_> {
     }
 }
 
-fn is_allowed_in_component(declaration: &ast::Decl) -> bool {
+fn is_allowed_in_component(declaration: &Decl) -> bool {
     !matches!(
         declaration,
-        ast::Decl::Cluster(_)
-            | ast::Decl::Component(_)
-            | ast::Decl::Use(_)
-            | ast::Decl::Metadata(_)
-            | ast::Decl::ExternResource(_)
-            | ast::Decl::ExternRole(_)
-            | ast::Decl::Test(_)
+        Decl::Cluster(_)
+            | Decl::Component(_)
+            | Decl::Use(_)
+            | Decl::Metadata(_)
+            | Decl::ExternResource(_)
+            | Decl::ExternRole(_)
+            | Decl::Test(_)
     )
 }

@@ -1,6 +1,7 @@
 //! Expressions.
 
-use kit_lang::ast;
+use kit_lang::ast::{self, LiteralValue, PatternAlternative};
+use kit_lang::to_u32;
 
 use super::{Found, Resolver, types};
 use crate::diagnostics;
@@ -104,11 +105,11 @@ impl Resolver<'_> {
             .flat_map(|pattern| pattern.alternatives())
         {
             match alternative {
-                ast::PatternAlternative::Value(value) => {
+                PatternAlternative::Value(value) => {
                     patterns.push(Pattern::Value(self.expr(&value)))
                 }
-                ast::PatternAlternative::Rest(name) if name.text() == "_" => is_rest = true,
-                ast::PatternAlternative::Rest(name) => {
+                PatternAlternative::Rest(name) if name.text() == "_" => is_rest = true,
+                PatternAlternative::Rest(name) => {
                     let span = Self::name_span(&name);
                     patterns.push(match types::scalar(name.text()) {
                         Some(ty) => Pattern::Type(ty, span),
@@ -133,17 +134,17 @@ impl Resolver<'_> {
         }
     }
 
-    fn literal(&mut self, value: ast::LiteralValue, span: TextSpan) -> Expr {
+    fn literal(&mut self, value: LiteralValue, span: TextSpan) -> Expr {
         let quantity = |quantity: u64, make: fn(i64) -> Expr| i64::try_from(quantity).map(make);
         let expr = match value {
-            ast::LiteralValue::None => Ok(Expr::None),
-            ast::LiteralValue::Bool(value) => Ok(Expr::Bool(value)),
-            ast::LiteralValue::Int(number) => Ok(Expr::Int(number)),
-            ast::LiteralValue::Ip(ip) => Ok(Expr::Ip(ip)),
-            ast::LiteralValue::Cidr(cidr) => Ok(Expr::Cidr(cidr)),
-            ast::LiteralValue::Bytes(bytes) => quantity(bytes, Expr::Bytes),
-            ast::LiteralValue::DurationMs(duration_ms) => quantity(duration_ms, Expr::Duration),
-            ast::LiteralValue::Percent(percent) => Ok(Expr::Percent(i64::from(percent))),
+            LiteralValue::None => Ok(Expr::None),
+            LiteralValue::Bool(value) => Ok(Expr::Bool(value)),
+            LiteralValue::Int(number) => Ok(Expr::Int(number)),
+            LiteralValue::Ip(ip) => Ok(Expr::Ip(ip)),
+            LiteralValue::Cidr(cidr) => Ok(Expr::Cidr(cidr)),
+            LiteralValue::Bytes(bytes) => quantity(bytes, Expr::Bytes),
+            LiteralValue::DurationMs(duration_ms) => quantity(duration_ms, Expr::Duration),
+            LiteralValue::Percent(percent) => Ok(Expr::Percent(i64::from(percent))),
         };
         expr.unwrap_or_else(|_| {
             self.error(span, diagnostics::overflow);
@@ -165,7 +166,7 @@ impl Resolver<'_> {
                     span: declared,
                 },
             );
-            return Expr::Local(u32::try_from(slot).unwrap_or(u32::MAX));
+            return Expr::Local(to_u32(slot));
         }
         let found = self.find_definition(written, name, "a value");
         found.map_or(Expr::Error, |(def, kind)| {

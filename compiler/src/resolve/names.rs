@@ -37,14 +37,9 @@ impl Resolver<'_> {
 
     /// The target of a name of the top level, which is marked as used.
     pub(super) fn find(&self, name: Name) -> Option<Found> {
-        let Some((index, _, binding)) = self.built.by_name.get_full(&name) else {
-            return self.outer.as_ref().and_then(|outer| outer.find(name));
-        };
-        Self::mark_used(&self.used, index);
-        Some(match binding {
-            Binding::Def(index) => Found::Def(self.def_ref(*index), self.kinds[*index as usize]),
-            Binding::Module(module, _) => Found::Module(*module),
-        })
+        self.own_names()
+            .find(name)
+            .or_else(|| self.outer?.find(name))
     }
 
     pub(super) fn def_ref(&self, index: u32) -> DefRef {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use kit_lang::ast;
+use kit_lang::ast::{self, ExternItem, LiteralTypeValue};
+use kit_lang::to_u32;
 
 use super::{Resolver, TextSpan};
 use crate::diagnostics;
@@ -25,7 +26,7 @@ impl Resolver<'_> {
                     Self::text_span(optional),
                     "a type can be optional only once",
                 ),
-                inner => Ty::Opt(Rc::new(inner)),
+                inner => Ty::optional(inner),
             },
             ast::Type::Union(union) => {
                 let mut alternatives = Vec::new();
@@ -57,18 +58,18 @@ impl Resolver<'_> {
                 {
                     self.field_decl(&field, &mut fields, Vec::new());
                 }
-                Ty::Record(Rc::new(RecordTy { fields }))
+                Ty::record(fields)
             }
             ast::Type::Literal(literal) => match literal.value() {
-                Some(ast::LiteralTypeValue::String(text)) if let Some(text) = text.plain_text() => {
+                Some(LiteralTypeValue::String(text)) if let Some(text) = text.plain_text() => {
                     Ty::Lit(Lit::Str(text.into()))
                 }
-                Some(ast::LiteralTypeValue::Literal(value))
+                Some(LiteralTypeValue::Literal(value))
                     if let Some(ast::LiteralValue::Int(number)) = value.value() =>
                 {
                     Ty::Lit(Lit::Int(number))
                 }
-                Some(ast::LiteralTypeValue::Literal(value)) if value.value().is_none() => Ty::Error,
+                Some(LiteralTypeValue::Literal(value)) if value.value().is_none() => Ty::Error,
                 None => Ty::Error,
                 Some(_) => self.invalid_type(
                     Self::text_span(literal),
@@ -103,7 +104,7 @@ impl Resolver<'_> {
             };
             return match (text, self.read_type(&argument)) {
                 (_, Ty::Error) => Ty::Error,
-                ("list", inner) => Ty::List(Rc::new(inner)),
+                ("list", inner) => Ty::list(inner),
                 ("map", inner) => Ty::Map(Rc::new(inner)),
                 ("secret", inner)
                     if inner.is_scalar() || matches!(inner, Ty::Alias(_) | Ty::Union(_)) =>
@@ -212,7 +213,7 @@ impl Resolver<'_> {
     /// and those of a role also [`ROLE_VARIABLES`].
     pub(super) fn extern_body(
         &mut self,
-        items: impl Iterator<Item = ast::ExternItem>,
+        items: impl Iterator<Item = ExternItem>,
         is_role: bool,
     ) -> (RecordTy, Vec<Item>) {
         let mut fields = Vec::new();
@@ -224,19 +225,17 @@ impl Resolver<'_> {
             .collect();
         for item in items {
             match item {
-                ast::ExternItem::Field(field) => {
-                    self.field_decl(&field, &mut fields, scope.clone())
-                }
+                ExternItem::Field(field) => self.field_decl(&field, &mut fields, scope.clone()),
                 other => others.push(other),
             }
         }
         scope.extend(fields.iter().map(|field| (field.name, field.span)));
         self.scope = scope;
         let requires = others.into_iter().filter_map(|item| match item {
-            ast::ExternItem::Require(require) => Some(self.require(&require)),
-            ast::ExternItem::For(repeated) => Some(self.for_block(&repeated)),
-            ast::ExternItem::If(conditional) => Some(self.if_block(&conditional)),
-            ast::ExternItem::Field(_) => None,
+            ExternItem::Require(require) => Some(self.require(&require)),
+            ExternItem::For(repeated) => Some(self.for_block(&repeated)),
+            ExternItem::If(conditional) => Some(self.if_block(&conditional)),
+            ExternItem::Field(_) => None,
         });
         let requires = requires.collect();
         self.scope.clear();
@@ -264,7 +263,7 @@ const MAX_ALIAS_DEPTH: u32 = 32;
 /// Reports named types that contain themselves, are too large, or are not allowed where they are
 /// used. Their uses have the error type.
 pub(super) fn check_aliases(program: &mut Program, report: &mut Report, module: u16) {
-    let count = u32::try_from(program.module(module).defs.len()).unwrap_or(u32::MAX);
+    let count = to_u32(program.module(module).defs.len());
     let mut search = AliasSearch {
         program,
         module,

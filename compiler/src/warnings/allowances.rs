@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use kit_lang::{Diagnostic, NodeOrToken, Parse, Span, SyntaxKind, SyntaxToken, TextRange};
+use kit_lang::{Diagnostic, NodeOrToken, Parse, Span, SyntaxKind, SyntaxToken, TextRange, to_u32};
 
 use super::{WARNINGS, warn};
 use crate::codes;
@@ -48,7 +48,7 @@ fn in_comment(text: &str, token: &SyntaxToken) -> Vec<Allowance> {
             break;
         }
         // The word is a slice of the comment.
-        let at = start + offset(word.as_ptr() as usize - comment.as_ptr() as usize);
+        let at = start + to_u32(word.as_ptr() as usize - comment.as_ptr() as usize);
         let span = TextSpan::at(at, word.len());
         let code = (Rc::from(word.trim_end()), span);
         all.push(Allowance {
@@ -80,15 +80,15 @@ fn allowed_text(text: &str, comment: &SyntaxToken) -> TextSpan {
             let end =
                 largest_node(comment, false, first).map_or(end, |node| end.max(node.end().into()));
             return TextSpan {
-                start: offset(start),
-                end: offset(end),
+                start: to_u32(start),
+                end: to_u32(end),
             };
         }
         let start =
             largest_node(comment, true, at).map_or(start, |node| start.min(node.start().into()));
         return TextSpan {
-            start: offset(start),
-            end: offset(end),
+            start: to_u32(start),
+            end: to_u32(end),
         };
     }
 }
@@ -113,10 +113,6 @@ fn largest_node(comment: &SyntaxToken, before: bool, first: usize) -> Option<Tex
         .take_while(is_same)
         .last()
         .map(|node| node.text_range())
-}
-
-fn offset(at: usize) -> u32 {
-    u32::try_from(at).unwrap_or(u32::MAX)
 }
 
 /// Removes the allowed warnings. Returns the comments that allow nothing.

@@ -10,9 +10,7 @@ pub(super) fn find(program: &Program, module: &Module, text: &str, report: &mut 
     for (name, span) in &module.only_text {
         let span = span.in_source(module.source);
         let name = program.names.text(*name);
-        let written = text
-            .get(span.start as usize..span.end as usize)
-            .unwrap_or_default();
+        let written = text.get(span.bytes()).unwrap_or_default();
         let rest = text.get(span.end as usize..).unwrap_or_default();
         let field = rest
             .strip_prefix('.')

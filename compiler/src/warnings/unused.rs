@@ -68,10 +68,5 @@ fn whole_line(text: &str, path: Span) -> Option<Span> {
     if !line.starts_with("use ") || line.contains('#') {
         return None;
     }
-    let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-    Some(Span {
-        start: offset(start),
-        end: offset(end),
-        ..path
-    })
+    Some(Span::from_bytes(path.source, start..end))
 }

@@ -7,16 +7,15 @@ mod groups;
 use std::collections::BTreeMap;
 
 use kit_lang::ast::{self, AstNode as _};
-use kit_lang::{Diagnostic, Edit, Severity, SyntaxKind};
+use kit_lang::{Diagnostic, Edit, Severity, SyntaxKind, to_u32};
 use lsp_types::{
     CodeAction, CodeActionKind, CodeActionOptions, CodeActionOrCommand, CodeActionParams, TextEdit,
     Url, WorkspaceEdit,
 };
 
 use crate::diagnostics::to_lsp;
-use crate::server::RequestError;
+use crate::server::Reply;
 use crate::state::State;
-use crate::text::to_u32;
 use crate::view::View;
 
 /// Applies every fix that `kitc check --fix` applies.
@@ -66,7 +65,7 @@ fn in_document(
 pub(crate) fn actions(
     state: &mut State,
     params: CodeActionParams,
-) -> Result<Option<Vec<CodeActionOrCommand>>, RequestError> {
+) -> Reply<Vec<CodeActionOrCommand>> {
     let view = View::new(state, &params.text_document.uri)?;
     let (start, end) = view.bytes(params.range);
     let mut all = Vec::new();
@@ -126,10 +125,9 @@ fn edits<'e>(
         // Skip the whole fix if one of its files cannot be opened: a partial edit would leave the
         // code broken.
         let location = view.location(edit.span)?;
-        all.entry(location.uri).or_default().push(TextEdit {
-            range: location.range,
-            new_text: edit.replacement.clone(),
-        });
+        all.entry(location.uri)
+            .or_default()
+            .push(TextEdit::new(location.range, edit.replacement.clone()));
     }
     Some(all)
 }

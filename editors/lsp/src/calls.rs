@@ -10,7 +10,7 @@ use lsp_types::{
 
 use crate::labels;
 use crate::program::Program;
-use crate::server::RequestError;
+use crate::server::Reply;
 use crate::state::State;
 use crate::view::View;
 use crate::workspace::{DeclarationSite, programs, references_to};
@@ -22,7 +22,7 @@ pub(crate) fn prepare(view: &View, offset: u32) -> Option<Vec<CallHierarchyItem>
 pub(crate) fn incoming(
     state: &mut State,
     params: CallHierarchyIncomingCallsParams,
-) -> Result<Option<Vec<CallHierarchyIncomingCall>>, RequestError> {
+) -> Reply<Vec<CallHierarchyIncomingCall>> {
     let view = View::new(state, &params.item.uri)?;
     let offset = view.offset(params.item.selection_range.start);
     let Some(place) = DeclarationSite::at(&view, offset) else {

@@ -12,7 +12,7 @@ use lsp_types::{
 
 use crate::labels;
 use crate::patched::{patched, word};
-use crate::server::RequestError;
+use crate::server::Reply;
 use crate::state::State;
 use crate::view::View;
 use context::{Context, Wanted};
@@ -32,10 +32,7 @@ enum Rank {
     Keyword = 3,
 }
 
-pub(crate) fn complete(
-    state: &mut State,
-    params: CompletionParams,
-) -> Result<Option<CompletionResponse>, RequestError> {
+pub(crate) fn complete(state: &mut State, params: CompletionParams) -> Reply<CompletionResponse> {
     let (view, offset) = View::at(state, &params.text_document_position)?;
     if let Some(found) = context::in_text(&view, offset) {
         return Ok(found.map(|(range, texts)| {
@@ -133,7 +130,7 @@ impl List<'_> {
                     !matches!(name.kind, SymbolKind::Type | SymbolKind::Role)
                         && (context.variables.is_empty()
                             || !context.in_function
-                            || !is_of_cluster(name.kind))
+                            || !name.kind.is_of_cluster())
                 });
                 self.names(values.collect(), Rank::Possible);
                 self.add("meta", CompletionItemKind::KEYWORD, Rank::Keyword);
@@ -262,14 +259,6 @@ impl List<'_> {
         item.insert_text_format = Some(InsertTextFormat::SNIPPET);
         item.text_edit = Some(self.edit(snippet));
     }
-}
-
-/// Returns true for declarations that are not visible inside a function.
-fn is_of_cluster(kind: SymbolKind) -> bool {
-    matches!(
-        kind,
-        SymbolKind::Parameter | SymbolKind::Resource | SymbolKind::Group
-    )
 }
 
 fn markdown(text: String) -> Documentation {

@@ -1,9 +1,8 @@
 //! Folding ranges and selection ranges.
 
-use kit_lang::{SyntaxKind, SyntaxNode, SyntaxToken, TextRange};
+use kit_lang::{SyntaxKind, SyntaxNode, SyntaxToken, TextRange, to_u32};
 use lsp_types::{FoldingRange, FoldingRangeKind, Position, SelectionRange};
 
-use crate::text::to_u32;
 use crate::view::View;
 
 pub(crate) fn folding(view: &View) -> Option<Vec<FoldingRange>> {

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
+use kit_lang::to_u32;
 use lsp_types::{Position, TextEdit};
 
-use crate::text::to_u32;
 use crate::view::View;
 
 pub(crate) fn whole(view: &View) -> Option<Vec<TextEdit>> {

@@ -1,7 +1,7 @@
 //! Inlay hints: inferred types, computed values and machine counts.
 
 use kit_compiler::{Known, SymbolKind};
-use kit_lang::ast::{self, AstNode as _, Decl, Item};
+use kit_lang::ast::{self, AstNode as _, Decl, Expr, Item};
 use kit_lang::{SyntaxNode, TextRange};
 use lsp_types::{InlayHint, InlayHintKind, InlayHintLabel, Position, Range};
 
@@ -51,7 +51,7 @@ fn declaration(view: &View, decl: &Decl, visible: TextRange, all: &mut Vec<Inlay
             all.extend(block_values(view, group.block(), visible));
         }
         Decl::Resource(one) => {
-            if let Some(ast::Expr::Construct(value)) = one.value() {
+            if let Some(Expr::Construct(value)) = one.value() {
                 all.extend(block_values(view, value.block(), visible));
             }
         }
@@ -69,10 +69,8 @@ fn block_values(view: &View, block: Option<ast::Block>, visible: TextRange) -> V
     {
         match item {
             Item::Field(field) => match field.value() {
-                Some(ast::Expr::Record(value)) => {
-                    all.extend(block_values(view, value.block(), visible))
-                }
-                Some(ast::Expr::Construct(value)) => {
+                Some(Expr::Record(value)) => all.extend(block_values(view, value.block(), visible)),
+                Some(Expr::Construct(value)) => {
                     all.extend(block_values(view, value.block(), visible))
                 }
                 Some(value) => all.extend(computed_value(view, &value)),
@@ -95,44 +93,37 @@ fn type_of(view: &View, decl: &Decl) -> Option<InlayHint> {
     if named.kind != SymbolKind::Constant {
         return None;
     }
-    let ty = named
-        .ty
-        .filter(|ty| ty != "?" && ty.chars().count() <= MAX_LENGTH)?;
+    let ty = named.ty?;
     // The type is obvious: `let node = aws.Machine { … }`.
-    let is_said =
-        matches!(decl, Decl::Let(one) if matches!(one.value(), Some(ast::Expr::Construct(_))));
-    (!is_said).then(|| {
-        hint(
-            view.position(name.span(view.source()).end),
-            format!(": {ty}"),
-            InlayHintKind::TYPE,
-        )
-    })
+    let is_said = matches!(decl, Decl::Let(one) if matches!(one.value(), Some(Expr::Construct(_))));
+    if is_said {
+        return None;
+    }
+    type_hint(view.position(name.span(view.source()).end), &ty)
+}
+
+/// The hint for a type, unless the type is unknown or too long.
+fn type_hint(position: Position, ty: &str) -> Option<InlayHint> {
+    (ty != "?" && ty.chars().count() <= MAX_LENGTH)
+        .then(|| hint(position, format!(": {ty}"), InlayHintKind::TYPE))
 }
 
 /// The inferred result type of a function without one.
 fn result(view: &View, function: &ast::Fn) -> Option<InlayHint> {
     let index = view.index()?;
     let found = view.use_of(&function.name()?)?;
-    let ty = index
-        .signature(&found.symbol)?
-        .result
-        .filter(|ty| ty != "?" && ty.chars().count() <= MAX_LENGTH)?;
+    let ty = index.signature(&found.symbol)?.result?;
     let params = function
         .syntax()
         .children()
         .find(|node| node.kind() == kit_lang::SyntaxKind::FN_PARAMS)?;
-    Some(hint(
-        view.end_of(&params),
-        format!(": {ty}"),
-        InlayHintKind::TYPE,
-    ))
+    type_hint(view.end_of(&params), &ty)
 }
 
 /// The value of an expression, if it is a single value such as an IP or a count.
-fn computed_value(view: &View, value: &ast::Expr) -> Option<InlayHint> {
+fn computed_value(view: &View, value: &Expr) -> Option<InlayHint> {
     let seen = view.index()?.seen_at(view.span_of(value.syntax()))?;
-    if seen.is_literal || matches!(value, ast::Expr::String(_) | ast::Expr::Literal(_)) {
+    if seen.is_literal || matches!(value, Expr::String(_) | Expr::Literal(_)) {
         return None;
     }
     let Known::Values(values) = seen.known else {

@@ -1,6 +1,7 @@
 //! Hover information.
 
 use kit_compiler::{Known, SymbolKind, Use};
+use kit_lang::Span;
 use lsp_types::{Hover, HoverContents, MarkupContent, MarkupKind};
 
 use crate::labels;
@@ -69,7 +70,7 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
     if let Some(declared) = named.declared {
         parts.extend(documentation_at(view, declared));
     }
-    Some(shown(view, name.span.start, name.span.end, &parts))
+    Some(shown(view, name.span, &parts))
 }
 
 /// The role of a group and its machine count.
@@ -116,11 +117,11 @@ fn of_value(view: &View, offset: u32) -> Option<Hover> {
     if !seen.is_literal && seen.known != Known::Nothing {
         parts.push(labels::known(&seen.known, |span| place(view, span)));
     }
-    Some(shown(view, seen.span.start, seen.span.end, &parts))
+    Some(shown(view, seen.span, &parts))
 }
 
 /// A position as text: the line, and the file if it is not the current one.
-fn place(view: &View, span: kit_lang::Span) -> String {
+fn place(view: &View, span: Span) -> String {
     let span = view.program.original_span(span);
     let line = view.program.range(span).start.line + 1;
     match view.program.sources.get(span.source) {
@@ -130,7 +131,7 @@ fn place(view: &View, span: kit_lang::Span) -> String {
 }
 
 /// The documentation of a declaration in any file.
-pub(crate) fn documentation_at(view: &View, declared: kit_lang::Span) -> Option<String> {
+pub(crate) fn documentation_at(view: &View, declared: Span) -> Option<String> {
     let declared = view.program.original_span(declared);
     if declared.source == view.source() {
         return documentation(&view.root(), declared.start);
@@ -138,12 +139,12 @@ pub(crate) fn documentation_at(view: &View, declared: kit_lang::Span) -> Option<
     documentation(&view.program.tree(declared.source)?, declared.start)
 }
 
-fn shown(view: &View, start: u32, end: u32, parts: &[String]) -> Hover {
+fn shown(view: &View, span: Span, parts: &[String]) -> Hover {
     Hover {
         contents: HoverContents::Markup(MarkupContent {
             kind: MarkupKind::Markdown,
             value: parts.join("\n\n"),
         }),
-        range: Some(view.range(start, end)),
+        range: Some(view.range(span.start, span.end)),
     }
 }

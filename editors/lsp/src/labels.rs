@@ -85,10 +85,9 @@ pub(crate) fn known(known: &Known, place: impl Fn(Span) -> String) -> String {
                 .collect();
             format!("**known**, per iteration: {}", all.join(", "))
         }
-        Known::Unknown(what, Some(since)) => {
+        Known::Unknown(what, since) => {
             format!("**not yet known**: depends on {what} ({})", place(*since))
         }
-        Known::Unknown(what, None) => format!("**not yet known**: depends on {what}"),
         Known::RuntimeValue(what) => format!("**known only at run time**: {what}"),
     }
 }

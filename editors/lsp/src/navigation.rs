@@ -4,7 +4,7 @@ use lsp_types::{
     DocumentHighlight, DocumentHighlightKind, GotoDefinitionResponse, Location, ReferenceParams,
 };
 
-use crate::server::RequestError;
+use crate::server::Reply;
 use crate::state::State;
 use crate::view::View;
 use crate::workspace::{DeclarationSite, references_to};
@@ -19,10 +19,7 @@ pub(crate) fn type_definition(view: &View, offset: u32) -> Option<GotoDefinition
     view.location(declared).map(GotoDefinitionResponse::Scalar)
 }
 
-pub(crate) fn references(
-    state: &mut State,
-    params: ReferenceParams,
-) -> Result<Option<Vec<Location>>, RequestError> {
+pub(crate) fn references(state: &mut State, params: ReferenceParams) -> Reply<Vec<Location>> {
     let (view, offset) = View::at(state, &params.text_document_position)?;
     let Some(place) = DeclarationSite::at(&view, offset) else {
         return Ok(None);

@@ -1,9 +1,10 @@
 //! Completion in unfinished code: analyses the document with a placeholder name at the cursor, so
 //! that the syntax tree is complete there.
 
+use kit_lang::to_u32;
+
 use crate::documents::Document;
 use crate::state::State;
-use crate::text::to_u32;
 use crate::view::View;
 
 /// Placeholder for a value name. Must not occur in real files.

@@ -11,7 +11,7 @@ use lsp_server::ErrorCode;
 use lsp_types::{PrepareRenameResponse, RenameParams, TextEdit, Url, WorkspaceEdit};
 
 use crate::program::Program;
-use crate::server::RequestError;
+use crate::server::{Reply, RequestError};
 use crate::state::State;
 use crate::view::View;
 use crate::workspace::{DeclarationSite, programs, references_to};
@@ -19,10 +19,7 @@ use crate::workspace::{DeclarationSite, programs, references_to};
 /// Maximum number of files listed in a message.
 const MAX_NAMED: usize = 5;
 
-pub(crate) fn prepare(
-    view: &View,
-    offset: u32,
-) -> Result<Option<PrepareRenameResponse>, RequestError> {
+pub(crate) fn prepare(view: &View, offset: u32) -> Reply<PrepareRenameResponse> {
     let Some(name) = view.use_at(offset) else {
         return Ok(None);
     };
@@ -41,10 +38,7 @@ pub(crate) fn prepare(
     }))
 }
 
-pub(crate) fn rename(
-    state: &mut State,
-    params: RenameParams,
-) -> Result<Option<WorkspaceEdit>, RequestError> {
+pub(crate) fn rename(state: &mut State, params: RenameParams) -> Reply<WorkspaceEdit> {
     let (view, offset) = View::at(state, &params.text_document_position)?;
     let kind = renameable_kind(&view, offset)?;
     let new = params.new_name;
@@ -76,10 +70,7 @@ pub(crate) fn rename(
         state.notices.extend(skipped_notice(old, unchanged));
     }
     for found in references_to(state, &view, &place) {
-        let mut edit = TextEdit {
-            range: found.location.range,
-            new_text: new.clone(),
-        };
+        let mut edit = TextEdit::new(found.location.range, new.clone());
         let (start, end) = found.bytes;
         let written = view.slice(start, end);
         let here = Some(&found.location.uri) == view.program.url();
@@ -89,10 +80,7 @@ pub(crate) fn rename(
                 continue;
             }
             // Keep the path and add an alias.
-            edit = TextEdit {
-                range: view.range(end, end),
-                new_text: format!(" as {new}"),
-            };
+            edit = TextEdit::new(view.range(end, end), format!(" as {new}"));
         } else if here && written.starts_with('"') {
             edit.new_text = format!("{new:?}");
         }

@@ -68,6 +68,9 @@ pub(crate) struct RequestError {
     pub(crate) message: String,
 }
 
+/// The result of a request that may have no answer.
+pub(crate) type Reply<T> = Result<Option<T>, RequestError>;
+
 impl RequestError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {

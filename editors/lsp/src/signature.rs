@@ -8,15 +8,12 @@ use lsp_types::{
 
 use crate::labels;
 use crate::patched::patched;
-use crate::server::RequestError;
+use crate::server::Reply;
 use crate::state::State;
 use crate::text::Encoding;
 use crate::view::View;
 
-pub(crate) fn help(
-    state: &mut State,
-    params: SignatureHelpParams,
-) -> Result<Option<SignatureHelp>, RequestError> {
+pub(crate) fn help(state: &mut State, params: SignatureHelpParams) -> Reply<SignatureHelp> {
     let (view, offset) = View::at(state, &params.text_document_position_params)?;
     // An unfinished call may lack its closing parenthesis or last argument.
     Ok(of(&view, offset).or_else(|| {

@@ -265,9 +265,7 @@ impl State {
 
     /// The canonical path of a file URL, also for a file that is not yet saved.
     pub(crate) fn path_of(&self, url: &Url) -> Option<PathBuf> {
-        let path = (url.scheme() == "file")
-            .then(|| url.to_file_path().ok())
-            .flatten()?;
+        let path = url.to_file_path().ok().filter(|_| url.scheme() == "file")?;
         let unsaved = || {
             let directory = Disk.identity(path.parent()?).ok()?;
             Some(directory.join(path.file_name()?))

@@ -1,12 +1,8 @@
 //! Conversion between byte offsets and LSP positions (zero-based line, column in UTF-8 or UTF-16
 //! units).
 
+use kit_lang::to_u32;
 use lsp_types::{Position, PositionEncodingKind, Range};
-
-/// Converts an offset or a length to the 32 bits of spans and of the protocol.
-pub(crate) fn to_u32(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
-}
 
 /// Unit of columns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kit_compiler::SymbolKind;
-use kit_lang::{SyntaxKind, SyntaxToken};
+use kit_lang::{SyntaxKind, SyntaxToken, to_u32};
 use lsp_types::{
     Range, SemanticToken, SemanticTokenModifier, SemanticTokenType, SemanticTokens,
     SemanticTokensLegend, TextDocumentIdentifier,
@@ -11,7 +11,6 @@ use lsp_types::{
 
 use crate::server::RequestError;
 use crate::state::State;
-use crate::text::to_u32;
 use crate::view::View;
 
 /// Token types. The index in this array is the number used in the protocol.

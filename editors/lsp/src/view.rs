@@ -161,8 +161,7 @@ pub(crate) fn token_at(root: &SyntaxNode, offset: u32) -> Option<SyntaxToken> {
     };
     match (tokens.clone().left_biased(), tokens.right_biased()) {
         (Some(left), Some(right)) if is_word(&left) && !is_word(&right) => Some(left),
-        (_, Some(right)) => Some(right),
-        (left, None) => left,
+        (left, right) => right.or(left),
     }
 }
 

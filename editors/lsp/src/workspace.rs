@@ -30,13 +30,13 @@ pub(crate) struct DeclarationSite {
 
 impl DeclarationSite {
     /// The declaration of the name at an offset; `None` if it is in no file.
-    pub(crate) fn at(view: &View, offset: u32) -> Option<DeclarationSite> {
+    pub(crate) fn at(view: &View, offset: u32) -> Option<Self> {
         let index = view.index()?;
         let name = view.use_at(offset)?;
         let only_here = index.kind(&name.symbol).0 == kit_compiler::SymbolKind::Module;
         let declared = view.program.declared(&name.symbol)?;
         let url = view.program.urls.get(&declared.source)?.clone();
-        Some(DeclarationSite {
+        Some(Self {
             url,
             start: declared.start,
             only_here,

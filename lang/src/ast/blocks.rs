@@ -67,19 +67,19 @@ impl AstNode for Element {
         matches!(kind, SyntaxKind::FOR | SyntaxKind::IF) || Expr::can_cast(kind)
     }
 
-    fn cast(node: SyntaxNode) -> Option<Element> {
+    fn cast(node: SyntaxNode) -> Option<Self> {
         match node.kind() {
-            SyntaxKind::FOR => For::cast(node).map(Element::For),
-            SyntaxKind::IF => If::cast(node).map(Element::If),
-            _ => Expr::cast(node).map(Element::Expr),
+            SyntaxKind::FOR => For::cast(node).map(Self::For),
+            SyntaxKind::IF => If::cast(node).map(Self::If),
+            _ => Expr::cast(node).map(Self::Expr),
         }
     }
 
     fn syntax(&self) -> &SyntaxNode {
         match self {
-            Element::Expr(node) => node.syntax(),
-            Element::For(node) => node.syntax(),
-            Element::If(node) => node.syntax(),
+            Self::Expr(node) => node.syntax(),
+            Self::For(node) => node.syntax(),
+            Self::If(node) => node.syntax(),
         }
     }
 }
@@ -120,24 +120,24 @@ impl FieldKey {
     /// Returns the position.
     pub fn span(&self, source: SourceId) -> Span {
         match self {
-            FieldKey::Name(name) => name.span(source),
-            FieldKey::String(string) => string.span(source),
+            Self::Name(name) => name.span(source),
+            Self::String(string) => string.span(source),
         }
     }
 
     /// True if the name is equal to `text`.
     pub fn is(&self, text: &str) -> bool {
         match self {
-            FieldKey::Name(name) => name.text() == text,
-            FieldKey::String(string) => string.plain_text().as_deref() == Some(text),
+            Self::Name(name) => name.text() == text,
+            Self::String(string) => string.plain_text().as_deref() == Some(text),
         }
     }
 
     /// Returns the name, or `None` if it contains `${…}`.
     pub fn plain_text(&self) -> Option<String> {
         match self {
-            FieldKey::Name(name) => Some(name.text().to_owned()),
-            FieldKey::String(string) => string.plain_text(),
+            Self::Name(name) => Some(name.text().to_owned()),
+            Self::String(string) => string.plain_text(),
         }
     }
 }

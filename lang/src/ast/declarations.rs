@@ -2,7 +2,7 @@
 
 use crate::ast::{
     AstNode, Block, Expr, Field, For, If, LiteralExpr, Name, StringExpr, Type, TypePath, ast_enum,
-    ast_nodes, child, children, name, nth_child, token,
+    ast_nodes, child, children, children_in, name, nth_child, token,
 };
 use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxNode, SyntaxToken};
@@ -292,23 +292,13 @@ fn fn_params(node: &SyntaxNode) -> impl Iterator<Item = FnParam> + use<> {
 
 impl Component {
     pub fn declarations(&self) -> impl Iterator<Item = Decl> + use<> {
-        child::<DeclBlock>(self.syntax())
-            .into_iter()
-            .flat_map(|block| block.declarations())
-    }
-}
-
-impl DeclBlock {
-    pub fn declarations(&self) -> impl Iterator<Item = Decl> + use<> {
-        children(self.syntax())
+        children_in::<DeclBlock, _>(self.syntax())
     }
 }
 
 impl Metadata {
     pub fn entries(&self) -> impl Iterator<Item = MetadataEntry> + use<> {
-        child::<MetadataBlock>(self.syntax())
-            .into_iter()
-            .flat_map(|block| block.entries())
+        children_in::<MetadataBlock, _>(self.syntax())
     }
 }
 
@@ -378,27 +368,18 @@ impl Test {
 impl ExternResource {
     /// Returns the fields and conditions.
     pub fn items(&self) -> impl Iterator<Item = ExternItem> + use<> {
-        child::<FieldDecls>(self.syntax())
-            .into_iter()
-            .flat_map(|fields| fields.items())
+        children_in::<FieldDecls, _>(self.syntax())
     }
 }
 
 impl ExternRole {
     /// Returns the fields and conditions.
     pub fn items(&self) -> impl Iterator<Item = ExternItem> + use<> {
-        child::<FieldDecls>(self.syntax())
-            .into_iter()
-            .flat_map(|fields| fields.items())
+        children_in::<FieldDecls, _>(self.syntax())
     }
 }
 
 impl FieldDecls {
-    /// Returns the fields and conditions.
-    pub fn items(&self) -> impl Iterator<Item = ExternItem> + use<> {
-        children(self.syntax())
-    }
-
     pub fn fields(&self) -> impl Iterator<Item = FieldDecl> + use<> {
         children(self.syntax())
     }

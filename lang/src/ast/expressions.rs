@@ -1,10 +1,9 @@
 //! Expressions.
 
 use crate::ast::{
-    AstNode, Block, Element, LiteralExpr, Name, Script, StringExpr, ast_enum, ast_nodes, child,
-    children, name, names, token_of, tokens,
+    AstNode, Block, Element, LiteralExpr, Name, Script, StringExpr, ast_enum, ast_nodes, children,
+    children_in, name, names, token_of, tokens,
 };
-use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxToken};
 
 ast_nodes! {
@@ -198,22 +197,22 @@ pub enum BinaryOp {
 
 impl BinaryOp {
     /// Returns the operator of a token kind.
-    pub fn from_kind(kind: SyntaxKind) -> Option<BinaryOp> {
+    pub fn from_kind(kind: SyntaxKind) -> Option<Self> {
         Some(match kind {
-            SyntaxKind::PLUS => BinaryOp::Add,
-            SyntaxKind::MINUS => BinaryOp::Subtract,
-            SyntaxKind::STAR => BinaryOp::Multiply,
-            SyntaxKind::EQ_EQ => BinaryOp::Equal,
-            SyntaxKind::NOT_EQ => BinaryOp::NotEqual,
-            SyntaxKind::LESS => BinaryOp::Less,
-            SyntaxKind::LESS_EQ => BinaryOp::LessOrEqual,
-            SyntaxKind::GREATER => BinaryOp::Greater,
-            SyntaxKind::GREATER_EQ => BinaryOp::GreaterOrEqual,
-            SyntaxKind::AND_AND => BinaryOp::And,
-            SyntaxKind::OR_OR => BinaryOp::Or,
-            SyntaxKind::COALESCE => BinaryOp::Coalesce,
-            SyntaxKind::IN_KW => BinaryOp::In,
-            SyntaxKind::RANGE => BinaryOp::Range,
+            SyntaxKind::PLUS => Self::Add,
+            SyntaxKind::MINUS => Self::Subtract,
+            SyntaxKind::STAR => Self::Multiply,
+            SyntaxKind::EQ_EQ => Self::Equal,
+            SyntaxKind::NOT_EQ => Self::NotEqual,
+            SyntaxKind::LESS => Self::Less,
+            SyntaxKind::LESS_EQ => Self::LessOrEqual,
+            SyntaxKind::GREATER => Self::Greater,
+            SyntaxKind::GREATER_EQ => Self::GreaterOrEqual,
+            SyntaxKind::AND_AND => Self::And,
+            SyntaxKind::OR_OR => Self::Or,
+            SyntaxKind::COALESCE => Self::Coalesce,
+            SyntaxKind::IN_KW => Self::In,
+            SyntaxKind::RANGE => Self::Range,
             _ => return None,
         })
     }
@@ -221,20 +220,20 @@ impl BinaryOp {
     /// Returns the operator as it is written.
     pub fn as_str(self) -> &'static str {
         match self {
-            BinaryOp::Add => "+",
-            BinaryOp::Subtract => "-",
-            BinaryOp::Multiply => "*",
-            BinaryOp::Equal => "==",
-            BinaryOp::NotEqual => "!=",
-            BinaryOp::Less => "<",
-            BinaryOp::LessOrEqual => "<=",
-            BinaryOp::Greater => ">",
-            BinaryOp::GreaterOrEqual => ">=",
-            BinaryOp::And => "&&",
-            BinaryOp::Or => "||",
-            BinaryOp::Coalesce => "??",
-            BinaryOp::In => "in",
-            BinaryOp::Range => "..=",
+            Self::Add => "+",
+            Self::Subtract => "-",
+            Self::Multiply => "*",
+            Self::Equal => "==",
+            Self::NotEqual => "!=",
+            Self::Less => "<",
+            Self::LessOrEqual => "<=",
+            Self::Greater => ">",
+            Self::GreaterOrEqual => ">=",
+            Self::And => "&&",
+            Self::Or => "||",
+            Self::Coalesce => "??",
+            Self::In => "in",
+            Self::Range => "..=",
         }
     }
 }
@@ -250,12 +249,6 @@ impl BinaryExpr {
     pub fn op_token(&self) -> Option<SyntaxToken> {
         token_of(self.syntax(), |kind| BinaryOp::from_kind(kind).is_some())
     }
-
-    /// Returns the operator's position.
-    pub fn op_span(&self, source: SourceId) -> Option<Span> {
-        self.op_token()
-            .map(|token| Span::new(source, token.text_range()))
-    }
 }
 
 impl FieldExpr {
@@ -268,9 +261,7 @@ impl FieldExpr {
 impl CallExpr {
     /// Returns the arguments.
     pub fn args(&self) -> impl Iterator<Item = Expr> + use<> {
-        child::<ArgList>(self.syntax())
-            .into_iter()
-            .flat_map(|list| children(list.syntax()))
+        children_in::<ArgList, _>(self.syntax())
     }
 }
 

@@ -147,6 +147,15 @@ pub(crate) fn children<N: AstNode>(node: &SyntaxNode) -> impl Iterator<Item = N>
     node.children().by_kind(N::can_cast).filter_map(N::cast)
 }
 
+/// Returns the children of type `N` in the first child of type `Parent`, such as a block.
+pub(crate) fn children_in<Parent: AstNode, N: AstNode>(
+    node: &SyntaxNode,
+) -> impl Iterator<Item = N> + use<Parent, N> {
+    child::<Parent>(node)
+        .into_iter()
+        .flat_map(|parent| children(parent.syntax()))
+}
+
 /// Returns a child by its index among the children of its type.
 pub(crate) fn nth_child<N: AstNode>(node: &SyntaxNode, index: usize) -> Option<N> {
     let mut child = node.first_child_by_kind(&N::can_cast)?;

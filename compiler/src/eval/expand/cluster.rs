@@ -56,8 +56,7 @@ impl Evaluator<'_> {
                         if let Some(field) =
                             config.fields.iter().find(|field| field.has_runtime_field())
                         {
-                            let span = self.origin_span(field.origin);
-                            self.report.error(codes::NEEDED_EARLIER, span, || {
+                            self.fail_at(codes::NEEDED_EARLIER, field.origin, || {
                                 "the provider cannot depend on a value that is known only at run time".to_owned()
                             });
                         }

@@ -3,9 +3,8 @@
 use super::super::{ErrorSite, Evaluator};
 use super::Expanded;
 use crate::codes;
-use crate::hir::{DefRef, ExprId, Item, Refinement, TestDecl};
+use crate::hir::{DefRef, ExprId, Item, Refinement, TestDecl, Ty};
 use crate::names::Name;
-use crate::types::Ty;
 use crate::value::Value;
 
 impl<'a> Evaluator<'a> {

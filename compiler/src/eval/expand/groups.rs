@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use indexmap::IndexMap;
-use kit_lang::Diagnostic;
+use kit_lang::{Diagnostic, to_u32};
 
 use super::roles::is_for_members;
 use super::{Entry, GroupState, Population};
@@ -259,7 +259,7 @@ impl<'a> Evaluator<'a> {
             });
             return Err(Value::error(Origin::def(def)));
         }
-        let index = u32::try_from(population.entries.len()).unwrap_or(u32::MAX);
+        let index = to_u32(population.entries.len());
         match population.by_id.entry(id.clone()) {
             indexmap::map::Entry::Occupied(first) => {
                 let first = population.entries[*first.get() as usize].decl.span;

@@ -306,9 +306,9 @@ impl<'a> Evaluator<'a> {
             return Some(self.runtime_field(resource, name, origin));
         }
         let member = self.member_value(resource.def, resource.index)?;
-        Some(match program.names.text(name) {
-            "ip" => member.ip.clone(),
-            "volume" => member.volume.clone(),
+        Some(match name {
+            own::IP => member.ip.clone(),
+            own::VOLUME => member.volume.clone(),
             _ => member
                 .override_at(position)
                 .unwrap_or(&config.fields[position])
@@ -347,11 +347,10 @@ impl<'a> Evaluator<'a> {
     }
 
     fn missing_identity(&mut self, field: Name, origin: Origin) -> Value {
-        let (span, field) = (self.origin_span(origin), self.program.names.text(field));
-        self.report.error(codes::MAY_BE_NONE, span, || {
+        let field = self.program.names.text(field);
+        self.fail_at(codes::MAY_BE_NONE, origin, || {
             format!("the `{field}` of this member is `none`")
-        });
-        Value::error(origin)
+        })
     }
 
     /// `managers.members["m1"]`
@@ -387,11 +386,10 @@ impl<'a> Evaluator<'a> {
             return Err(Value::error(origin));
         }
         if self.count_field(resource.def).is_some() {
-            let (span, group) = (self.origin_span(origin), self.program.path_of(resource.def));
-            self.report.error(codes::POPULATION, span, || {
+            let group = self.program.path_of(resource.def);
+            return Err(self.fail_at(codes::POPULATION, origin, || {
                 format!("the group `{group}` has a count, so its machines cannot be iterated")
-            });
-            return Err(Value::error(origin));
+            }));
         }
         let population = self.population(resource.def)?;
         let all = (0..).zip(&population.entries).map(|(index, entry)| {

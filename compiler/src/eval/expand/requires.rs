@@ -3,10 +3,10 @@
 use kit_lang::{Diagnostic, Span};
 
 use super::super::Evaluator;
-use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, ROLE_VARIABLES, RequireDecl};
+use crate::hir::{
+    DefKind, DefRef, Expr, ExprId, FieldTy, Item, Program, ROLE_VARIABLES, RequireDecl,
+};
 use crate::names::Name;
-use crate::report::DiagnosticExt as _;
-use crate::types::FieldTy;
 use crate::value::{Data, Origin, OriginKind, Value, show_value};
 use crate::walk::parts_of_expr;
 use crate::{codes, diagnostics};

@@ -108,15 +108,7 @@ fn collect(value: &Value, found: &mut Vec<(Resource, Origin)>) {
             RuntimeValue::Concat(parts) => parts.iter().for_each(|part| collect(part, found)),
             RuntimeValue::Secret(_) => {}
         },
-        Data::List(items) => items.iter().for_each(|item| collect(item, found)),
-        Data::Map(entries) => entries.values().for_each(|value| collect(value, found)),
-        Data::Record(fields) => fields.iter().for_each(|(_, value)| collect(value, found)),
-        Data::Config(config) => config.fields.iter().for_each(|value| collect(value, found)),
-        Data::Script(script) => script
-            .variables
-            .values()
-            .for_each(|value| collect(value, found)),
-        _ => {}
+        _ => value.for_each_inside(|inner| collect(inner, found)),
     }
 }
 

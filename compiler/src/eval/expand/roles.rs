@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use kit_lang::{Diagnostic, Span};
+use kit_lang::{Diagnostic, Span, to_u32};
 
 use super::MemberValue;
 use crate::codes;
 use crate::disclosure::sent_fields;
 use crate::eval::loop_cache::Invariants;
 use crate::eval::{ErrorSite, Evaluator, LeaderGroup};
-use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, ROLE_VARIABLES};
+use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, ROLE_VARIABLES, Ty};
 use crate::names::{Name, own};
-use crate::types::Ty;
 use crate::value::{Data, Origin, Unknown, Value};
 use crate::walk::parts_of_expr;
 
@@ -38,7 +37,7 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let span = program.def_span(def);
         let machine = self.group_machine(def);
-        let has_errors = matches!(program.def(def).kind, DefKind::Group { role: None, .. })
+        let has_errors = program.group_role(def).is_none()
             || self.group_info(def).is_some_and(|info| info.has_errors);
         if self.program.group_field(def, own::MACHINE).is_none() && !has_errors {
             self.report.error(codes::MISSING_FIELD, span, || {
@@ -89,11 +88,8 @@ impl<'a> Evaluator<'a> {
         {
             self.requires(def.module, std::slice::from_ref(item), &[], None);
         }
-        if let DefKind::Group {
-            role: Some(role), ..
-        } = &program.def(def).kind
-        {
-            self.role(def, *role);
+        if let Some(role) = program.group_role(def) {
+            self.role(def, role);
         }
     }
 
@@ -175,8 +171,7 @@ impl<'a> Evaluator<'a> {
         // The stack has the fields of the group; those of each member replace them in turn.
         let bottom = self.stack.len();
         self.stack.extend_from_slice(base);
-        let invariants =
-            Invariants::before(u32::try_from(base.len()).unwrap_or(u32::MAX)).without(pinned);
+        let invariants = Invariants::before(to_u32(base.len())).without(pinned);
         let outer_loop = self.begin_loop(bottom, invariants);
         let mut changed_before = pinned;
         let named = self
@@ -342,9 +337,7 @@ impl<'a> Evaluator<'a> {
         self.stack.extend_from_slice(&fields);
         self.requires(role.module, requires, &names, Some(origin));
         self.leave_body(outer);
-        if let Some(state) = self.groups.get_mut(&def) {
-            state.role = fields;
-        }
+        self.state(def).role = fields;
     }
 
     /// Reports secrets and runtime fields in `autoscale`. Controllers read it from the revision,
@@ -357,12 +350,9 @@ impl<'a> Evaluator<'a> {
             if matches!(value.data, Data::Script(_)) {
                 self.check_script_variables(*field, value);
             } else if value.has_runtime_field() {
-                let (span, field) = (
-                    self.origin_span(value.origin),
-                    self.program.names.text(*field),
-                );
+                let field = self.program.names.text(*field);
                 let message = || format!("`{field}` of `autoscale` is known only at run time");
-                self.report.error(codes::RUNTIME_VALUE_USED, span, message);
+                self.fail_at(codes::RUNTIME_VALUE_USED, value.origin, message);
             }
         }
         if hook.has_runtime_field() {
@@ -606,10 +596,6 @@ impl<'a> Evaluator<'a> {
             Err(other) => return Value::new(other.data, origin),
         };
         let program = self.program;
-        let names = ["id", "ip", "volume"].map(|text| program.names.find(text));
-        let [Some(id), Some(ip), Some(volume)] = names else {
-            return Value::error(origin);
-        };
         let mut records = Vec::with_capacity(population.entries.len());
         for (index, entry) in (0..).zip(&population.entries) {
             let Some(member) = self.member_value(def, index) else {
@@ -622,9 +608,9 @@ impl<'a> Evaluator<'a> {
                 _ => value.clone(),
             };
             let fields = vec![
-                (id, Value::new(Data::Str(entry.id.clone()), here)),
-                (ip, own(&member.ip)),
-                (volume, own(&member.volume)),
+                (own::ID, Value::new(Data::Str(entry.id.clone()), here)),
+                (own::IP, own(&member.ip)),
+                (own::VOLUME, own(&member.volume)),
             ];
             records.push(Value::new(Data::Record(Rc::new(fields)), here));
         }

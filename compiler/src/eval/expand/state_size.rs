@@ -5,7 +5,7 @@ use kit_lang::Diagnostic;
 
 use super::super::Evaluator;
 use crate::codes;
-use crate::hir::{DefKind, DefRef};
+use crate::hir::DefRef;
 
 /// Space for the records of groups, of the cluster state's 16 KiB. The rest is for revisions,
 /// operations and failures.
@@ -43,17 +43,10 @@ impl Evaluator<'_> {
 
     fn record_bytes(&mut self, def: DefRef) -> usize {
         let name_bytes = self.program.path_of(def).len() + r#""","#.len();
-        if self
-            .groups
-            .get(&def)
-            .is_some_and(|group| group.min_count.is_some())
-        {
+        if self.state(def).min_count.is_some() {
             return name_bytes + RANGE_BYTES;
         }
-        let DefKind::Group {
-            role: Some(role), ..
-        } = self.program.def(def).kind
-        else {
+        let Some(role) = self.program.group_role(def) else {
             return 0;
         };
         if self.program.path_of(role) != "stateful.Member" {

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use kit_compiler::SymbolKind;
 use kit_lang::ast::{self, AstNode as _, Decl};
-use kit_lang::{NodeOrToken, SyntaxKind, SyntaxNode, TextRange};
+use kit_lang::{NodeOrToken, SyntaxKind, SyntaxNode, TextRange, to_u32};
 use lsp_types::{CodeAction, CodeActionKind};
 
 use super::in_document;
-use crate::text::to_u32;
 use crate::view::View;
 
 /// Moves the selected expression into a new constant above the enclosing declaration.

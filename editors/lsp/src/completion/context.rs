@@ -219,13 +219,9 @@ fn of_cluster(cluster: &SyntaxNode) -> Vec<Field> {
     ]
     .into_iter()
     .map(|(name, ty)| Field {
-        name: name.to_owned(),
-        ty: ty.to_owned(),
-        kind: kit_compiler::SymbolKind::BuiltInField,
         is_required: name != "leader",
-        declared: None,
-        example: String::new(),
         is_given: written.iter().any(|written| written == name),
+        ..Field::built_in(name, ty.to_owned())
     })
     .collect()
 }
@@ -277,9 +273,10 @@ fn access(view: &View, field: &ast::FieldExpr, token: &SyntaxToken) -> Context {
 }
 
 fn value(view: &View, name: &SyntaxNode) -> Context {
-    let mut context = Context::new(Wanted::Value);
-    context.base = Some(view.span_of(name));
-    context
+    Context {
+        base: Some(view.span_of(name)),
+        ..Context::new(Wanted::Value)
+    }
 }
 
 fn named_type(path: &SyntaxNode, token: &SyntaxToken) -> Context {
@@ -292,11 +289,10 @@ fn named_type(path: &SyntaxNode, token: &SyntaxToken) -> Context {
         .filter(|one| matches!(one.kind(), SyntaxKind::IDENT | SyntaxKind::TYPE_IDENT))
         .collect();
     let mut context = match words.as_slice() {
-        [module, name] if name == token => {
-            let mut context = Context::new(Wanted::Access);
-            context.module = Some(module.text().to_owned());
-            context
-        }
+        [module, name] if name == token => Context {
+            module: Some(module.text().to_owned()),
+            ..Context::new(Wanted::Access)
+        },
         _ if is_construct => Context::new(Wanted::Value),
         _ => Context::new(Wanted::Type),
     };

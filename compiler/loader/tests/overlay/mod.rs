@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::files::Files;
+use kit_loader::Files;
 
 /// Files with the contents of open documents, saved or not. All other files come from `below`.
-#[derive(Debug)]
-pub struct Overlay<'a, F> {
+pub(crate) struct Overlay<'a, F> {
     open: BTreeMap<PathBuf, String>,
     below: &'a F,
 }
 
 impl<'a, F: Files> Overlay<'a, F> {
     /// Creates an overlay without open documents.
-    pub fn new(below: &'a F) -> Self {
+    pub(crate) fn new(below: &'a F) -> Self {
         Self {
             open: BTreeMap::new(),
             below,
@@ -23,7 +22,7 @@ impl<'a, F: Files> Overlay<'a, F> {
     }
 
     /// Adds an open document.
-    pub fn open(&mut self, path: &Path, text: impl Into<String>) {
+    pub(crate) fn open(&mut self, path: &Path, text: impl Into<String>) {
         let unsaved = || {
             Some(
                 self.below
