@@ -150,7 +150,7 @@ mod tests {
 
     fn kept(version: u64, label: &str) -> Reply {
         let labels = serde_json::json!({ HEAD_LABEL: label });
-        let spec = serde_json::json!({ "Name": "kit-u-head", "Labels": labels, "Data": ONE_BYTE });
+        let spec = serde_json::json!({ "Name": "kit-u-head", "Labels": labels, "Data": "AA==" });
         reply(
             &serde_json::json!({ "ID": "id", "Version": { "Index": version }, "Spec": spec })
                 .to_string(),
