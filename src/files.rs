@@ -24,7 +24,7 @@ pub(crate) fn quoted_path(path: &Path) -> String {
         .into_owned()
 }
 
-/// Returns true if the path stands for standard input or output.
+/// Returns true if the path means standard input or output.
 pub(crate) fn is_stdio(path: &Path) -> bool {
     path == Path::new(STANDARD_INPUT)
 }

@@ -121,12 +121,12 @@ fn from_text(program: &Program, text: &str, ty: &Ty, origin: Origin) -> Result<V
     } else {
         format!("`{text}`")
     };
-    let wrong = || mismatch(program, ty, &found);
+    let type_error = || mismatch(program, ty, &found);
     match program.strip(ty) {
         Ty::Str => value(Data::Str(text.into())),
         Ty::Lit(Lit::Str(allowed)) if **allowed == *text => value(Data::Str(text.into())),
         Ty::Lit(Lit::Int(allowed)) if text.parse() == Ok(*allowed) => value(Data::Int(*allowed)),
-        Ty::Lit(_) => Err(wrong()),
+        Ty::Lit(_) => Err(type_error()),
         Ty::Script => value(script(text)?),
         Ty::Secret(inner) => {
             from_text(program, text, inner, origin).map_err(|_| invalid_secret(program, inner))
@@ -136,7 +136,7 @@ fn from_text(program: &Program, text: &str, ty: &Ty, origin: Origin) -> Result<V
         Ty::Union(alternatives) => union(program, alternatives, Some(text), origin, |one| {
             from_text(program, text, one, origin).ok()
         })
-        .ok_or_else(wrong),
+        .ok_or_else(type_error),
         Ty::List(_) | Ty::Map(_) | Ty::Record(_) => {
             match serde_json::from_str::<GraphValue>(text) {
                 Ok(json) => from_data(program, &json, ty, origin, false),
@@ -148,7 +148,7 @@ fn from_text(program: &Program, text: &str, ty: &Ty, origin: Origin) -> Result<V
             }
         }
         Ty::Error => value(Data::Error),
-        scalar if scalar.is_scalar() => value(read_literal(text, scalar).ok_or_else(wrong)?),
+        scalar if scalar.is_scalar() => value(read_literal(text, scalar).ok_or_else(type_error)?),
         other => Err(Problems::new(
             format!("a {} cannot be a parameter", program.show(other)),
             None,
@@ -238,7 +238,7 @@ fn from_data(
     let from = |value: &GraphValue, ty: &Ty, step: &str| {
         from_data(program, value, ty, origin, is_revision).map_err(|problems| problems.inside(step))
     };
-    let wrong = || mismatch(program, ty, &shown(program, value, ty));
+    let type_error = || mismatch(program, ty, &shown(program, value, ty));
     let stripped = program.strip(ty);
     let data = match (stripped, value) {
         (Ty::Error, _) => Data::Error,
@@ -266,7 +266,7 @@ fn from_data(
         (Ty::Union(alternatives), _) => {
             let read = |one: &Ty| from_data(program, value, one, origin, is_revision).ok();
             let found = union(program, alternatives, value.as_str(), origin, read);
-            return found.ok_or_else(wrong);
+            return found.ok_or_else(type_error);
         }
         (Ty::List(element), GraphValue::List(items)) => {
             let items = items.iter().enumerate();
@@ -305,7 +305,7 @@ fn from_data(
             });
             Data::Record(Rc::new(collect(fields)?))
         }
-        _ => return Err(wrong()),
+        _ => return Err(type_error()),
     };
     Ok(Value::new(data, origin))
 }

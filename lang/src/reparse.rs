@@ -206,11 +206,14 @@ fn declarations(old: &Parse, old_text: &str, new_text: &str, change: Change) -> 
     let below = old_errors()
         .filter(|error| !is_last && error.start >= end)
         .map(|error| error.moved(change.old_end, change.new_end));
-    let kept: Vec<SyntaxError> = above.chain(within).chain(below).collect();
-    let count = kept.len();
+    let errors: Vec<SyntaxError> = above.chain(within).chain(below).collect();
+    let count = errors.len();
     (count <= crate::MAX_DIAGNOSTICS).then(|| Parse {
         green: old.green.splice_children(first..last, children),
-        errors: SyntaxErrors { kept, count },
+        errors: SyntaxErrors {
+            kept: errors,
+            count,
+        },
     })
 }
 

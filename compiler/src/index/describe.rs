@@ -30,7 +30,7 @@ pub enum SymbolKind {
 }
 
 impl SymbolKind {
-    /// Whether the name belongs to a cluster, so that functions and components cannot use it.
+    /// True if the name belongs to a cluster, so that functions and components cannot use it.
     #[must_use]
     pub fn is_of_cluster(self) -> bool {
         matches!(self, Self::Parameter | Self::Resource | Self::Group)

@@ -69,13 +69,13 @@ fn show(program: &Program, value: &Value, depth: u32) -> String {
         Data::Config(config) => format!("{} {{ … }}", program.path_of(config.def)),
         Data::List(_) | Data::Map(_) | Data::Record(_) if depth >= MAX_SHOWN_DEPTH => "…".into(),
         Data::List(items) => {
-            let shown = items.iter().take(MAX_SHOWN_ELEMENTS).map(inner).join(", ");
+            let elements = items.iter().take(MAX_SHOWN_ELEMENTS).map(inner).join(", ");
             let more = if items.len() > MAX_SHOWN_ELEMENTS {
                 ", …"
             } else {
                 ""
             };
-            format!("[{shown}{more}]")
+            format!("[{elements}{more}]")
         }
         Data::Map(entries) => in_braces(
             entries
@@ -98,6 +98,6 @@ fn show(program: &Program, value: &Value, depth: u32) -> String {
 fn in_braces(entries: impl Iterator<Item = String>) -> String {
     match entries.take(MAX_SHOWN_ELEMENTS).join(", ").as_str() {
         "" => "{}".into(),
-        shown => format!("{{ {shown} }}"),
+        fields => format!("{{ {fields} }}"),
     }
 }

@@ -71,8 +71,8 @@ impl RevisionCache {
             }
         }
         spare.sort_unstable();
-        let kept = RETAINED_REVISIONS.saturating_sub(named.len());
-        let surplus = spare.len().saturating_sub(kept);
+        let free_places = RETAINED_REVISIONS.saturating_sub(named.len());
+        let surplus = spare.len().saturating_sub(free_places);
         for (written, path) in spare.into_iter().take(surplus) {
             if written.elapsed().is_ok_and(|age| age > PRUNE_AFTER) {
                 // After an error, the next call tries again.
@@ -286,12 +286,12 @@ mod tests {
             make_old(&cache, name);
         }
         cache.prune_unnamed(&names[..2]).unwrap();
-        let kept = cached(&cache);
+        let revisions = cached(&cache);
         assert!(
-            kept.len() == RETAINED_REVISIONS
-                && kept.contains(&names[0])
-                && kept.contains(&names[1]),
-            "{kept:?}"
+            revisions.len() == RETAINED_REVISIONS
+                && revisions.contains(&names[0])
+                && revisions.contains(&names[1]),
+            "{revisions:?}"
         );
     }
 }
