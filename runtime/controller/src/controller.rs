@@ -497,11 +497,15 @@ impl Executor {
     }
 
     /// Waits for `request` until the time limit. The error says that `who` did not answer.
-    async fn in_time<T>(&self, who: &str, request: impl Future<Output = T>) -> Result<T, String> {
+    async fn in_time<T>(
+        &self,
+        who: &str,
+        request: impl Future<Output = T>,
+    ) -> Result<T, EffectError> {
         let time_limit = self.policy.call_timeout;
         timeout(time_limit, request)
             .await
-            .map_err(|_| format!("{who} did not answer within {} s", time_limit.as_secs()))
+            .map_err(|_| format!("{who} did not answer within {} s", time_limit.as_secs()).into())
     }
 
     /// Observes the cluster. The cluster state is read before the machines are listed: otherwise,
@@ -511,7 +515,7 @@ impl Executor {
         let leadership = self
             .in_time("Docker", self.context.detector.observe())
             .await
-            .unwrap_or_else(Leadership::Unknown);
+            .unwrap_or_else(|why| Leadership::Unknown(why.into()));
         // Without a leader, the Swarm answers no request, and waiting for it would delay the next
         // observation.
         let leaderless = leadership.why_no_leader().map(str::to_owned);
@@ -520,7 +524,7 @@ impl Executor {
             None => self
                 .in_time("the Swarm", self.context.store.cluster_state())
                 .await
-                .unwrap_or_else(|why| Err(StoreError::Unavailable(why))),
+                .unwrap_or_else(|why| Err(StoreError::Unavailable(why.into()))),
         };
         let state_unreadable = match &read {
             Err(StoreError::TooNew { format }) => Some(StateError::TooNew { format: *format }),
@@ -703,7 +707,7 @@ impl Executor {
     async fn committed(&self, write: impl Future<Output = CommitResult>) -> CommitResult {
         self.in_time("the Swarm", write)
             .await
-            .unwrap_or_else(CommitResult::Unknown)
+            .unwrap_or_else(|why| CommitResult::Unknown(why.into()))
     }
 
     /// Sends a request once. The provider asks the lease guard right before that.
@@ -740,7 +744,7 @@ impl Executor {
             };
             self.in_time("the provider", sent)
                 .await
-                .unwrap_or_else(Outcome::Unknown)
+                .unwrap_or_else(|why| Outcome::Unknown(why.into()))
         };
         let outcome = logged(&call, send).await;
         fail_point(Point::CallAnswered, call.action.verb());

@@ -67,10 +67,6 @@ const ON_HOSTS: &[(&str, &str)] = &[
     ),
     ("cannot list machines and volumes", "cannot ask the hosts"),
     (
-        "the machine of node * is terminated",
-        "the host is another node now",
-    ),
-    (
         "the node of machine * did not join",
         "its node did not join",
     ),

@@ -568,7 +568,16 @@ impl ReconcileState {
         if node.is_ready() || (node == NodeHealth::NotNeeded && is_running) {
             return;
         }
-        if is_running && matches!(node, NodeHealth::Down | NodeHealth::NotPromoted) {
+        // A slot stays down while its second machine is being terminated.
+        let runs_with_down_node = |machine: &Machine| {
+            let node = member.node_of(machine);
+            machine.state == MachineState::Running
+                && node.is_some_and(|node| node.state == kit_model::NodeState::Down)
+        };
+        if (is_running && matches!(node, NodeHealth::Down | NodeHealth::NotPromoted))
+            || (machine.state == MachineState::ShuttingDown
+                && member.live().any(runs_with_down_node))
+        {
             seen.keep_timer(&mut self.down, &before.down, address);
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();

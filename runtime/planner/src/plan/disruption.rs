@@ -347,12 +347,9 @@ impl<'s> Planner<'s> {
     /// time until its machine has stopped.
     fn other_joining(&self, it: &MemberContext<'s>) -> Option<&Address> {
         let input = self.input;
-        let running = input
-            .inventory
-            .machines
-            .iter()
-            .filter(|machine| machine.state == MachineState::Running);
-        running
+        let machines = input.inventory.machines.iter();
+        machines
+            .filter(|it| matches!(it.state, MachineState::Pending | MachineState::Running))
             .map(|machine| &machine.ownership.address)
             .find(|address| {
                 **address != it.address
@@ -427,9 +424,10 @@ impl<'s> Planner<'s> {
 
     /// Position of an open operation among those of the managers: a recorded termination comes
     /// first, then members that are down or have no vote, then removals, whose demotion may be on
-    /// its way, then the oldest operation. Of members that the revision removes, the latest one is
-    /// first: only its demotion can still be on its way, also after a rollback. A failed operation
-    /// restarts with a new generation, but its member is still down and keeps its position.
+    /// its way, then the oldest operation. Of members that the revision removes, one with a reboot
+    /// is first, and then the latest one: only its demotion can still be on its way, also after a
+    /// rollback. A failed operation restarts with a new generation, but its member is still down
+    /// and keeps its position.
     pub(super) fn priority(&self, address: &Address) -> Option<impl Ord + Copy + use<'s>> {
         let operation = self.next_state.state().operations.get(address)?;
         let has_vote = |node: &&Node| node.manager.is_some() && node.role == NodeRole::Manager;
@@ -448,7 +446,7 @@ impl<'s> Planner<'s> {
             !terminates,
             !is_down,
             operation.kind != OperationKind::Remove,
-            is_removed.then_some(Reverse(operation.generation)),
+            is_removed.then_some((!operation.rebooted, Reverse(operation.generation))),
             operation.generation,
         ))
     }

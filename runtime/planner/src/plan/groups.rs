@@ -1,6 +1,7 @@
 //! Rolling updates, and the slots of groups with a count.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kit_model::{
     Address, Approval, Availability, Batch, BootReport, Condition, GroupSpec, Inventory, Machine,
@@ -427,9 +428,15 @@ impl<'s> Planner<'s> {
             {
                 break;
             }
-            match self.may_create_slot(it) {
-                Ok(()) if !input.reconcile_state.is_unconfirmed(&it.address) => chosen.push(it),
-                result => self.report(&it.address, result),
+            let is_unconfirmed = input.reconcile_state.is_unconfirmed(&it.address);
+            let wait = is_unconfirmed.then(|| self.confirmation_wait(it));
+            match (self.may_create_slot(it), wait) {
+                (Ok(()), None | Some(Duration::ZERO)) => chosen.push(it),
+                (Ok(()), Some(left)) => {
+                    let what = "create machine".to_owned();
+                    self.wait(Some(&it.address), Condition::OutcomeUnknown { what, left });
+                }
+                (result, _) => self.report(&it.address, result),
             }
         }
         limit_ranges(&mut chosen);

@@ -928,7 +928,7 @@ impl<'s> Planner<'s> {
         self.remove_node(
             &it.address,
             node,
-            format!("the machine of node {} is terminated", node.id),
+            format!("node {} cannot come back", node.id),
         )?;
         Ok(true)
     }

@@ -180,6 +180,20 @@ pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
     {
         return Ok(());
     }
+    // The member's volume had the state of another node, which may have stopped since.
+    let is_successor = |seen: &Node| {
+        let real = input.cloud.node(&seen.id);
+        seen.id != *node
+            && seen.state == NodeState::Ready
+            && real.is_some_and(|real| real.address == *address && !real.impersonates)
+    };
+    let has_volume = input.cloud.volumes_at(address).next().is_some();
+    if has_volume
+        && found.machine.is_none()
+        && view_of(input, sent).nodes_of(address).any(is_successor)
+    {
+        return Ok(());
+    }
     // Without a volume, the state of a node is only on its own machine, until that loses it.
     let has_state = |machine: &&SimMachine| {
         found.machine.as_ref() == Some(&machine.id)
@@ -278,7 +292,8 @@ pub(super) fn i22(input: &CheckInput<'_>) -> CheckResult {
             let (Some(holder), Some(write)) = (&new.holder, input.history.write_of(new)) else {
                 return Ok(());
             };
-            let leads = input.history.leader.as_ref() == Some(&holder.member);
+            let leads = input.history.leader.as_ref() == Some(&holder.member)
+                && write.started_at >= input.history.elected_at;
             new.operations.iter().try_for_each(|(address, operation)| {
                 let former = old.and_then(|old| old.operations.get(address));
                 let decision = Decision {
@@ -309,7 +324,7 @@ struct Decision<'a> {
     operation: &'a Operation,
     former: Option<&'a Operation>,
     write: &'a Write,
-    /// False if another manager was elected since.
+    /// False if there was an election since the write started.
     leads: bool,
 }
 
