@@ -211,6 +211,8 @@ fn refusal(status: u16, message: String) -> CloudError {
             "already exists",
             "deadline exceeded",
             "shutting down",
+            // The cluster member with the instance is down.
+            "unable to connect",
         ]) =>
         {
             (ErrorClass::NotYet, "Busy")
@@ -274,6 +276,25 @@ mod tests {
     fn result_of(body: Value) -> CloudResult {
         let answer: Answer = serde_json::from_value(body).unwrap();
         answer.into_operation_result()
+    }
+
+    #[test]
+    fn the_message_decides_if_a_refusal_lasts() {
+        let classes = [
+            ("Unable to connect to: 10.79.0.2:8443", ErrorClass::NotYet),
+            (
+                "Instance is busy running a stop operation",
+                ErrorClass::NotYet,
+            ),
+            ("write: no space left on device", ErrorClass::Capacity),
+            ("Instance is protected", ErrorClass::Fatal),
+        ];
+        for (message, class) in classes {
+            let CloudError::Refused(error) = refusal(500, message.to_owned()) else {
+                panic!("no refusal: {message}");
+            };
+            assert_eq!(error.class, class, "{message}");
+        }
     }
 
     #[test]
