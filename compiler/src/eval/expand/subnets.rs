@@ -1,4 +1,4 @@
-//! Rules of EC2 for subnets that involve other resources, which a `require` cannot see.
+//! Rules for subnets that involve other resources, which a `require` cannot see.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -49,9 +49,6 @@ impl Evaluator<'_> {
         else {
             return;
         };
-        if self.program.path_of(provider.def) != "aws.Provider" {
-            return;
-        }
         let subnets = std::mem::take(&mut self.subnets);
         if let Some(Data::Str(region)) = self.config_field(provider, "region") {
             subnets
@@ -146,7 +143,7 @@ impl Evaluator<'_> {
             }
         }
         for (network, groups) in networks {
-            let Some(addresses) = self.machine_addresses(network, subnets) else {
+            let Some((addresses, help)) = self.machine_addresses(network, subnets) else {
                 continue;
             };
             let mut machines = 0;
@@ -163,19 +160,37 @@ impl Evaluator<'_> {
                 "{machines} machines do not fit into the subnets of {name}, which have {addresses} addresses"
             );
             let span = self.program.def_span(*def);
-            let help = "use fewer machines, a larger `subnet`, or more `zones`; EC2 reserves five addresses of each subnet";
             self.report
                 .push(|_| Diagnostic::error(codes::REQUIRE_FAILED, span, message).with_help(help));
         }
     }
 
-    /// Returns the number of addresses for machines in the subnets of an `aws.Network`. None if a
-    /// subnet is not known.
-    fn machine_addresses(&mut self, network: Resource, subnets: &[Subnet]) -> Option<i64> {
+    /// Returns the number of addresses for machines in a network, and the way to get more. None if
+    /// a subnet is not known.
+    fn machine_addresses(
+        &mut self,
+        network: Resource,
+        subnets: &[Subnet],
+    ) -> Option<(i64, &'static str)> {
         let declared = self.config_of(network);
         let Data::Config(config) = &declared.data else {
             return None;
         };
+        let size = |cidr: IpNet| {
+            Some(
+                1 << 32_u8
+                    .checked_sub(cidr.prefix_len())
+                    .filter(|_| cidr.addr().is_ipv4())?,
+            )
+        };
+        if self.program.component(config.def).is_none() {
+            let Data::Cidr(subnet) = self.config_field(config, "subnet")? else {
+                return None;
+            };
+            // The first two addresses and the last one are reserved.
+            let addresses = i64::max(size(subnet)? - 3, 0);
+            return Some((addresses, "use fewer machines, or a larger `subnet`"));
+        }
         let instance = self.instance(network, config, declared.origin)?;
         let Data::Record(outputs) = self.outputs_of(network)?.data else {
             return None;
@@ -204,13 +219,9 @@ impl Evaluator<'_> {
             }
             _ => return None,
         };
-        let usable = |cidr: Option<IpNet>| {
-            Some((1 << 32_u8.checked_sub(cidr?.prefix_len())?) - RESERVED_ADDRESSES)
-        };
-        cidrs
-            .into_iter()
-            .map(usable)
-            .sum::<Option<i64>>()
-            .filter(|addresses| *addresses > 0)
+        let usable = |cidr: Option<IpNet>| Some(size(cidr?)? - RESERVED_ADDRESSES);
+        let addresses = cidrs.into_iter().map(usable).sum::<Option<i64>>()?;
+        let help = "use fewer machines, a larger `subnet`, or more `zones`; EC2 reserves five addresses of each subnet";
+        (addresses > 0).then_some((addresses, help))
     }
 }
