@@ -100,7 +100,8 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 fn new_file_permissions() -> fs::Permissions {
     let mask = rustix::process::umask(rustix::fs::Mode::empty());
     rustix::process::umask(mask);
-    fs::Permissions::from_mode(0o666 & !mask.bits())
+    #[allow(clippy::useless_conversion, reason = "a mode has 16 bits on macOS")]
+    fs::Permissions::from_mode(0o666 & !u32::from(mask.bits()))
 }
 
 /// Returns the error for a file that already exists.
