@@ -225,12 +225,11 @@ async fn terminated(world: &impl CloudWorld, machine: &MachineId) {
     .await;
 }
 
-/// True if a machine is terminated. A cloud without tokens may forget it at once.
+/// True if a machine is terminated. A provider whose listings never lag may forget it at once, as a
+/// host does when it gets the next one.
 fn has_ended(inventory: &Inventory, id: &MachineId) -> bool {
     let machine = inventory.machines.iter().find(|machine| machine.id == *id);
-    machine.map_or(inventory.creates_in_steps, |machine| {
-        machine.state.is_terminal()
-    })
+    machine.map_or(inventory.strong, |machine| machine.state.is_terminal())
 }
 
 /// Repeats a call until it succeeds. An earlier attempt may still be at work in the cloud.
