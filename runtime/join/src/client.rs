@@ -6,10 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::SwarmPin;
-use rustls::ClientConfig;
-use rustls::crypto::ring;
+use kit_system::tls;
 use rustls::pki_types::ServerName;
-use rustls::version::TLS13;
 use thiserror::Error;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -79,17 +77,8 @@ async fn exchange(
     pin: &SwarmPin,
     request: &Request,
 ) -> Result<Answer, JoinRequestError> {
-    let provider = Arc::new(ring::default_provider());
-    let verifier = PinnedManager {
-        pin: pin.clone(),
-        provider: Arc::clone(&provider),
-    };
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])
+    let config = tls::client(PinnedManager { pin: pin.clone() })
         .map_err(broken)?
-        .dangerous()
-        // This verifier is stricter than the default.
-        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     let name = ServerName::try_from(MANAGER).map_err(broken)?;
     let mut stream = TlsConnector::from(Arc::new(config))

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use kit_model::{CaDigest, SwarmPin};
+use kit_system::tls::ServerPin;
 use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, Error, OtherError, RootCertStore};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// Name and organizational unit that the Swarm's CA only gives to managers.
@@ -22,7 +21,6 @@ const MAX_SHOWN: usize = 8;
 #[derive(Debug)]
 pub(crate) struct PinnedManager {
     pub pin: SwarmPin,
-    pub provider: Arc<CryptoProvider>,
 }
 
 /// Reason why a certificate is refused.
@@ -36,15 +34,13 @@ fn untrusted(why: impl ToString) -> Error {
     )))))
 }
 
-impl ServerCertVerifier for PinnedManager {
-    fn verify_server_cert(
+impl ServerPin for PinnedManager {
+    fn check(
         &self,
         presented: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        ocsp: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<(), Error> {
         if others.len() >= MAX_SHOWN {
             return Err(untrusted("it sent too many certificates"));
         }
@@ -63,12 +59,12 @@ impl ServerCertVerifier for PinnedManager {
         }
         let verifier = WebPkiServerVerifier::builder_with_provider(
             Arc::new(roots),
-            Arc::clone(&self.provider),
+            ring::default_provider().into(),
         )
         .build()
         .map_err(untrusted)?;
         let manager = ServerName::try_from(MANAGER).map_err(untrusted)?;
-        let verified = verifier.verify_server_cert(presented, others, &manager, ocsp, now)?;
+        verifier.verify_server_cert(presented, others, &manager, &[], now)?;
         let (_, certificate) = X509Certificate::from_der(presented).map_err(untrusted)?;
         let subject = certificate.subject();
         let mut units = subject.iter_organizational_unit().map(|unit| unit.as_str());
@@ -91,31 +87,6 @@ impl ServerCertVerifier for PinnedManager {
                 "node {name} was not a manager when this machine was created"
             )));
         }
-        Ok(verified)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(untrusted("it does not support TLS 1.3"))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        rustls::crypto::verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
+        Ok(())
     }
 }

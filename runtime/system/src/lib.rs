@@ -1,5 +1,5 @@
 //! The operating system for the controller, the agent, the operator and the providers:
-//! files, clocks, processes and ssh. Their errors with a code are here too.
+//! files, clocks, processes, ssh and TLS. Their errors with a code are here too.
 //!
 //! Files are replaced atomically and read with a limit, because a machine can lose power at any
 //! time, and another one may have written them:
@@ -32,5 +32,6 @@ pub mod private_directory;
 pub mod process;
 pub mod random;
 pub mod ssh;
+pub mod tls;
 
 pub use error::{OperatorError, PathError, ResultExt, root_cause};
