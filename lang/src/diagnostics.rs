@@ -15,150 +15,20 @@ const MAX_QUOTED: usize = 40;
 
 /// The diagnostic of a syntax error in `text`.
 pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> Diagnostic {
-    let span = |start: usize, end: usize| Span::from_bytes(source, start..end);
     let (start, end) = (error.start, error.end);
     let own = text.get(start..end).unwrap_or_default();
-    let new = |code: Code, message: &str| Diagnostic::error(code, span(start, end), message);
-    let expected_here = |code, what| {
-        new(
-            code,
-            &format!("expected {what}, found {}", found(text, start, end)),
-        )
+    let token = Token {
+        text,
+        own,
+        start,
+        end,
+        source,
     };
-    let hinted = |diagnostic| with_hint(diagnostic, text, start, end);
+    let span = |start, end| token.span(start, end);
+    let new = |code: Code, message: &str| Diagnostic::error(code, span(start, end), message);
     match &error.problem {
-        Problem::Expected(expected) => {
-            // `let a` in a block was read as the field `let`.
-            let before = text.get(..start).unwrap_or_default().trim_end();
-            let word = &before[before
-                .trim_end_matches(|c: char| c.is_ascii_alphabetic())
-                .len()..];
-            if *expected == Expected::Equals
-                && before.len() < start
-                && is_declaration(word)
-                && !own.is_empty()
-            {
-                let at = before.len() - word.len();
-                let message = format!("`{word}` is not allowed in a block");
-                return Diagnostic::error(codes::MISPLACED, span(at, before.len()), message)
-                    .with_help("move the declaration out of the braces");
-            }
-            // `True` was read as the name of a type.
-            if *expected == Expected::Block && matches!(word, "True" | "False" | "None") {
-                let (at, constant) = (
-                    span(before.len() - word.len(), before.len()),
-                    word.to_lowercase(),
-                );
-                return Diagnostic::error(
-                    codes::EXPECTED_VALUE,
-                    at,
-                    format!("expected a value, found `{word}`"),
-                )
-                .with_help(format!("use `{constant}`"))
-                .with_fix(at, constant, true);
-            }
-            let (code, what) = expectation(*expected);
-            let diagnostic = expected_here(code, what);
-            if let Some((code, advice)) = hint_after_word(text, start) {
-                return Diagnostic {
-                    code,
-                    ..diagnostic.with_help(advice)
-                };
-            }
-            match expected {
-                Expected::Equals if own == "{" => diagnostic
-                    .with_help("a field is `name = { … }`, and a member is `member name { … }`"),
-                Expected::Equals if own == ":" && before.ends_with('"') => diagnostic
-                    .with_help("use `name = value`; only keys of maps can have quotes")
-                    .with_fix(span(start, end), " =", true),
-                Expected::Value | Expected::Equals => hinted(diagnostic),
-                Expected::Comma if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
-                Expected::Comma => {
-                    let diagnostic = hinted(diagnostic);
-                    let is_certain = !own.starts_with(char::is_alphabetic)
-                        || text[end..].trim_start().starts_with('=');
-                    match diagnostic.help {
-                        Some(_) => diagnostic,
-                        None => {
-                            diagnostic.with_fix(span(before.len(), before.len()), ",", is_certain)
-                        }
-                    }
-                }
-                Expected::Then if own == "=" => hinted(diagnostic),
-                Expected::Then | Expected::Else => {
-                    diagnostic.with_help("use `if condition then a else b`")
-                }
-                Expected::Block if own == ":" => {
-                    diagnostic.with_help("use `for x in list { value }`")
-                }
-                Expected::Annotation if text[start..].starts_with("->") => {
-                    diagnostic.with_help("use `fn name(…): type = value`")
-                }
-                Expected::Block if own == "." => {
-                    diagnostic.with_help("a resource has only its name, such as `net`")
-                }
-                Expected::Role => diagnostic.with_help("use `group name: swarm.Worker { … }`"),
-                Expected::Message
-                    if matches!(own, "and" | "or")
-                        && !text[end..].trim_start().starts_with('"') =>
-                {
-                    hinted(diagnostic)
-                }
-                Expected::Message => {
-                    diagnostic.with_help("`else \"…\"` is shown if the condition is false")
-                }
-                _ => or_stray_character(diagnostic, own),
-            }
-        }
-        Problem::Unexpected(place) => {
-            let (code, what) = match place {
-                ErrorContext::File | ErrorContext::BelowDeclaration => {
-                    (codes::EXPECTED_DECLARATION, "a declaration")
-                }
-                ErrorContext::BeforeBlock => (codes::UNEXPECTED, "`{` on the same line"),
-                ErrorContext::Block => (codes::UNEXPECTED, "`name = value`"),
-                ErrorContext::List => (codes::UNEXPECTED, "a value or a closing bracket"),
-                ErrorContext::AfterItem => (codes::EXPECTED_SEPARATOR, "a new line"),
-                ErrorContext::Interpolation => (codes::UNEXPECTED, "`}`"),
-                ErrorContext::Yaml => (codes::EXPECTED_VALUE, "a value in brackets or braces"),
-            };
-            if own.starts_with([')', ']', '}']) {
-                let message = format!("{} closes no bracket", quoted(own));
-                return new(codes::UNMATCHED, &message)
-                    .with_help("remove it, or open the bracket before it");
-            }
-            if *place == ErrorContext::BelowDeclaration
-                && let Some(brace) = indented_closing_brace(text, start)
-            {
-                let message = "`}` ends the declaration, but indented lines follow";
-                return Diagnostic::error(codes::UNMATCHED, span(brace, brace + 1), message)
-                    .with_label(span(start, end), "outside of the declaration")
-                    .with_help("remove one `}`");
-            }
-            let diagnostic = expected_here(code, what);
-            if let Some((code, advice)) = hint_after_word(text, start) {
-                return Diagnostic {
-                    code,
-                    ..diagnostic.with_help(advice)
-                };
-            }
-            match place {
-                ErrorContext::BeforeBlock if own == "(" => {
-                    diagnostic.with_help("parameters belong in the braces: `param name: type`")
-                }
-                ErrorContext::BeforeBlock if own == "=" => diagnostic,
-                ErrorContext::List if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
-                ErrorContext::AfterItem if own == "{" => diagnostic.with_help(
-                    "names of types begin with an upper-case letter, such as `sim.Network { … }`",
-                ),
-                ErrorContext::AfterItem if let Some(value) = unquoted_value(text, start) => {
-                    diagnostic.with_help(format!("a string needs quotes: \"{value}\""))
-                }
-                ErrorContext::Yaml => diagnostic
-                    .with_help("a list is `name = [a, b]`, and a map is `name = { key = value }`"),
-                _ => hinted(diagnostic),
-            }
-        }
+        Problem::Expected(expected) => token.expected(*expected),
+        Problem::Unexpected(place) => token.unexpected(*place),
         Problem::Unclosed { end: before } => {
             let closing = match own {
                 "(" => ")",
@@ -240,6 +110,175 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
         .with_help("close open brackets, or name a part with `let`"),
         Problem::TooLong => new(codes::TOO_DEEP, "the expression is too long")
             .with_help("name parts of it with `let`, or use a list with `for`"),
+    }
+}
+
+/// The text at which parsing failed: `own` is `text[start..end]`.
+struct Token<'a> {
+    text: &'a str,
+    own: &'a str,
+    start: usize,
+    end: usize,
+    source: SourceId,
+}
+
+impl Token<'_> {
+    fn span(&self, start: usize, end: usize) -> Span {
+        Span::from_bytes(self.source, start..end)
+    }
+
+    fn hinted(&self, diagnostic: Diagnostic) -> Diagnostic {
+        with_hint(diagnostic, self.text, self.start, self.end)
+    }
+
+    /// Returns "expected `what`, found …", with help only if the word before explains the error.
+    fn found_instead(&self, code: Code, what: &str) -> Diagnostic {
+        let message = format!(
+            "expected {what}, found {}",
+            found(self.text, self.start, self.end)
+        );
+        let (code, help) = hint_after_word(self.text, self.start)
+            .map_or((code, None), |(code, help)| (code, Some(help.into())));
+        Diagnostic::error(code, self.span(self.start, self.end), message).maybe_help(help)
+    }
+
+    fn expected(&self, expected: Expected) -> Diagnostic {
+        let &Self {
+            text,
+            own,
+            start,
+            end,
+            ..
+        } = self;
+        // `let a` in a block was read as the field `let`.
+        let before = text.get(..start).unwrap_or_default().trim_end();
+        let word = &before[before
+            .trim_end_matches(|c: char| c.is_ascii_alphabetic())
+            .len()..];
+        if expected == Expected::Equals
+            && before.len() < start
+            && is_declaration(word)
+            && !own.is_empty()
+        {
+            let at = before.len() - word.len();
+            let message = format!("`{word}` is not allowed in a block");
+            return Diagnostic::error(codes::MISPLACED, self.span(at, before.len()), message)
+                .with_help("move the declaration out of the braces");
+        }
+        // `True` was read as the name of a type.
+        if expected == Expected::Block && matches!(word, "True" | "False" | "None") {
+            let (at, constant) = (
+                self.span(before.len() - word.len(), before.len()),
+                word.to_lowercase(),
+            );
+            return Diagnostic::error(
+                codes::EXPECTED_VALUE,
+                at,
+                format!("expected a value, found `{word}`"),
+            )
+            .with_help(format!("use `{constant}`"))
+            .with_fix(at, constant, true);
+        }
+        let (code, what) = expectation(expected);
+        let diagnostic = self.found_instead(code, what);
+        if diagnostic.help.is_some() {
+            return diagnostic;
+        }
+        match expected {
+            Expected::Equals if own == "{" => diagnostic
+                .with_help("a field is `name = { … }`, and a member is `member name { … }`"),
+            Expected::Equals if own == ":" && before.ends_with('"') => diagnostic
+                .with_help("use `name = value`; only keys of maps can have quotes")
+                .with_fix(self.span(start, end), " =", true),
+            Expected::Value | Expected::Equals => self.hinted(diagnostic),
+            Expected::Comma if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
+            Expected::Comma => {
+                let diagnostic = self.hinted(diagnostic);
+                let is_certain = !own.starts_with(char::is_alphabetic)
+                    || text[end..].trim_start().starts_with('=');
+                match diagnostic.help {
+                    Some(_) => diagnostic,
+                    None => {
+                        diagnostic.with_fix(self.span(before.len(), before.len()), ",", is_certain)
+                    }
+                }
+            }
+            Expected::Then if own == "=" => self.hinted(diagnostic),
+            Expected::Then | Expected::Else => {
+                diagnostic.with_help("use `if condition then a else b`")
+            }
+            Expected::Block if own == ":" => diagnostic.with_help("use `for x in list { value }`"),
+            Expected::Annotation if text[start..].starts_with("->") => {
+                diagnostic.with_help("use `fn name(…): type = value`")
+            }
+            Expected::Block if own == "." => {
+                diagnostic.with_help("a resource has only its name, such as `net`")
+            }
+            Expected::Role => diagnostic.with_help("use `group name: swarm.Worker { … }`"),
+            Expected::Message
+                if matches!(own, "and" | "or") && !text[end..].trim_start().starts_with('"') =>
+            {
+                self.hinted(diagnostic)
+            }
+            Expected::Message => {
+                diagnostic.with_help("`else \"…\"` is shown if the condition is false")
+            }
+            _ => or_stray_character(diagnostic, own),
+        }
+    }
+
+    fn unexpected(&self, place: ErrorContext) -> Diagnostic {
+        let &Self {
+            text,
+            own,
+            start,
+            end,
+            ..
+        } = self;
+        let (code, what) = match place {
+            ErrorContext::File | ErrorContext::BelowDeclaration => {
+                (codes::EXPECTED_DECLARATION, "a declaration")
+            }
+            ErrorContext::BeforeBlock => (codes::UNEXPECTED, "`{` on the same line"),
+            ErrorContext::Block => (codes::UNEXPECTED, "`name = value`"),
+            ErrorContext::List => (codes::UNEXPECTED, "a value or a closing bracket"),
+            ErrorContext::AfterItem => (codes::EXPECTED_SEPARATOR, "a new line"),
+            ErrorContext::Interpolation => (codes::UNEXPECTED, "`}`"),
+            ErrorContext::Yaml => (codes::EXPECTED_VALUE, "a value in brackets or braces"),
+        };
+        if own.starts_with([')', ']', '}']) {
+            let message = format!("{} closes no bracket", quoted(own));
+            return Diagnostic::error(codes::UNMATCHED, self.span(start, end), message)
+                .with_help("remove it, or open the bracket before it");
+        }
+        if place == ErrorContext::BelowDeclaration
+            && let Some(brace) = indented_closing_brace(text, start)
+        {
+            let message = "`}` ends the declaration, but indented lines follow";
+            return Diagnostic::error(codes::UNMATCHED, self.span(brace, brace + 1), message)
+                .with_label(self.span(start, end), "outside of the declaration")
+                .with_help("remove one `}`");
+        }
+        let diagnostic = self.found_instead(code, what);
+        if diagnostic.help.is_some() {
+            return diagnostic;
+        }
+        match place {
+            ErrorContext::BeforeBlock if own == "(" => {
+                diagnostic.with_help("parameters belong in the braces: `param name: type`")
+            }
+            ErrorContext::BeforeBlock if own == "=" => diagnostic,
+            ErrorContext::List if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
+            ErrorContext::AfterItem if own == "{" => diagnostic.with_help(
+                "names of types begin with an upper-case letter, such as `sim.Network { … }`",
+            ),
+            ErrorContext::AfterItem if let Some(value) = unquoted_value(text, start) => {
+                diagnostic.with_help(format!("a string needs quotes: \"{value}\""))
+            }
+            ErrorContext::Yaml => diagnostic
+                .with_help("a list is `name = [a, b]`, and a map is `name = { key = value }`"),
+            _ => self.hinted(diagnostic),
+        }
     }
 }
 
