@@ -100,12 +100,7 @@ impl RevisionCache {
         revision: &RevisionId,
         bytes: &[u8],
     ) -> Result<(), StoreError> {
-        if bytes.len() > MAX_REVISION_BYTES {
-            return Err(StoreError::TooLarge {
-                bytes: bytes.len(),
-                limit: MAX_REVISION_BYTES,
-            });
-        }
+        StoreError::check_size(bytes, MAX_REVISION_BYTES)?;
         let lock = self.directory.join("lock");
         let _lock = FileLock::take(&lock, LOCK_TIMEOUT)
             .await

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use kit_graph::Properties;
 use serde::{Deserialize, Serialize};
 
+use crate::MachineRequest;
 use crate::identity::{
     Address, ClusterUid, ContentHash, Generation, MachineId, ResourceId, SnapshotId, Token,
     VolumeId,
@@ -138,6 +140,44 @@ pub struct OwnershipTags {
     pub content: ContentHash,
     /// Token of the creation.
     pub token: Token,
+}
+
+impl OwnershipTags {
+    /// Returns the tags of a new machine.
+    pub fn of_machine(uid: &ClusterUid, request: &MachineRequest) -> Self {
+        Self {
+            uid: uid.clone(),
+            address: request.address.clone(),
+            generation: request.generation,
+            content: request.content.clone(),
+            token: request.token.clone(),
+        }
+    }
+
+    /// Returns the tags of a new volume, and the hash of its request. Existing volumes have both
+    /// hashes, so their inputs must not change.
+    pub fn of_volume(
+        uid: &ClusterUid,
+        address: &Address,
+        generation: Generation,
+        properties: &Properties,
+        token: &Token,
+    ) -> (Self, ContentHash) {
+        let fields = serde_json::to_vec(properties).unwrap_or_default();
+        let ownership = Self {
+            uid: uid.clone(),
+            address: address.clone(),
+            generation,
+            content: ContentHash::of(&[&fields]),
+            token: token.clone(),
+        };
+        let request = [
+            address.as_str().as_bytes(),
+            &generation.0.to_be_bytes(),
+            &fields,
+        ];
+        (ownership, ContentHash::of(&request))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

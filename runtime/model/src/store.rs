@@ -57,3 +57,13 @@ pub enum StoreError {
     )]
     TooNew { format: u64 },
 }
+
+impl StoreError {
+    /// Fails with [`Self::TooLarge`] if `content` has more than `limit` bytes.
+    pub fn check_size(content: &[u8], limit: usize) -> Result<(), Self> {
+        match content.len() {
+            bytes if bytes > limit => Err(Self::TooLarge { bytes, limit }),
+            _ => Ok(()),
+        }
+    }
+}

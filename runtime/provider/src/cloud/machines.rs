@@ -160,13 +160,7 @@ impl CloudProvider {
 
     fn launch<'a>(&self, creation: &'a Creation<'_>, ip: IpAddr) -> Launch<'a> {
         let Creation { uid, request, .. } = *creation;
-        let ownership = OwnershipTags {
-            uid: uid.clone(),
-            address: request.address.clone(),
-            generation: request.generation,
-            content: request.content.clone(),
-            token: request.token.clone(),
-        };
+        let ownership = OwnershipTags::of_machine(uid, request);
         let mut labels = labels::from_ownership(&ownership, &request.hash);
         labels.insert(labels::IP.to_owned(), ip.to_string());
         let mut boot = request.boot.clone();

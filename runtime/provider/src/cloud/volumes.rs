@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Admission, ClusterUid, ContentHash, MachineId, OwnershipTags, ProviderError,
-    Snapshot, Snapshots, Timestamp, VolumeId,
+    Action, Address, Admission, ClusterUid, MachineId, OwnershipTags, ProviderError, Snapshot,
+    Snapshots, Timestamp, VolumeId,
 };
 
 use super::listing::{holder, is_in_use, timestamp};
@@ -33,19 +33,8 @@ impl CloudProvider {
                 token,
                 ..
             } => {
-                let fields = serde_json::to_vec(properties).unwrap_or_default();
-                let ownership = OwnershipTags {
-                    uid: uid.clone(),
-                    address: address.clone(),
-                    generation: *generation,
-                    content: ContentHash::of(&[&fields]),
-                    token: token.clone(),
-                };
-                let request = ContentHash::of(&[
-                    address.as_str().as_bytes(),
-                    &generation.0.to_be_bytes(),
-                    &fields,
-                ]);
+                let (ownership, request) =
+                    OwnershipTags::of_volume(uid, address, *generation, properties, token);
                 let mut labels = labels::from_ownership(&ownership, &request);
                 labels.insert(UNFINISHED.to_owned(), true.to_string());
                 let object = self.new_object(ownership, labels);

@@ -133,13 +133,7 @@ pub(crate) fn of_ownership(
 
 /// Returns all tags of a new machine.
 pub(crate) fn of_machine(cluster: &str, uid: &ClusterUid, request: &MachineRequest) -> Vec<Tag> {
-    let ownership = OwnershipTags {
-        uid: uid.clone(),
-        address: request.address.clone(),
-        generation: request.generation,
-        content: request.content.clone(),
-        token: request.token.clone(),
-    };
+    let ownership = OwnershipTags::of_machine(uid, request);
     let mut tags = of_ownership(cluster, &ownership, &request.hash);
     for field in ["labels", "tags"] {
         add_labels(&mut tags, request.machine.properties.get(field));

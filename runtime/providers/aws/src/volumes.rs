@@ -7,8 +7,8 @@ use aws_sdk_ec2::types::{
 };
 use kit_graph::{Properties, Value};
 use kit_model::{
-    Address, ClusterUid, ContentHash, Generation, GuardedCall, MachineId, Outcome, OwnershipTags,
-    ProviderError, SnapshotId, Token, VolumeId,
+    Address, ClusterUid, Generation, GuardedCall, MachineId, Outcome, OwnershipTags, ProviderError,
+    SnapshotId, Token, VolumeId,
 };
 
 use crate::connection::Connection;
@@ -59,19 +59,8 @@ pub(crate) fn ownership(
     properties: &Properties,
     token: &Token,
 ) -> Vec<ec2::Tag> {
-    let fields = serde_json::to_vec(properties).unwrap_or_default();
-    let ownership = OwnershipTags {
-        uid: uid.clone(),
-        address: address.clone(),
-        generation,
-        content: ContentHash::of(&[&fields]),
-        token: token.clone(),
-    };
-    let request = ContentHash::of(&[
-        address.as_str().as_bytes(),
-        &generation.0.to_be_bytes(),
-        &fields,
-    ]);
+    let (ownership, request) =
+        OwnershipTags::of_volume(uid, address, generation, properties, token);
     tags::of_ownership(cluster, &ownership, &request)
 }
 

@@ -96,12 +96,7 @@ pub(crate) async fn put(
     revision: &RevisionId,
     bytes: &[u8],
 ) -> Result<(), StoreError> {
-    if bytes.len() > MAX_REVISION_BYTES {
-        return Err(StoreError::TooLarge {
-            bytes: bytes.len(),
-            limit: MAX_REVISION_BYTES,
-        });
-    }
+    StoreError::check_size(bytes, MAX_REVISION_BYTES)?;
     let name = names.revision(revision);
     for _ in 0..MAX_TRIES {
         let done = match inspect(engine, &name).await? {

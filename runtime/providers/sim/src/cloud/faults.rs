@@ -155,20 +155,7 @@ impl SimCloud {
             }
             CloudFault::WipeDisk(address) => self.wipe_disk(address)?,
             CloudFault::LoseVolume(address) => self.lose_volume(address)?,
-            CloudFault::ExpireCertificate(address) => {
-                let disk =
-                    self.swarm_state(self.volume_of_member(address), self.machine_of(address));
-                let missing = || {
-                    cannot(format!(
-                        "the disk of {address} does not contain Swarm state"
-                    ))
-                };
-                disk.ok_or_else(missing)?.expired = true;
-                // The other nodes reject it immediately.
-                if let Some(key) = self.machine_of(address) {
-                    self.with_machine(key, |machine| machine.broken = Some(EXPIRED.to_owned()));
-                }
-            }
+            CloudFault::ExpireCertificate(address) => self.expire_certificate(address)?,
             CloudFault::RotateCa => self.rotate_ca(),
             CloudFault::RejoinWiped(address) => {
                 self.rejoin_wiped(self.running_at(address)?)
@@ -243,6 +230,21 @@ impl SimCloud {
             return Err(format!("the machine of {via} is not running"));
         };
         self.with_machine(key, change);
+        Ok(())
+    }
+
+    fn expire_certificate(&mut self, address: &Address) -> Result<(), CloudFaultError> {
+        let disk = self.swarm_state(self.volume_of_member(address), self.machine_of(address));
+        let missing = || {
+            cannot(format!(
+                "the disk of {address} does not contain Swarm state"
+            ))
+        };
+        disk.ok_or_else(missing)?.expired = true;
+        // The other nodes reject it immediately.
+        if let Some(key) = self.machine_of(address) {
+            self.with_machine(key, |machine| machine.broken = Some(EXPIRED.to_owned()));
+        }
         Ok(())
     }
 

@@ -48,13 +48,7 @@ impl SimCloud {
         let key = self.next_key();
         let machine = SimMachine {
             id: machine_id(key),
-            ownership: OwnershipTags {
-                uid: uid.clone(),
-                address: request.address.clone(),
-                generation: request.generation,
-                content: request.content.clone(),
-                token: request.token.clone(),
-            },
+            ownership: OwnershipTags::of_machine(uid, request),
             ip,
             state: MachineState::Pending,
             since: self.now,

@@ -222,13 +222,7 @@ impl SimCloud {
             return Ok(());
         }
         let disk = snapshot.map_or(Ok(Disk::default()), |snapshot| self.disk_of(uid, snapshot))?;
-        let ownership = OwnershipTags {
-            uid: uid.clone(),
-            address: address.clone(),
-            generation,
-            content: ContentHash::of(&[&fields]),
-            token: token.clone(),
-        };
+        let (ownership, _) = OwnershipTags::of_volume(uid, address, generation, properties, token);
         let key = self.add_volume(
             ownership,
             properties.get("size").and_then(Value::as_str),

@@ -273,12 +273,7 @@ impl SimCloud {
         now: Timestamp,
     ) -> Result<(), StoreError> {
         self.advance(now);
-        if bytes.len() > MAX_REVISION_BYTES {
-            return Err(StoreError::TooLarge {
-                bytes: bytes.len(),
-                limit: MAX_REVISION_BYTES,
-            });
-        }
+        StoreError::check_size(bytes, MAX_REVISION_BYTES)?;
         if self.readable_state(via)?.is_some() {
             return Err(StoreError::Unavailable(TIMED_OUT.to_owned()));
         }
