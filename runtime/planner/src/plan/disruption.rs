@@ -22,6 +22,11 @@ impl<'s> Planner<'s> {
                 || input.observed.member(address).may_vote())
     }
 
+    /// True for a worker that a person has promoted.
+    fn is_promoted(&self, node: &Node) -> bool {
+        node.may_vote() && node.address.iter().any(|it| !self.is_manager(it))
+    }
+
     /// Open operations of other managers.
     fn other_operations(&self, address: &Address) -> impl Iterator<Item = (&Address, &Operation)> {
         let operations = &self.next_state.state().operations;
@@ -325,21 +330,18 @@ impl<'s> Planner<'s> {
             .iter()
             .filter(|step| demotes(&step.action))
             .map(|step| &step.address);
-        let nodes = self.input.swarm.nodes.iter();
-        let pending = nodes.filter(|node| node.manager.is_some() && node.role == NodeRole::Worker);
-        // The demotion of a promoted worker may be on its way. It waits for operations of managers,
-        // so only new ones wait for it.
-        let operations = &self.next_state.state().operations;
-        let is_promoted = |address: &&Address| {
-            !self.is_manager(address) && self.input.observed.member(address).may_vote()
+        // A promoted worker that is down is demoted at once, perhaps later in this plan. The
+        // demotion of a healthy one waits for operations of managers, so only new ones wait for it.
+        let is_open = |address| self.next_state.state().operations.contains_key(address);
+        let is_due = |node: &'s Node| {
+            !node.is_healthy_voter() || (node.address.iter().any(is_open) && !is_open(&it.address))
         };
-        let promoted = operations
-            .keys()
-            .filter(|_| !operations.contains_key(&it.address))
-            .filter(is_promoted);
+        let pending = self.input.swarm.nodes.iter().filter(|node| {
+            (node.manager.is_some() && node.role == NodeRole::Worker)
+                || (self.is_promoted(node) && is_due(node))
+        });
         planned
             .chain(pending.filter_map(|node| node.address.as_ref()))
-            .chain(promoted)
             .find(|address| **address != it.address)
     }
 
@@ -483,9 +485,7 @@ impl<'s> Planner<'s> {
         let is_pending = |machine: &Machine| {
             operation.is_some_and(|it| it.pending_termination.contains(&machine.id))
         };
-        let is_promoted = |node: &Node| {
-            node.may_vote() && node.address.as_ref().is_some_and(|it| !self.is_manager(it))
-        };
+        let is_promoted = |node| self.is_promoted(node);
         if it.observed.live().any(is_pending) && input.swarm.nodes.iter().any(is_promoted) {
             // The request of an earlier leader could arrive during the demotion.
             let left = input.healthy_left(&it.address, input.policy.settle_time);

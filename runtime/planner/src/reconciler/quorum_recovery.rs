@@ -177,6 +177,12 @@ impl Reconciler {
             .leaderless_since
             .get_or_insert(seen.begun.boot);
         self.quorum_loss.followed_since = None;
+        // A leader may have come and gone while this controller waited for the answers.
+        let is_stale = |planned: Now| seen.begun.since(planned.boot) > self.policy.takeover_wait;
+        if self.role == ControllerRole::Recovering && self.last.planned.is_some_and(is_stale) {
+            self.quorum_loss.forget_shortage();
+            self.end_recovery();
+        }
         // Between two listings, the condition of the last one stays.
         if seen.inventory.is_none() && !self.reported.is_empty() {
             return;
