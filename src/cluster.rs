@@ -470,6 +470,22 @@ impl ClusterArgs {
 }
 
 impl AnyCluster {
+    /// Takes the argument in the place of the file, if it is an address such as `managers.m2`.
+    pub(crate) fn take_address(&mut self) -> Option<kit_model::Address> {
+        let is_address = |path: &mut PathBuf| {
+            path.extension().is_some_and(|extension| extension != "kit")
+                && path.components().count() == 1
+                && !path.exists()
+        };
+        Some(
+            self.file
+                .take_if(is_address)?
+                .to_string_lossy()
+                .as_ref()
+                .into(),
+        )
+    }
+
     /// Opens the SSH tunnel of `--via` for a recovery, and clears the option: the cluster is then
     /// observed through its provider.
     pub(crate) fn open_tunnel(&mut self) -> Result<Option<SshTunnel>, Failure> {

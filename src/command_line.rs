@@ -67,6 +67,7 @@ pub(crate) enum Command {
     Metadata(Deferred<commands::metadata::Metadata>),
 
     /// Write an HTML reference from the `##` comments in files
+    #[command(hide = true)]
     Doc(Deferred<commands::doc::Doc>),
 
     /// Print IAM policies, adopt EC2 resources, or export a CloudFormation template
@@ -123,6 +124,8 @@ pub(crate) enum Command {
 
     /// Replace a machine, although it is up to date
     Replace(Deferred<commands::replace::Replace>),
+    /// Patch and reboot hosts, with the drains and quorum rules of an update
+    Reboot(Deferred<commands::reboot::Reboot>),
 
     /// Restore a member's volume from a snapshot
     Restore(Deferred<commands::restore::Restore>),
@@ -180,8 +183,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Files",
         &[
-            "init", "check", "fmt", "test", "lock", "import", "compile", "metadata", "doc",
-            "explain",
+            "init", "check", "fmt", "test", "lock", "import", "compile", "metadata", "explain",
         ],
     ),
     (
@@ -193,7 +195,15 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Machines",
-        &["drain", "rebalance", "replace", "restore", "ssh", "logs"],
+        &[
+            "drain",
+            "rebalance",
+            "reboot",
+            "replace",
+            "restore",
+            "ssh",
+            "logs",
+        ],
     ),
     ("Status", &["status", "history", "events"]),
     ("Providers", &["simulate", "aws"]),
@@ -208,6 +218,7 @@ Examples:
   kitc explain KIT5001                              explain an error code
 
 Other programs run `kitc lsp` (editors), `kitc inventory` (Ansible) and `kitc completions` (shells).
+`kitc doc FILE` writes an HTML reference from the `##` comments.
 
 Exit codes: 0 success, 1 a problem in the input or the cluster, 2 wrong usage,
 3 changes pending (plan --exit-code), 70 a bug in kitc.

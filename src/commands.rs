@@ -24,6 +24,7 @@ pub(crate) mod metadata;
 pub(crate) mod pause;
 pub(crate) mod plan;
 pub(crate) mod rebalance;
+pub(crate) mod reboot;
 pub(crate) mod recover;
 pub(crate) mod release;
 pub(crate) mod replace;
@@ -77,6 +78,7 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Pause(command) => Box::pin(command.0.run(console)),
         Command::Resume(command) => Box::pin(command.0.run(console)),
         Command::Replace(command) => Box::pin(command.0.run(console)),
+        Command::Reboot(command) => Box::pin(command.0.run(console)),
         Command::Scale(command) => Box::pin(command.0.run(console)),
         Command::Drain(command) => Box::pin(command.0.run(console)),
         Command::Rebalance(command) => Box::pin(command.0.run(console)),

@@ -834,9 +834,14 @@ impl Apply {
                     console,
                 )?;
                 let (revision, seconds) = (spec.revision.short(), took.as_secs_f64());
+                let state = if report.members.iter().any(|member| member.outdated) {
+                    "will be updated later"
+                } else {
+                    "is up to date"
+                };
                 writeln!(
                     console.out(),
-                    "cluster {} is up to date (revision {revision}, {seconds:.1} s)",
+                    "cluster {} {state} (revision {revision}, {seconds:.1} s)",
                     report.cluster
                 )?;
             }

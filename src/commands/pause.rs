@@ -1,4 +1,4 @@
-//! `kitc pause`: pauses all changes and repairs of a cluster.
+//! `kitc pause`: pauses the changes and repairs of a cluster, or of one member.
 
 use std::io::Write as _;
 
@@ -9,24 +9,34 @@ use crate::{Console, Exit, Failure};
 
 /// Pause changes and repairs until `kitc resume`
 #[derive(Debug, Args)]
+#[command(
+    mut_arg("file", |file| file.value_name("MEMBER|FILE").help("Member to leave alone, such as managers.m2; or the file of the cluster to pause")),
+    after_help = "Examples:
+  kitc pause --reason \"network work\"                pause the whole cluster
+  kitc pause managers.m2                            leave one machine alone; `kitc resume managers.m2` ends that"
+)]
 pub(crate) struct Pause {
     #[command(flatten)]
     cluster: AnyCluster,
 
-    /// Condition for the pause, which `kitc status` shows
+    /// Reason for the pause, which `kitc status` shows
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 }
 
 impl Pause {
     /// Updates the cluster state.
-    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+    pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
+        let member = self.cluster.take_address();
         let operator = self.cluster.operator(console).await?;
-        let changed = operator.pause(self.reason.as_deref()).await?;
-        let text = if changed.unchanged {
-            "the cluster is already paused"
-        } else {
-            "paused: no changes or repairs until `kitc resume`"
+        let reason = self.reason.as_deref();
+        let changed = operator.pause(member.as_ref(), reason).await?;
+        let text = match member {
+            Some(member) => {
+                format!("paused: Kit leaves {member} alone until `kitc resume {member}`")
+            }
+            None if changed.unchanged => "the cluster is already paused".to_owned(),
+            None => "paused: no changes or repairs until `kitc resume`".to_owned(),
         };
         writeln!(console.out(), "{text}")?;
         Ok(Exit::Success)

@@ -17,8 +17,8 @@ use crate::{Console, Exit, Failure};
   kitc resume --replace-volume managers.m2          volume lost: create an empty one
   kitc resume --allow-outage managers.m1            allow the replacement of the only manager")]
 pub(crate) struct Resume {
-    /// Machine to retry after repeated failures, such as workers.3; a pause of the cluster
-    /// continues
+    /// Paused member, or machine to retry after repeated failures, such as workers.3; a pause of the
+    /// cluster continues
     #[arg(value_name = "ADDRESS")]
     member: Option<Address>,
 

@@ -10,6 +10,9 @@ const FIELDS_OF_FORMAT_5: &str = include_str!("fields-of-format-5.txt");
 /// have old fields of the same names.
 const WITH_SERVICE_TIMEOUT: [&str; 2] = ["Manager.update", "ManagerUpdate.drain"];
 
+/// Types that occur only in a newer field.
+const NESTED_TYPES: &[&str] = &["Maintenance.", "Node."];
+
 /// Returns the fields of the resources, roles and record types in a module, such as `Worker.grace`.
 fn fields_of(module: &str) -> Vec<String> {
     let (mut fields, mut owner) = (Vec::new(), None);
@@ -49,7 +52,9 @@ fn new_fields_of_the_standard_library_have_a_format() {
             let is_newer = NEWER_FIELDS
                 .iter()
                 .any(|(name, _)| field.ends_with(&format!(".{name}")));
-            let is_newer = is_newer || WITH_SERVICE_TIMEOUT.contains(&field.as_str());
+            let is_nested =
+                module == "swarm" && NESTED_TYPES.iter().any(|name| field.starts_with(name));
+            let is_newer = is_newer || is_nested || WITH_SERVICE_TIMEOUT.contains(&field.as_str());
             assert!(
                 is_old || is_newer,
                 "add {module}.{field} to NEWER_FIELDS, with a format that no release has"

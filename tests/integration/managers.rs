@@ -305,6 +305,7 @@ async fn form(manager: &Manager) -> Graph {
         disk: None,
         data_disk: None,
         spot: false,
+        maintenance: None,
         health: false,
         join: None,
     };

@@ -196,6 +196,9 @@ fn apply_to_string(
         ("contains", Some(Data::Str(part))) => Data::Bool(text.contains(&**part)),
         ("starts_with", Some(Data::Str(part))) => Data::Bool(text.starts_with(&**part)),
         ("ends_with", Some(Data::Str(part))) => Data::Bool(text.ends_with(&**part)),
+        ("is_time_zone", None) => {
+            Data::Bool(jiff::tz::TimeZoneDatabase::bundled().get(text).is_ok())
+        }
         ("lower", None) => Data::Str(text.to_lowercase().into()),
         ("upper", None) => Data::Str(text.to_uppercase().into()),
         ("trim", None) => Data::Str(text.trim().into()),

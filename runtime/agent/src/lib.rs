@@ -20,6 +20,6 @@ mod services;
 
 pub use boot::{
     BootPaths, Booted, HOST_RECORD, Installation, InstallationError, boot_machine, last_boot_error,
-    manager_state, report_rebalance, run_service,
+    maintenance_report, manager_state, report_rebalance, run_service,
 };
 pub use services::{SERVICES_SOCKET, ServiceError, Supervision, engine_of_this_machine, supervise};

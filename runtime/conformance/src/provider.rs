@@ -143,6 +143,7 @@ fn request_of(
         disk: None,
         data_disk: None,
         spot: false,
+        maintenance: None,
         health: false,
         join: None,
     };

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, ClusterUid, Generation, JoinCredentials, NodeId, RevisionId, ServiceMember,
-    ServiceScripts, SwarmPin,
+    Address, ClusterUid, Generation, JoinCredentials, Maintenance, NodeId, RevisionId,
+    ServiceMember, ServiceScripts, SwarmPin,
 };
 
 /// Boot document. It has no time and no leader address, so every controller renders the same bytes.
@@ -49,6 +49,9 @@ pub struct BootDocument {
     /// field, and it is not part of the hash.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spot: bool,
+    /// Work of a host before it starts Docker, once for this generation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<Maintenance>,
     /// Join ticket and pinned managers. Missing for the first manager, and for machines of a quorum
     /// recovery. The sender adds this field, and it is not part of the hash.
     #[serde(rename = "entry", default, skip_serializing_if = "Option::is_none")]

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Address, Availability, BootId, ClusterUid, ContentHash, Epoch, Generation, LastGood, MachineId,
-    NodeRole, OwnershipTags, Redemption, RevisionId, Scaling, ServiceGuard, SnapshotId,
-    StateVersion, Timestamp, Volume, VolumeId,
+    MaintenanceOrder, NodeRole, OwnershipTags, Redemption, RevisionId, Scaling, ServiceGuard,
+    SnapshotId, StateVersion, Timestamp, Volume, VolumeId,
 };
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the
 /// state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 8;
+pub const STATE_FORMAT: u32 = 9;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every
 /// write to each manager.
@@ -102,6 +102,12 @@ pub struct ClusterState {
     /// Reason of a pause, if an operator paused the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<String>,
+    /// Members that Kit leaves alone, each with the operator's reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub paused_members: BTreeMap<Address, String>,
+    /// Orders to patch or reboot hosts, by member or by the name of a group.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub maintenance: BTreeMap<Address, MaintenanceOrder>,
     /// True after the start of a destruction. Nothing is repaired any more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub destroying: bool,
@@ -512,6 +518,8 @@ impl ClusterState {
             services: BTreeMap::new(),
             scaling: BTreeMap::new(),
             paused: None,
+            paused_members: BTreeMap::new(),
+            maintenance: BTreeMap::new(),
             destroying: false,
             ended: BTreeSet::new(),
         }
@@ -520,10 +528,11 @@ impl ClusterState {
     /// Returns the oldest format that has everything in this state. Format 2 has the orders of
     /// operators, format 3 stateful services, format 4 the reason of a stopped update, format 5
     /// autoscaling, format 6 confirmed reboots, format 7 the Swarm's services, format 8 waves,
-    /// moves of services and many groups.
+    /// moves of services and many groups, format 9 paused members and the maintenance of hosts.
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
+            () if !self.paused_members.is_empty() || !self.maintenance.is_empty() => 9,
             () if self.waves().next().is_some()
                 || self.guard.moving
                 || self.last_good.has_ranges() =>

@@ -11,6 +11,10 @@ pub const NEWER_FIELDS: &[(&str, u32)] = &[
     ("service_timeout", 7),
     ("max_surge", 8),
     ("health", 8),
+    ("maintenance", 9),
+    ("nodes", 9),
+    ("patch", 9),
+    ("reboot", 9),
 ];
 
 /// Returns the field of `graph` that needs the newest format, with that format. `None` if it has

@@ -71,6 +71,9 @@ pub struct Inventory {
     /// Work on hosts that Kit must not interrupt, by machine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub busy: BTreeMap<MachineId, HostWork>,
+    /// Maintenance of the hosts that answer, unless their `kitc` is too old to report it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub maintenance: BTreeMap<MachineId, crate::MaintenanceReport>,
     /// Details by provider ID, for `kitc status`. No decision depends on them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Details>,
@@ -109,6 +112,12 @@ pub enum HostWork {
     /// A package manager holds the lock of its database.
     #[display("a package manager")]
     PackageManager,
+    /// Its `patch` script runs.
+    #[display("the patch script")]
+    Patch,
+    /// It shuts down for a planned reboot.
+    #[display("a planned reboot")]
+    Reboot,
 }
 
 /// Details of a machine or volume, as far as the provider reports them.
@@ -325,6 +334,13 @@ pub struct UnmanagedResource {
 }
 
 impl Inventory {
+    /// Returns the script or the planned reboot that the boot of a host waits for.
+    #[must_use]
+    pub fn boot_work(&self, machine: &MachineId) -> Option<HostWork> {
+        let work = self.busy.get(machine).copied();
+        work.filter(|work| *work != HostWork::PackageManager)
+    }
+
     /// Returns the machines that are not terminated.
     pub fn live_machines(&self) -> impl Iterator<Item = &Machine> {
         self.machines

@@ -27,6 +27,7 @@ mod guarded_call;
 mod identity;
 mod inventory;
 mod last_good;
+mod maintenance;
 mod metadata;
 mod plan;
 mod policy;
@@ -74,12 +75,16 @@ pub use inventory::{
 };
 pub use ipnet::IpNet;
 pub use last_good::LastGood;
+pub use maintenance::{
+    Maintenance, MaintenanceCause, MaintenanceOrder, MaintenanceReport, MaintenanceWindow,
+    RebootPolicy, WindowState,
+};
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
 pub use service_guard::{ServiceGuard, ServiceHarm, ServiceShortage};
 pub use spec::{
-    Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, SERVICE_TIMEOUT,
+    Amount, DOCKER_POOL, GroupSpec, MemberSpec, NodeSettings, ResourceSpec, Role, SERVICE_TIMEOUT,
     ServiceScripts, ServiceSpec, SnapshotPolicy, Spec, SpecError, VolumeSpec, can_change,
     changes_in_place, credentials_of, overlap,
 };

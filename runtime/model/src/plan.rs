@@ -460,6 +460,23 @@ pub enum Condition {
         "its drain may end service {service} permanently: {why}. Change the service, or allow that"
     )]
     ServiceWouldEnd { service: String, why: String },
+    /// An update does not start before the group's maintenance window opens, in `left`.
+    #[display(
+        "its update waits for the maintenance window, which opens in {}",
+        short_duration(*left)
+    )]
+    OutsideWindow {
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
+    },
+    /// A host does not answer during its maintenance. In `left`, it counts as failed.
+    #[display("the host reboots as planned; Kit waits at most {}", short_duration(*left))]
+    PlannedReboot {
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
+    },
+    #[display("paused: {why}; Kit neither repairs nor updates it")]
+    MemberPaused { why: String },
 }
 
 impl Condition {
@@ -496,6 +513,12 @@ impl Condition {
         )
     }
 
+    /// True if the file or an operator has put off the change, perhaps for days.
+    #[must_use]
+    pub const fn is_postponed(&self) -> bool {
+        matches!(self, Self::OutsideWindow { .. } | Self::MemberPaused { .. })
+    }
+
     /// Returns the command that resolves it for `address`, if there is one. `FILE` is the cluster's
     /// file.
     #[must_use]
@@ -517,7 +540,9 @@ impl Condition {
                 format!("kitc resume --replace-volume{address}")
             }
             Self::NewNode { .. } => format!("kitc resume --rejoin{address}"),
-            Self::PausedAfterFailures { .. } => format!("kitc resume{address}"),
+            Self::PausedAfterFailures { .. } | Self::MemberPaused { .. } => {
+                format!("kitc resume{address}")
+            }
             Self::UpdateStopped { because, .. } => format!("kitc resume {because}"),
             Self::ServiceHarmed(harm) => format!("kitc resume {}", harm.address),
             Self::ServiceWouldEnd { .. } => format!("kitc resume --allow-outage{address}"),
@@ -603,7 +628,9 @@ impl Condition {
             Self::UnmanagedNode { .. } => "KIT7073",
             Self::WrongIp { .. } => "KIT7074",
             Self::SetupRunning { .. } => "KIT7081",
-            Self::HostBusy { .. } => "KIT7082",
+            Self::HostBusy { .. } | Self::PlannedReboot { .. } => "KIT7082",
+            Self::OutsideWindow { .. } => "KIT7083",
+            Self::MemberPaused { .. } => "KIT7084",
             Self::TasksUnknown { .. }
             | Self::ServiceBudget { .. }
             | Self::WaitingForTasks { .. }

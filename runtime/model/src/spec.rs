@@ -13,7 +13,7 @@ use kit_graph::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Autoscale, ContentHash, RevisionId, millis};
+use crate::{Address, Autoscale, Availability, ContentHash, MaintenanceWindow, RevisionId, millis};
 
 /// Fingerprints of secrets by name.
 type Fingerprints = BTreeMap<String, String>;
@@ -129,10 +129,22 @@ pub struct GroupSpec {
     pub labels: BTreeMap<String, String>,
     /// True if its nodes run tasks.
     pub tasks: bool,
+    /// Settings of the members whose nodes differ from the others.
+    pub nodes: BTreeMap<Address, NodeSettings>,
+    pub window: Option<Arc<MaintenanceWindow>>,
     /// Service of a stateful group.
     pub service: Option<Arc<ServiceSpec>>,
     /// Bounds and hook of a group with a range.
     pub autoscale: Option<Arc<Autoscale>>,
+}
+
+/// Settings of one member's node in the Swarm.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeSettings {
+    /// Its own labels, and those of its group that it does not override.
+    pub labels: BTreeMap<String, String>,
+    /// `None` for that of its group.
+    pub availability: Option<Availability>,
 }
 
 /// Stateful service of a group. Its members know each other, and each keeps its data on its own
@@ -291,6 +303,31 @@ impl GroupSpec {
     #[must_use]
     pub fn at_least_start_timeout(&self, wait: Duration) -> Duration {
         wait.max(self.start_timeout.unwrap_or(Duration::ZERO))
+    }
+
+    /// Returns the labels of the node of a member or slot.
+    #[must_use]
+    pub fn labels_of(&self, address: &Address) -> &BTreeMap<String, String> {
+        let own = self.nodes.get(address);
+        own.map_or(&self.labels, |node| &node.labels)
+    }
+
+    /// Returns the availability of the node of a member or slot. An operator may still drain or
+    /// pause an active one.
+    #[must_use]
+    pub fn availability_of(&self, address: &Address) -> Availability {
+        match self.nodes.get(address).and_then(|node| node.availability) {
+            Some(own) => own,
+            None if self.tasks => Availability::Active,
+            None => Availability::Drain,
+        }
+    }
+
+    /// Returns the members or slots whose nodes accept tasks.
+    pub fn active_nodes(&self) -> impl Iterator<Item = Address> + '_ {
+        let is_node = matches!(self.role, Role::Manager | Role::Worker);
+        self.addresses()
+            .filter(move |address| is_node && self.availability_of(address) == Availability::Active)
     }
 
     /// Returns the addresses of all members or slots.
@@ -777,6 +814,8 @@ fn group_of(
         start_timeout: start_timeout
             .map(|value| duration(Some(value), "start_timeout", Duration::ZERO))
             .transpose()?,
+        nodes: nodes_of(group, &labels).map_err(invalid)?,
+        window: window_of(fields).map_err(invalid)?,
         labels,
         tasks: fields.get("tasks").and_then(Value::as_bool).unwrap_or(true),
         service,
@@ -801,6 +840,8 @@ enum GroupError {
     Json(#[from] serde_json::Error),
     #[error("the label \"{0}\" is not a string")]
     LabelNotAString(String),
+    #[error("`{0}` is invalid")]
+    Invalid(&'static str),
     #[error("labels are not a map")]
     LabelsNotAMap,
     #[error("the script {0} is missing")]
@@ -959,6 +1000,47 @@ fn labels_of(fields: &Properties) -> Result<BTreeMap<String, String>, GroupError
             .collect(),
         Some(_) => Err(GroupError::LabelsNotAMap),
     }
+}
+
+/// Reads the field `nodes` of a role. `shared` are the labels of the group.
+fn nodes_of(
+    group: &kit_graph::Group,
+    shared: &BTreeMap<String, String>,
+) -> Result<BTreeMap<Address, NodeSettings>, GroupError> {
+    let nodes = group.role.properties.get("nodes").and_then(Value::as_map);
+    let node = |(id, fields): (&String, &Value)| {
+        let fields = fields.as_map().ok_or(GroupError::Invalid("nodes"))?;
+        let mut labels = shared.clone();
+        labels.extend(labels_of(fields)?);
+        let availability = match fields.get("availability").and_then(Value::as_str) {
+            None => None,
+            Some("active") => Some(Availability::Active),
+            Some("pause") => Some(Availability::Pause),
+            Some("drain") => Some(Availability::Drain),
+            Some(_) => return Err(GroupError::Invalid("availability")),
+        };
+        let address = Address::new(format!("{}.{id}", group.name));
+        Ok((
+            address,
+            NodeSettings {
+                labels,
+                availability,
+            },
+        ))
+    };
+    nodes
+        .into_iter()
+        .flat_map(|nodes| nodes.iter())
+        .map(node)
+        .collect()
+}
+
+fn window_of(fields: &Properties) -> Result<Option<Arc<MaintenanceWindow>>, GroupError> {
+    let Some(field) = fields.get("maintenance").filter(|it| **it != Value::Null) else {
+        return Ok(None);
+    };
+    let window = MaintenanceWindow::from_field(field).ok_or(GroupError::Invalid("maintenance"))?;
+    Ok(Some(Arc::new(window)))
 }
 
 /// Reads the fields of a stateful service.

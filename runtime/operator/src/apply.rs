@@ -13,8 +13,8 @@ use kit_controller::{describe_failure, logged, spec_of};
 use kit_graph::Graph;
 use kit_model::{
     Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid,
-    Commit, Condition, ErrorClass, Generation, Inventory, MachineId, Outcome, Plan, RevisionId,
-    Snapshot, Spec, Step, StoreError, Token, Volume, VolumeSource,
+    Commit, Condition, ErrorClass, Generation, Inventory, MachineId, Maintenance, Outcome, Plan,
+    RevisionId, Snapshot, Spec, Step, StoreError, Token, Volume, VolumeSource,
 };
 use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
 use kit_provider::user_data::UserDataError;
@@ -534,11 +534,16 @@ impl Operator {
         ))
     }
 
-    /// Pauses all changes and repairs. The operator's name is added to the reason.
+    /// Pauses the changes and repairs of `member`, or else all. The operator's name is added to the
+    /// reason.
     ///
     /// # Errors
     /// If no manager answers, or the cluster is being destroyed.
-    pub async fn pause(&self, why: Option<&str>) -> Result<Changed, OperatorError> {
+    pub async fn pause(
+        &self,
+        member: Option<&Address>,
+        why: Option<&str>,
+    ) -> Result<Changed, OperatorError> {
         let by = author();
         // A long reason is shortened, so that the name fits.
         let room =
@@ -548,8 +553,46 @@ impl Operator {
             || format!("no reason given ({by})"),
             |why| format!("{} ({by})", cut(why)),
         );
-        self.change_state(None, None, &|cluster_state| {
-            kit_planner::pause(cluster_state, &why).map_err(refused)
+        let member = match member {
+            Some(address) => Some((address, self.committed_spec(None).await?)),
+            None => None,
+        };
+        let pause = |state: &ClusterState| match &member {
+            Some((address, spec)) => kit_planner::pause_member(state, spec, address, &why),
+            None => kit_planner::pause(state, &why),
+        };
+        let changed = self
+            .change_state(None, None, &|state| pause(state).map_err(refused))
+            .await?;
+        if self.route() != Route::Simulated {
+            // A controller whose Docker stops before it has read the pause would start it again.
+            sleep(3 * self.connection.policy().standby_every).await;
+        }
+        Ok(changed)
+    }
+
+    /// Orders `work` for each host of `targets`, which are groups or members. Without `work`,
+    /// cancels their orders.
+    ///
+    /// # Errors
+    /// If no manager answers, the machines are not hosts, or a target cannot be rebooted.
+    pub async fn order_maintenance(
+        &self,
+        targets: &[Address],
+        work: Option<Maintenance>,
+    ) -> Result<Changed, OperatorError> {
+        if !self.has_hosts() {
+            let why =
+                "only hosts of std/ssh are rebooted: Kit replaces the machines of this provider";
+            return Err(OperatorError::new(codes::CHANGE_REFUSED, why).with_help(
+                "`kitc replace ADDRESS` creates a new machine; a new image in the file updates all",
+            ));
+        }
+        let committed = self.committed_spec(None).await?;
+        self.change_state(None, None, &|state| {
+            targets.iter().try_fold(state.clone(), |state, target| {
+                kit_planner::order_maintenance(&state, &committed, target, work).map_err(refused)
+            })
         })
         .await
     }
@@ -787,6 +830,7 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
         ChangeRefused::NothingChanged
         | ChangeRefused::Destroying
         | ChangeRefused::OrderImpossible { .. }
+        | ChangeRefused::NotPossible { .. }
         | ChangeRefused::OverlayPool { .. }
         | ChangeRefused::Resource { .. } => {
             return OperatorError::new(codes::CHANGE_REFUSED, message);

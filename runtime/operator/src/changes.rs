@@ -81,10 +81,10 @@ pub(crate) fn changes(
     list.add_volumes();
     for group in spec.groups.values() {
         let before = committed.and_then(|committed| committed.groups.get(&group.name));
-        let node_changes = before
-            .map(|before| node_changes(before, group))
-            .unwrap_or_default();
         for address in &Vec::from_iter(group.addresses()) {
+            let node_changes = before
+                .map(|before| node_changes(before, group, address))
+                .unwrap_or_default();
             let gone = gone.remove(address);
             match live.remove(address) {
                 None => list.add_missing_member(group, address, gone),
@@ -363,26 +363,24 @@ fn short(value: &Value) -> Option<String> {
     }
 }
 
-/// The settings of a group's nodes that differ between two revisions.
-fn node_changes(before: &GroupSpec, after: &GroupSpec) -> String {
-    let names = before
-        .labels
-        .keys()
-        .chain(after.labels.keys())
-        .sorted()
-        .dedup();
-    let of = |group: &GroupSpec, name: &String| {
-        group
-            .labels
-            .get(name)
-            .map_or("none".to_owned(), Clone::clone)
+/// The settings of a node that differ between two revisions.
+fn node_changes(before: &GroupSpec, after: &GroupSpec, address: &Address) -> String {
+    let (old, new) = (before.labels_of(address), after.labels_of(address));
+    let names = old.keys().chain(new.keys()).sorted().dedup();
+    let change = |name: &String| {
+        let [from, to] = [old, new].map(|labels| labels.get(name).map_or("none", String::as_str));
+        format!("label {name} {from} -> {to}")
     };
-    let differs = names.filter(|name| before.labels.get(*name) != after.labels.get(*name));
-    let mut changed: Vec<String> = differs
-        .map(|name| format!("label {name} {} -> {}", of(before, name), of(after, name)))
-        .collect();
-    if before.tasks != after.tasks {
+    let differs = names.filter(|name| old.get(*name) != new.get(*name));
+    let mut changed: Vec<String> = differs.map(change).collect();
+    let (from, to) = (
+        before.availability_of(address),
+        after.availability_of(address),
+    );
+    if from != to && before.tasks != after.tasks {
         changed.push(format!("tasks {} -> {}", before.tasks, after.tasks));
+    } else if from != to {
+        changed.push(format!("availability {from:?} -> {to:?}").to_lowercase());
     }
     changed.join(", ")
 }

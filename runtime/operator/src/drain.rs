@@ -154,8 +154,14 @@ impl Operator {
         let accepts = |node: &Node| {
             node.state == NodeState::Ready && node.availability == Availability::Active
         };
+        let of_file = group.availability_of(address);
         match wanted {
-            Availability::Active if !group.tasks => Err(cannot("its group has `tasks = false`")),
+            _ if of_file != Availability::Active && of_file != wanted => Err(cannot(
+                match group.nodes.get(address).and_then(|it| it.availability) {
+                    Some(_) => "the file sets its `availability` in `nodes`",
+                    None => "its group has `tasks = false`",
+                },
+            )),
             Availability::Drain if accepts(node) && !others.into_iter().any(accepts) => Err(
                 cannot("no other node accepts tasks, so all services would stop"),
             ),

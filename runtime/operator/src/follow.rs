@@ -64,8 +64,8 @@ impl Operator {
         }
     }
 
-    /// Waits until the cluster is up to date. The controllers do the work, also without this
-    /// process.
+    /// Waits until the cluster is up to date, except for paused members and updates that wait for a
+    /// maintenance window. The controllers do the work, also without this process.
     ///
     /// # Errors
     /// If it takes longer than `time_limit`, or another revision is committed.
@@ -86,7 +86,7 @@ impl Operator {
             let waits = match observe {
                 Ok(view) => match seen(spec, &view) {
                     Ok(_) if let Some(error) = stopped_for_services(&view) => return Err(error),
-                    Ok(found) if found.is_empty() => {
+                    Ok(found) if found.iter().all(|drift| is_postponed(drift, spec, &view)) => {
                         progress.waiting(total, total, "done");
                         return Ok(view);
                     }
@@ -267,6 +267,23 @@ fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
         "`{command}` continues; `kitc explain {}` has the details",
         blocked.reason.code()
     )))
+}
+
+/// True if the leader has planned for `spec`, and leaves this difference for later.
+fn is_postponed(drift: &Drift, spec: &Spec, view: &ClusterView) -> bool {
+    let leader = view.leader_status();
+    let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&spec.revision));
+    let is_for = |address: &Address| {
+        let own = drift.address.as_ref();
+        own.is_some_and(|own| {
+            own == address || (drift.kind == DriftKind::Outdated && own.group() == address.as_str())
+        })
+    };
+    is_current
+        && view
+            .leader_conditions()
+            .iter()
+            .any(|it| it.reason.is_postponed() && it.address.as_ref().is_some_and(is_for))
 }
 
 fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_controller::{PublishedStatus, STATUS_AT_LEAST_EVERY, status_in};
 use kit_model::{
-    Address, Availability, ClusterState, Condition, HostProblem, HostWork, Inventory, LeaseState,
+    Address, Availability, ClusterState, Condition, HostProblem, Inventory, LeaseState,
     LoadBalancer, MachineState, Node, NodeId, NodeRole, NodeState, OperationKind, Reachability,
     RevisionId, Role, Spec, Timestamp, serde_millis, short_duration,
 };
@@ -489,10 +489,8 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
                     because: because.to_owned(),
                 }
             }
-            None if inventory.busy.get(&machine.id) == Some(&HostWork::Setup) => {
-                Condition::HostBusy {
-                    work: HostWork::Setup,
-                }
+            None if let Some(work) = inventory.boot_work(&machine.id) => {
+                Condition::HostBusy { work }
             }
             _ => continue,
         };
@@ -515,7 +513,11 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
 }
 
 /// Codes of the conditions of a host that does not answer.
-const HOST_DOES_NOT_ANSWER: [&str; 2] = ["KIT7063", "KIT7064"];
+const HOST_DOES_NOT_ANSWER: [&str; 4] = ["KIT7063", "KIT7064", "KIT7082", MEMBER_PAUSED];
+
+/// Codes of conditions that last while their member is ready.
+const OUTSIDE_WINDOW: &str = "KIT7083";
+const MEMBER_PAUSED: &str = "KIT7084";
 
 /// Conditions that belong to no member. In a converged cluster those of groups and resources are
 /// outdated, except the error of a hook.
@@ -864,6 +866,8 @@ impl<'a> ReportInput<'a> {
         };
         let is_current = |condition: &&ConditionReport| {
             says_more
+                || condition.code == MEMBER_PAUSED
+                || (condition.code == OUTSIDE_WINDOW && drift.is_some())
                 || waits_for_service(condition)
                 || condition.action_required && (state != MemberState::Ready || drift.is_some())
         };

@@ -10,7 +10,7 @@ use kit_controller::{
 };
 use kit_model::{
     Address, BlockedCondition, ClusterClaim, ClusterState, ClusterUid, Condition, EffectError,
-    Inventory, IpNet, Leadership, LeaseHolder, Now, Role, Spec, SwarmView, Versioned, overlap,
+    Inventory, IpNet, Leadership, LeaseHolder, Now, Spec, SwarmView, Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
 use kit_system::OperatorError;
@@ -128,12 +128,8 @@ impl ClusterView {
             drained.filter_map(|node| node.address.as_ref()).collect();
         let is_drained =
             |address: &Address| drained.contains(address) && state.intent(address).is_none();
-        let in_swarm = |role| matches!(role, Role::Manager | Role::Worker);
-        let groups = spec
-            .groups
-            .values()
-            .filter(|group| group.tasks && in_swarm(group.role));
-        let mut addresses = groups.flat_map(kit_model::GroupSpec::addresses);
+        let groups = spec.groups.values();
+        let mut addresses = groups.flat_map(kit_model::GroupSpec::active_nodes);
         let first = addresses.next().filter(is_drained)?;
         addresses.all(|it| is_drained(&it)).then(|| {
             format!("all remaining nodes are drained, such as {first}, so no service can run")

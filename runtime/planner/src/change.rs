@@ -7,7 +7,8 @@ use std::fmt;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Address, Approval, ClusterState, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
-    RevisionId, Role, Scaling, Spec, VolumeSource, can_change, overlap,
+    Maintenance, MaintenanceCause, MaintenanceOrder, MemberSpec, RevisionId, Role, Scaling, Spec,
+    VolumeSource, can_change, overlap,
 };
 
 use crate::plan::order_limit;
@@ -121,6 +122,14 @@ pub enum ChangeRefused {
     /// An order cannot be carried out.
     #[error("{address} cannot be replaced: {why}")]
     OrderImpossible { address: Address, why: &'static str },
+    /// A member cannot be paused, or a group or member cannot be rebooted.
+    #[error("{address} cannot be {verb}: {why}")]
+    NotPossible {
+        address: Address,
+        /// "paused" or "rebooted".
+        verb: &'static str,
+        why: &'static str,
+    },
     /// The history does not have the revision.
     #[error("no revision {revision} in the history; it has {}", describe_history(.history))]
     NoSuchRevision {
@@ -219,6 +228,8 @@ pub fn commit_revision(
     next.failures.clear();
     next.stopped_updates.clear();
     (next.guard.stopped, next.guard.may_end) = (None, false);
+    next.paused_members
+        .retain(|address, _| new.contains(address));
     next.scaling = kept_counts(state, committed, new);
     let groups = committed.groups.keys().chain(new.groups.keys());
     next.last_good = state
@@ -297,13 +308,106 @@ pub fn pause(state: &ClusterState, why: &str) -> Result<ClusterState, ChangeRefu
         return Err(ChangeRefused::Destroying);
     }
     let mut next = state.clone();
-    next.paused = Some(
-        why.chars()
-            .filter(|character| !character.is_control())
-            .take(MAX_PAUSE_REASON_CHARS)
-            .collect(),
-    );
+    next.paused = Some(pause_reason(why));
     Ok(next)
+}
+
+fn pause_reason(why: &str) -> String {
+    let printable = why.chars().filter(|character| !character.is_control());
+    printable.take(MAX_PAUSE_REASON_CHARS).collect()
+}
+
+/// Returns the cluster state in which Kit leaves one member alone. `spec` is the committed revision.
+///
+/// # Errors
+/// When the cluster is being destroyed, or the member does not exist or has an open operation.
+pub fn pause_member(
+    state: &ClusterState,
+    spec: &Spec,
+    address: &Address,
+    why: &str,
+) -> Result<ClusterState, ChangeRefused> {
+    if state.destroying {
+        return Err(ChangeRefused::Destroying);
+    }
+    let mut next = state.clone();
+    next.paused_members
+        .insert(address.clone(), pause_reason(why));
+    next.format = next.needed_format();
+    let why = match () {
+        () if !spec.contains(address) => {
+            return Err(ChangeRefused::NoSuchAddress {
+                address: address.clone(),
+            });
+        }
+        () if address.slot().is_some() => {
+            "the machines of a `count` are interchangeable; `kitc pause` pauses the whole cluster"
+        }
+        // Other members would wait for the operation until the pause ends.
+        () if state.intent(address).is_some() => {
+            "Kit is creating, updating or repairing it; `kitc pause` stops that with all other work"
+        }
+        () if next.size() > order_limit(spec, address) => "too many members are paused",
+        () => return Ok(next),
+    };
+    Err(ChangeRefused::NotPossible {
+        address: address.clone(),
+        verb: "paused",
+        why,
+    })
+}
+
+/// Returns the cluster state with an operator's order to do `work` on a host, or on each host of a
+/// group. It replaces an earlier order. Without `work`, the operator's orders for them end.
+///
+/// # Errors
+/// When the cluster is being destroyed, or `target` does not exist or cannot be rebooted.
+pub fn order_maintenance(
+    state: &ClusterState,
+    spec: &Spec,
+    target: &Address,
+    work: Option<Maintenance>,
+) -> Result<ClusterState, ChangeRefused> {
+    if state.destroying {
+        return Err(ChangeRefused::Destroying);
+    }
+    let is_target = |address: &Address| address == target || address.group() == target.as_str();
+    let members = Vec::from_iter(spec.members.values().filter(|it| is_target(&it.address)));
+    if members.is_empty() {
+        return Err(ChangeRefused::NoSuchAddress {
+            address: target.clone(),
+        });
+    }
+    let mut next = state.clone();
+    next.maintenance.retain(|address, order| {
+        !is_target(address) || matches!(order.cause, MaintenanceCause::Window(_))
+    });
+    let order = work.map(|work| MaintenanceOrder {
+        after: Generation(state.epoch.0.saturating_add(1)),
+        cause: MaintenanceCause::Operator(work),
+    });
+    next.maintenance
+        .extend(order.map(|order| (target.clone(), order)));
+    next.format = next.needed_format();
+    let has_script =
+        |it: &&MemberSpec| matches!(it.machine.properties.get("patch"), Some(Value::Script(_)));
+    let why = match work {
+        Some(_) if spec.managers().len() == 1 && is_target(&spec.managers()[0]) => {
+            "no other manager could take over. Log in to the host, and reboot it yourself"
+        }
+        Some(work) if work.patch && !members.iter().any(has_script) => {
+            "--patch needs a `patch` script in its `ssh.Machine`"
+        }
+        Some(_) if next.size() > order_limit(spec, target) => {
+            "too many orders are open; name the group instead of its members"
+        }
+        _ => return Ok(next),
+    };
+    Err(ChangeRefused::NotPossible {
+        address: target.clone(),
+        verb: "rebooted",
+        why,
+    })
 }
 
 /// Returns the resumed cluster state. `spec` is the committed revision.
@@ -344,6 +448,7 @@ pub fn resume(
         next.guard.stopped = None;
     }
     for address in what.addresses() {
+        next.paused_members.remove(address);
         let member = address.owner().unwrap_or_else(|| address.clone());
         next.failures.remove(&member);
         next.stopped_updates
@@ -396,6 +501,9 @@ pub fn order(
         _ if is_only_manager => Some(
             "it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`",
         ),
+        _ if state.paused_members.contains_key(address) => {
+            Some("it is paused; `kitc resume` with its address ends that")
+        }
         Some(_) if spec.volume(address).is_none() => Some("it has no volume"),
         // Its old copy of the data could outvote newer ones.
         Some(VolumeSource::Snapshot(_))

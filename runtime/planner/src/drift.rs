@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use kit_model::{
     Address, ClusterState, Condition, HostProblem, HostWork, Inventory, Machine, MachineState,
-    Node, NodeState, Reachability, Role, ServiceReport, Spec, SwarmView, Volume,
+    Maintenance, Node, NodeState, Reachability, Role, ServiceReport, Spec, SwarmView, Volume,
 };
 
-use crate::plan::has_labels_of;
+use crate::plan::has_labels;
 
 /// One difference between the cluster and its revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,6 +147,14 @@ impl DriftList {
         seen: &Observed<'_>,
         cluster_state: Option<&ClusterState>,
     ) {
+        let needs_maintenance = |address: &Address| {
+            let state = cluster_state.filter(|state| !state.maintenance.is_empty());
+            let mut machines = seen.machines.get(address).into_iter().flatten();
+            state.is_some_and(|state| {
+                machines
+                    .any(|machine| Maintenance::is_due(state, spec, inventory, machine, |_| true))
+            })
+        };
         for group in spec.groups.values() {
             for address in &Vec::from_iter(group.addresses()) {
                 if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
@@ -154,6 +162,8 @@ impl DriftList {
                         .filter(|_| kind != DriftKind::Outdated)
                         .unwrap_or(why);
                     self.add(Some(address), kind, why);
+                } else if needs_maintenance(address) {
+                    self.add(Some(address), DriftKind::Outdated, "its maintenance is due");
                 } else if cluster_state
                     .is_some_and(|cluster_state| cluster_state.intent(address).is_some())
                 {
@@ -163,7 +173,7 @@ impl DriftList {
                     .get(address)
                     .into_iter()
                     .flatten()
-                    .all(|node| has_labels_of(group, node))
+                    .all(|node| has_labels(group.labels_of(address), node))
                 {
                     self.add(Some(address), DriftKind::Stabilizing, "labels are outdated");
                 }
@@ -198,8 +208,10 @@ impl DriftList {
 #[must_use]
 pub fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> {
     let problem = inventory.problem_of(address);
-    if !matches!(problem, Some(HostProblem::BootFailed(_))) && runs_setup(inventory, address) {
-        return Some(HostWork::Setup.to_string());
+    if !matches!(problem, Some(HostProblem::BootFailed(_)))
+        && let Some(work) = boot_work(inventory, address)
+    {
+        return Some(work.to_string());
     }
     Some(match problem? {
         HostProblem::Unreachable { why, .. } => format!("host does not answer ({why})"),
@@ -208,12 +220,13 @@ pub fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> 
     })
 }
 
-fn runs_setup(inventory: &Inventory, address: &Address) -> bool {
-    // The first check saves a search in clusters with thousands of machines.
-    !inventory.busy.is_empty()
-        && inventory
-            .machines_of(address)
-            .any(|machine| inventory.busy.get(&machine.id) == Some(&HostWork::Setup))
+fn boot_work(inventory: &Inventory, address: &Address) -> Option<HostWork> {
+    // The check saves a search in clusters with thousands of machines.
+    if inventory.busy.is_empty() {
+        return None;
+    }
+    let mut machines = inventory.machines_of(address);
+    machines.find_map(|machine| inventory.boot_work(&machine.id))
 }
 
 /// Machines, volumes and nodes by address. Terminated machines are left out.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use kit_model::{Address, Node, NodeId, Role, ServiceMode, Spec, SwarmService, SwarmView};
+use kit_model::{Address, Node, NodeId, ServiceMode, Spec, SwarmService, SwarmView};
 use serde::Serialize;
 
 use crate::budget::{ServiceHealth, saturating_count, service_health};
@@ -54,12 +54,9 @@ impl ServiceForecast {
             .iter()
             .filter_map(|node| node.address.as_ref())
             .collect();
-        let groups = spec
-            .groups
-            .values()
-            .filter(|it| it.tasks && matches!(it.role, Role::Manager | Role::Worker));
+        let groups = spec.groups.values();
         let new_nodes = groups
-            .flat_map(|group| group.addresses())
+            .flat_map(kit_model::GroupSpec::active_nodes)
             .filter(|address| !known.contains(address))
             .count();
         let mut forecast = Self::default();

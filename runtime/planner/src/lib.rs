@@ -41,7 +41,7 @@ pub use boot::{
 pub use budget::{ServiceHealth, service_health};
 pub use change::{
     ChangeRefused, MAX_HISTORY, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order,
-    pause, resume, rollback_target,
+    order_maintenance, pause, pause_member, resume, rollback_target,
 };
 pub use drift::{Drift, DriftKind, drift, host_problem, machine_state};
 pub use forecast::{AffectedService, ServiceForecast};
@@ -57,7 +57,7 @@ pub use operator::{
     is_formed, outage, plan_teardown, recover, restart, update_resources,
 };
 pub use outlook::{MAX_REPORT_AGE, Next, Outlook, Promise, outlook};
-pub use plan::{has_labels_of, membership, memberships, plan, service_reports};
+pub use plan::{membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
 pub use rebalance::{RebalanceObstacle, UnevenService, uneven_services};
 pub use reconcile_state::{ReconcileState, RetryTracker};

@@ -18,6 +18,7 @@
 //! | `plan/service.rs` | members of stateful services |
 //! | `plan/removal.rs` | members and slots that the revision no longer has |
 //! | `plan/reboot.rs` | the reboot of a machine whose node is down |
+//! | `plan/maintenance.rs` | windows, planned reboots of hosts, and paused members |
 //! | `plan/state_update.rs` | changes of the cluster state, and the space that workers may use |
 
 mod autoscale;
@@ -27,6 +28,7 @@ mod drain;
 mod groups;
 mod host;
 mod load_balancer;
+mod maintenance;
 mod member;
 mod node_settings;
 mod reboot;
@@ -52,7 +54,7 @@ use kit_model::{
     StoppedUpdate, SwarmView, WaveStage,
 };
 
-pub use self::node_settings::has_labels_of;
+pub(crate) use self::node_settings::has_labels;
 pub use self::service::{membership, memberships, service_reports};
 use self::state_update::{StateUpdate, WORKER_LIMIT};
 pub(crate) use self::state_update::{order_limit, state_limit};
@@ -488,6 +490,7 @@ impl<'s> Planner<'s> {
         self.confirm_reboots();
         self.reset_old_failures();
         self.withdraw_unused_approvals();
+        self.update_maintenance_orders();
         // A stale voter blocks every other disruption.
         self.demote_stale_voters();
         if let Some(managers) = self.input.spec.manager_group() {
@@ -723,8 +726,8 @@ impl<'s> Planner<'s> {
         self.next_state.set_last_good(last_good);
     }
 
-    /// Reports a stopped update that no member waits for, because the `health` script has failed on
-    /// the last one.
+    /// Reports a stopped update that no member waits for, because a `health` or `patch` script has
+    /// failed on the last one, or the window has closed.
     fn report_stopped_updates(&mut self) {
         let input = self.input;
         for (name, stopped) in input
@@ -741,7 +744,7 @@ impl<'s> Planner<'s> {
                 .spec
                 .groups
                 .get(name)
-                .is_some_and(|group| group.health.is_some());
+                .is_some_and(|group| group.health.is_some() || group.window.is_some());
             if has_script && !self.blocked.iter().any(|blocked| blocked.reason == reason) {
                 self.wait(None, reason);
             }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, ContentHash,
-    EffectError, ErrorClass, Generation, HostWork, Inventory, Machine, MachineId, MachineState,
-    Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState,
-    Token, WaveStage, Workload,
+    EffectError, ErrorClass, Generation, Inventory, Machine, MachineId, MachineState, Node, NodeId,
+    Now, Outcome, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState, Token,
+    WaveStage, Workload,
 };
 use serde::{Deserialize, Serialize};
 
@@ -582,9 +582,9 @@ impl ReconcileState {
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();
         if is_new && (is_running || machine.state == MachineState::Pending) {
-            // Kit does not interrupt the `setup` of a host, so the time counts from its end. A
+            // Kit does not interrupt the scripts of a host, so the time counts from its end. A
             // script that has failed gets no new time.
-            let is_in_setup = seen.inventory.busy.get(&machine.id) == Some(&HostWork::Setup)
+            let is_in_setup = seen.inventory.boot_work(&machine.id).is_some()
                 && !seen.inventory.problems.contains_key(&machine.id);
             let since = match before.joining.get(address) {
                 Some((id, since)) if *id == machine.id && !is_in_setup => *since,

@@ -12,9 +12,9 @@ use std::time::Duration;
 use kit_model::{
     Address, Approval, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
     CommitResult, Condition, ControllerIdentity, Effect, EffectError, EffectId, Epoch, Event,
-    Inventory, Leadership, Lease, LeaseHolder, LeaseState, Level, MAX_STATE_BYTES, Machine, Now,
-    Observation, OperationKind, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError,
-    StateVersion, Step, StoreError, SwarmView, Versioned, Workload,
+    Inventory, Leadership, Lease, LeaseHolder, LeaseState, Level, MAX_STATE_BYTES, Machine,
+    MaintenanceCause, Now, Observation, OperationKind, Outcome, Plan, Policy, Report, RevisionId,
+    Spec, StateError, StateVersion, Step, StoreError, SwarmView, Versioned, Workload,
 };
 
 use self::hooks::count_changes;
@@ -1007,6 +1007,27 @@ fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
         (Some(_), None) => add("resumed", None, "the cluster is no longer paused"),
         (was, Some(why)) if was.as_ref() != Some(why) => add("paused", None, why),
         _ => {}
+    }
+    for (address, why) in &now.paused_members {
+        if before.paused_members.get(address) != Some(why) {
+            add("paused", Some(address.clone()), why);
+        }
+    }
+    for address in before.paused_members.keys() {
+        if !now.paused_members.contains_key(address) {
+            add("resumed", Some(address.clone()), "it is no longer paused");
+        }
+    }
+    for (target, order) in &now.maintenance {
+        if before.maintenance.get(target) != Some(order)
+            && let MaintenanceCause::Operator(_) = order.cause
+        {
+            add(
+                "approved",
+                Some(target.clone()),
+                "an operator wants a reboot",
+            );
+        }
     }
     for approval in now.approvals.difference(&before.approvals) {
         let text = match approval {

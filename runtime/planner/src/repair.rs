@@ -268,6 +268,7 @@ pub fn machine_request(
         disk: None,
         data_disk: None,
         spot: false,
+        maintenance: None,
         join: None,
     };
     Some(MachineRequest {

@@ -29,7 +29,7 @@ use kit_provider::user_data::{Program, UserData};
 const MAX_BYTES: usize = 16 << 10;
 
 /// Fake `kitc` that records its arguments and exits with a given status.
-const KITC: &str = "#!/bin/sh\necho \"$0 $*\" >>\"${0%/*}/../ran\"\nexit $(cat \"${0%/*}/../status\" 2>/dev/null || echo 0)\n";
+const KITC: &str = "#!/bin/sh\n[ \"$1\" != --version ] || exit 0\necho \"$0 $*\" >>\"${0%/*}/../ran\"\nexit $(cat \"${0%/*}/../status\" 2>/dev/null || echo 0)\n";
 
 /// Number of download attempts in these tests, with pauses of 1 and 2 s.
 const TRIES: usize = 3;
@@ -51,6 +51,7 @@ fn document() -> BootDocument {
         disk: None,
         data_disk: None,
         spot: false,
+        maintenance: None,
         health: false,
         join: None,
     }
@@ -171,6 +172,7 @@ const TOOLS: [&str; 15] = [
     "sh",
     "env",
     "kill",
+    "uname",
 ];
 
 impl Machine {
@@ -568,6 +570,29 @@ fn kitc_comes_from_a_manager_if_one_has_it() {
             KITC,
         );
         assert_eq!(fallback.requests(), 1);
+    });
+}
+
+#[test]
+fn kitc_of_managers_with_another_architecture_is_not_used() {
+    // As the shell ends a program that the kernel cannot run.
+    const FOREIGN: &str = "#!/bin/sh\nexit 126\n";
+    on_each(machines(), |machine| {
+        let [manager, fallback] =
+            [FOREIGN, KITC].map(|kitc| Server::answering(vec![Answer::Whole(kitc.to_owned())]));
+        let address = manager.url.split('?').next().unwrap();
+        let managers = [format!("{address}/{}", sha256(FOREIGN))];
+        let (boot, program) = (document(), program(&fallback));
+        let data = UserData {
+            boot: &boot,
+            managers: &managers,
+            program: None,
+            setup: None,
+            revision: None,
+        };
+        machine.assert_refused(&machine.boot(&data), "does not run on this");
+        let program = Some(&program);
+        machine.assert_booted(&machine.boot(&UserData { program, ..data }), KITC);
     });
 }
 

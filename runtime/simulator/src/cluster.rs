@@ -388,19 +388,21 @@ impl SimulatedCluster {
             Capacity, Lag, LoseVolume, PartialListing, Pin, Restore, Scale, Throttle,
             UnmanagedResource,
         };
-        !self.has_hosts
-            || !matches!(
-                kind,
-                Throttle
-                    | Capacity
-                    | Lag
-                    | PartialListing
-                    | LoseVolume
-                    | UnmanagedResource
-                    | Restore
-                    | Scale
-                    | Pin
-            )
+        if !self.has_hosts {
+            return !matches!(kind, FaultKind::Reboot);
+        }
+        !matches!(
+            kind,
+            Throttle
+                | Capacity
+                | Lag
+                | PartialListing
+                | LoseVolume
+                | UnmanagedResource
+                | Restore
+                | Scale
+                | Pin
+        )
     }
 
     /// Returns the compiled file.

@@ -98,6 +98,8 @@ faults! {
     Replace "replace" At 0 "orders a new machine for the member, with `kitc replace`";
     Restore "restore" At 0 "restores the member's volume from a snapshot of this moment, with `kitc restore`";
     Pause "pause" Everywhere 60 "pauses the cluster, then resumes it";
+    PauseMember "pause-member" For 120 "pauses the member, then resumes it";
+    Reboot "reboot" Operator 0 "reboots all hosts, with `kitc reboot`";
     Deploy "deploy" Operator 0 "deploys six services of different kinds, unless --stack has deployed others";
 }
 

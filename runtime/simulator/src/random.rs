@@ -13,6 +13,7 @@ pub(crate) enum Stream {
     ClusterUid = 3,
     CloudSettings = 4,
     Services = 5,
+    Maintenance = 6,
 }
 
 /// Generator of one stream.

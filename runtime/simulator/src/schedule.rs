@@ -83,6 +83,8 @@ pub(crate) fn random_schedule(
     if from == Origin::Ready && Random::new(seed, Stream::Services).percent(SERVICES_PERCENT) {
         draw.add(FaultKind::Deploy, None, Duration::ZERO, Duration::ZERO);
     }
+    draw.random = Random::new(seed, Stream::Maintenance);
+    draw.maintenance();
     let mut faults = draw.faults;
     faults.sort_by_key(|fault| fault.at);
     faults
@@ -205,7 +207,12 @@ impl ScheduleGenerator<'_> {
             .kinds
             .iter()
             .copied()
-            .filter(|kind| *kind != FaultKind::Deploy)
+            .filter(|kind| {
+                !matches!(
+                    kind,
+                    FaultKind::Deploy | FaultKind::Reboot | FaultKind::PauseMember
+                )
+            })
             .collect();
         if let Some(&kind) = self.random.pick(&kinds) {
             let at = self.time();
@@ -234,6 +241,7 @@ impl ScheduleGenerator<'_> {
             FaultKind::FalseReport => Some(self.reporting_member()),
             FaultKind::Kill
             | FaultKind::Replace
+            | FaultKind::PauseMember
             | FaultKind::RewriteDaemonJson
             | FaultKind::Stop
             | FaultKind::FreezeMachine
@@ -338,6 +346,17 @@ impl ScheduleGenerator<'_> {
             _ => {
                 self.add(FaultKind::Replace, Some(target), at, Duration::ZERO);
                 self.one(FaultKind::Replace, at);
+            }
+        }
+    }
+
+    /// An operator reboots the hosts or pauses a member, in addition to the other faults.
+    fn maintenance(&mut self) {
+        let is_alone = self.faults.is_empty();
+        for (kind, percent) in [(FaultKind::Reboot, 30), (FaultKind::PauseMember, 10)] {
+            if is_alone || self.random.percent(percent) {
+                let at = self.time();
+                self.one(kind, at);
             }
         }
     }

@@ -127,6 +127,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
+            maintenance: None,
             health: false,
             join: None,
         };

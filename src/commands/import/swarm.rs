@@ -6,7 +6,8 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use kit_model::{DOCKER_POOL, IpNet};
+use itertools::Itertools as _;
+use kit_model::{Availability, DOCKER_POOL, IpNet};
 use kit_ssh::{FoundNode, FoundSwarm};
 use kit_system::codes;
 use kit_system::ssh::SshLogin;
@@ -170,7 +171,7 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
         let mut used = ["count", "machine", "members", "name"]
             .map(str::to_owned)
             .into();
-        let mut members = String::new();
+        let (mut members, mut nodes) = (String::new(), String::new());
         for node in swarm
             .nodes
             .iter()
@@ -180,11 +181,17 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
             let host = (node.id == swarm.manager && login.host() != ip)
                 .then(|| format!(", host = {}", quoted(login.host())));
             let id = quoted(&member_id(&node.hostname, &mut used));
+            if let Some(settings) = node_settings(node) {
+                let _ = writeln!(nodes, "{id} = {{ {settings} }}");
+            }
             let _ = writeln!(
                 members,
                 "member {id} {{ ip = {ip}{} }}",
                 host.unwrap_or_default()
             );
+        }
+        if !nodes.is_empty() {
+            let _ = write!(members, "\nnodes = {{\n{nodes}}}\n");
         }
         if !members.is_empty() {
             let pool = if is_manager {
@@ -199,6 +206,26 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
         }
     }
     text
+}
+
+/// Returns the fields of `swarm.Node` for a node with labels, or one that takes no tasks.
+fn node_settings(node: &FoundNode) -> Option<String> {
+    // Kit's own labels are left from an earlier cluster. It separates the names of the others with
+    // commas.
+    let labels = node
+        .labels
+        .iter()
+        .filter(|(name, _)| !name.starts_with("kit.") && !name.contains(','))
+        .map(|(name, value)| format!("{} = {}", quoted(name), quoted(value)))
+        .join(", ");
+    let labels = (!labels.is_empty()).then(|| format!("labels = {{ {labels} }}"));
+    let availability = match node.availability {
+        Availability::Active => None,
+        Availability::Pause => Some("pause"),
+        Availability::Drain => Some("drain"),
+    };
+    let availability = availability.map(|word| format!("availability = \"{word}\""));
+    Some(labels.into_iter().chain(availability).join(", ")).filter(|fields| !fields.is_empty())
 }
 
 /// Returns the line about the addresses of overlay networks, unless they are as Kit would choose
@@ -241,6 +268,14 @@ mod tests {
             is_manager: n <= managers,
             is_leader: n == 1,
             is_ready: *hostname != "down",
+            labels: [("host name", *hostname), ("kit.labels", "old")]
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+            availability: if n == 2 {
+                Availability::Drain
+            } else {
+                Availability::Active
+            },
         };
         let nodes = (1..).zip(hostnames).map(node).collect();
         FoundSwarm {
@@ -274,6 +309,11 @@ mod tests {
             [],
             "{text}"
         );
+        assert!(
+            text.contains(r#"{ "host name" = "web" }, availability = "drain" }"#),
+            "{text}"
+        );
+        assert!(!text.contains("kit.labels"), "{text}");
         assert_eq!(text.matches("  member ").count(), names.len() - 1, "{text}");
         assert!(
             text.contains(r#"{ ip = 10.0.0.1, host = "swarm.example.org" }"#),

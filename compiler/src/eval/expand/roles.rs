@@ -160,11 +160,12 @@ impl<'a> Evaluator<'a> {
         // Rules that use no field of a member are checked once.
         let mut is_checked = vec![false; requires.len()];
         let pinned = ip_at.map_or(0, bit) | volume_at.map_or(0, bit);
-        let power = program
-            .names
-            .find("power")
-            .and_then(|name| Some((name, schema.position(name)?)));
-        if let Some((name, position)) = power {
+        // Scripts of a machine that get neither secrets nor runtime fields.
+        let scripts = ["power", "patch"].map(|name| {
+            let name = program.names.find(name)?;
+            Some((name, schema.position(name)?))
+        });
+        for &(name, position) in scripts.iter().flatten() {
             self.check_script_variables(name, &base[position]);
         }
         let login_fields = login_fields(program, kind);
@@ -194,7 +195,7 @@ impl<'a> Evaluator<'a> {
             for (position, value) in &member.overrides {
                 self.stack[self.base + position] = value.clone();
                 changed |= bit(*position);
-                if let Some((name, _)) = power.filter(|(_, at)| at == position) {
+                if let Some(&(name, _)) = scripts.iter().flatten().find(|(_, at)| at == position) {
                     self.check_script_variables(name, value);
                 }
             }

@@ -20,7 +20,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::engine_startup::is_machine_of;
 use super::last_boot::last_boot;
 use super::state_volume::{RECORD, StateVolume};
-use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, secrets, setup};
+use super::{
+    BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, maintenance, secrets, setup,
+};
 use crate::services;
 use crate::services::{ServiceError, Storage};
 
@@ -148,14 +150,17 @@ impl Installation<'_> {
         &self,
         document: &BootDocument,
         setup: Option<&Value>,
+        patch: Option<&Value>,
         revision: Option<&str>,
         secrets: Option<&str>,
     ) -> Result<(), InstallationError> {
         self.label_running_engine(document).await?;
         self.remove_files()?;
         let setup = setup.map(serde_json::to_string).transpose()?;
+        let patch = patch.map(serde_json::to_string).transpose()?;
         let document = serde_json::to_string(document)?;
         let files = [
+            (self.file(maintenance::SCRIPT), patch.as_deref()),
             (self.file(setup::SCRIPT), setup.as_deref()),
             (self.file(REVISION), revision),
             (self.file(secrets::OF_CLUSTER), secrets),
@@ -234,19 +239,10 @@ impl Installation<'_> {
 
     /// Returns the work on this host that Kit must not interrupt.
     pub fn work(&self) -> Option<HostWork> {
-        let is_locked = |path: &&str| {
-            let lock = fs::File::open(path)
-                .and_then(|file| Ok(fcntl_getlk(file, &FlockType::WriteLock.into())?));
-            matches!(lock, Ok(Some(_)))
-        };
-        if matches!(self.lock_setup(), Ok(None)) {
-            Some(HostWork::Setup)
-        } else {
-            PACKAGE_LOCKS
-                .iter()
-                .any(is_locked)
-                .then_some(HostWork::PackageManager)
-        }
+        let script_runs = matches!(self.lock_setup(), Ok(None));
+        maintenance::work(self.paths, script_runs)
+            .or(script_runs.then_some(HostWork::Setup))
+            .or_else(|| package_manager_runs().then_some(HostWork::PackageManager))
     }
 
     /// Stops the boot and the controller for all time. Docker keeps running.
@@ -290,6 +286,7 @@ impl Installation<'_> {
         let names = [
             setup::SCRIPT,
             setup::DONE,
+            maintenance::SCRIPT,
             REVISION,
             secrets::OF_CLUSTER,
             secrets::IN_SWARM,
@@ -299,6 +296,15 @@ impl Installation<'_> {
             .into_iter()
             .try_for_each(|name| atomic_file::remove(&self.file(name)))
     }
+}
+
+/// True if apt, dpkg or rpm has locked its database.
+pub(super) fn package_manager_runs() -> bool {
+    PACKAGE_LOCKS.iter().any(|path| {
+        let lock = fs::File::open(path)
+            .and_then(|file| Ok(fcntl_getlk(file, &FlockType::WriteLock.into())?));
+        matches!(lock, Ok(Some(_)))
+    })
 }
 
 /// Makes Docker read its configuration file again. Containers keep running.

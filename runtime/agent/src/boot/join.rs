@@ -383,6 +383,7 @@ pub(super) mod tests {
                 disk: None,
                 data_disk: None,
                 spot: false,
+                maintenance: None,
                 health: false,
                 join: Some(Box::new(JoinCredentials { ticket, pin })),
             };

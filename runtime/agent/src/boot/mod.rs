@@ -10,6 +10,7 @@ mod host;
 mod host_keys;
 mod join;
 mod last_boot;
+mod maintenance;
 mod new_cluster;
 mod rebalance;
 mod secrets;
@@ -39,6 +40,7 @@ use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_document_at,
 use kit_system::mounts::{bind, is_mounted};
 use kit_system::{OperatorError, PathError, ResultExt as _, codes, console, own_address};
 pub use last_boot::last_boot_error;
+pub use maintenance::maintenance_report;
 pub use new_cluster::manager_state;
 pub use rebalance::report_rebalance;
 pub use service::run_service;
@@ -334,6 +336,7 @@ impl Machine<'_> {
             return Err(self.without_engine(runs, error).await);
         }
         runs &= !self.set_up(&[]).await?;
+        self.maintain().await?;
         if let SwarmEntry::ForceNewCluster(_) = entry {
             self.stop_engine().await?;
             self.forget_docker_state()?;

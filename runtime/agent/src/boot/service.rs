@@ -679,6 +679,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
+            maintenance: None,
             health: false,
             join: Some(Box::new(JoinCredentials {
                 ticket,

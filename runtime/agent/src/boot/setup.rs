@@ -23,9 +23,6 @@ use super::{Machine, home_directory};
 /// The script as the provider resolved it, in the directory of the boot document.
 pub(super) const SCRIPT: &str = "setup.json";
 
-/// The same script as a shell runs it.
-const RENDERED: &str = "setup";
-
 /// Exists once the script succeeded.
 pub(super) const DONE: &str = "setup.done";
 
@@ -33,7 +30,7 @@ pub(super) const DONE: &str = "setup.done";
 pub(super) const LOCK: &str = "setup.lock";
 
 /// Timeout for that lock. Docker has 90 s to stop.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Time after which a running script is reported to the managers. Most scripts end before.
 const FIRST_REPORT_AFTER: Duration = Duration::from_secs(10);
@@ -47,9 +44,36 @@ const SECRETS: &str = "setup-secrets";
 /// The maximum size of the script's file: its text and its variables, escaped for JSON.
 const MAX_FILE_BYTES: usize = 16 * MAX_SCRIPT_BYTES;
 
-/// Files that the script writes are for root alone, unless it says otherwise: they may hold
-/// secrets.
-const UMASK: &str = "umask 077; exec \"$@\"";
+/// Script of a machine. Its name is also that of the file that a shell runs.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ScriptKind {
+    Setup,
+    Patch,
+}
+
+impl ScriptKind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Setup => "setup",
+            Self::Patch => "patch",
+        }
+    }
+
+    /// Returns the shell command that starts the script.
+    const fn launcher(self) -> &'static str {
+        match self {
+            // Its files may hold secrets, so they are for root alone, unless it says otherwise.
+            Self::Setup => "umask 077; exec \"$@\"",
+            // Nobody could answer a question of apt.
+            Self::Patch => "umask 022; DEBIAN_FRONTEND=noninteractive exec \"$@\"",
+        }
+    }
+
+    fn failed(self, why: impl Display) -> OperatorError {
+        let message = format!("the {} script failed: {why}", self.name());
+        OperatorError::new(codes::SETUP_FAILED, message)
+    }
+}
 
 impl Machine<'_> {
     /// Runs the script with these environment variables, unless it succeeded before. Returns true
@@ -79,7 +103,7 @@ impl Machine<'_> {
         let lock = lock.map_err(failed)?;
         let begun = Instant::now();
         tokio::select! {
-            result = run(&script, &secrets, variables, &paths.document, &paths.run) => result?,
+            result = run(ScriptKind::Setup, &script, &secrets, variables, &paths.document, &paths.run) => result?,
             never = self.report_setup() => match never {},
         }
         atomic_file::replace(&paths.file(DONE), b"").map_err(failed)?;
@@ -109,7 +133,7 @@ impl Machine<'_> {
     }
 }
 
-fn script_at(path: &Path) -> Result<Option<Script>, OperatorError> {
+pub(super) fn script_at(path: &Path) -> Result<Option<Script>, OperatorError> {
     let script = match atomic_file::read_json(path, MAX_FILE_BYTES) {
         Ok(None) => Ok(None),
         Ok(Some(Value::Script(script))) => Ok(Some(*script)),
@@ -120,10 +144,7 @@ fn script_at(path: &Path) -> Result<Option<Script>, OperatorError> {
 }
 
 fn failed(why: impl Display) -> OperatorError {
-    OperatorError::new(
-        codes::SETUP_FAILED,
-        format!("the setup script failed: {why}"),
-    )
+    ScriptKind::Setup.failed(why)
 }
 
 /// Removes a file when it goes out of scope.
@@ -136,22 +157,23 @@ impl Drop for Removed {
     }
 }
 
-async fn run(
+pub(super) async fn run(
+    kind: ScriptKind,
     script: &Script,
     secrets: &Secrets,
     variables: &[(&str, String)],
     document: &Path,
     memory: &Path,
 ) -> Result<(), OperatorError> {
-    let (path, hidden) = (document.with_file_name(RENDERED), memory.join(SECRETS));
+    let (path, hidden) = (document.with_file_name(kind.name()), memory.join(SECRETS));
     let rendered = script
         .render(&hidden.display().to_string(), secrets)
-        .map_err(failed)?;
+        .map_err(|error| kind.failed(error))?;
     let _removed = Removed(hidden.clone());
     write(&path, &rendered.script, &hidden, rendered.secrets.as_ref())
-        .map_err(|error| failed(format!("cannot write it: {error}")))?;
+        .map_err(|error| kind.failed(format!("cannot write it: {error}")))?;
     let mut command = Command::new("sh");
-    command.args(["-c", UMASK, "sh"]);
+    command.args(["-c", kind.launcher(), "sh"]);
     if !rendered.script.starts_with("#!") {
         command.arg("sh");
     }
@@ -171,11 +193,11 @@ async fn run(
         .kill_on_drop(true);
     match command.status().await {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(failed(status).with_help(format!(
+        Ok(status) => Err(kind.failed(status).with_help(format!(
             "the script is {}; `kitc logs` for this member shows its output; it runs again with the next attempt",
             path.display()
         ))),
-        Err(error) => Err(failed(format!("cannot run it: {error}"))),
+        Err(error) => Err(kind.failed(format!("cannot run it: {error}"))),
     }
 }
 
@@ -221,6 +243,7 @@ mod tests {
         );
         for first_line in ["", "#!/bin/sh -eu\n"] {
             run(
+                ScriptKind::Setup,
                 &script(&format!("{first_line}{text}")),
                 &secrets,
                 &[],
@@ -240,20 +263,34 @@ mod tests {
             );
             assert_eq!(fs::read_dir(&memory).unwrap().count(), 0);
             assert!(
-                !fs::read_to_string(document.with_file_name(RENDERED))
+                !fs::read_to_string(document.with_file_name("setup"))
                     .unwrap()
                     .contains("hunt")
             );
             fs::remove_file(&out).unwrap();
         }
-        let error = run(&script("exit 3"), &secrets, &[], &document, &memory)
-            .await
-            .unwrap_err();
+        let error = run(
+            ScriptKind::Setup,
+            &script("exit 3"),
+            &secrets,
+            &[],
+            &document,
+            &memory,
+        )
+        .await
+        .unwrap_err();
         assert!(error.message.contains("exit status: 3"), "{error}");
         assert_eq!(fs::read_dir(&memory).unwrap().count(), 0);
-        let error = run(&script(""), &Secrets::default(), &[], &document, &memory)
-            .await
-            .unwrap_err();
+        let error = run(
+            ScriptKind::Setup,
+            &script(""),
+            &Secrets::default(),
+            &[],
+            &document,
+            &memory,
+        )
+        .await
+        .unwrap_err();
         assert!(error.message.contains("depends on token"), "{error}");
     }
 

@@ -355,6 +355,7 @@ fn create_machine(authority: Authority) -> Call {
         disk: None,
         data_disk: None,
         spot: false,
+        maintenance: None,
         health: false,
         join: None,
     };

@@ -403,6 +403,7 @@ impl TestService {
             disk: None,
             data_disk: None,
             spot: false,
+            maintenance: None,
             health: false,
             join: None,
         };

@@ -580,6 +580,7 @@ impl<'s> Planner<'s> {
                 .get(address)
                 .map_or(0, |failures| failures.count);
             failures >= input.policy.max_failures
+                || input.state.paused_members.contains_key(address)
                 || match input.state.intent(address).map(|intent| intent.kind) {
                     None | Some(OperationKind::Repair) => false,
                     Some(OperationKind::Create) => input.observed.member(address).nodes.is_empty(),

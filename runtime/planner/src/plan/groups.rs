@@ -50,6 +50,20 @@ impl<'s> Planner<'s> {
             machine.ownership.content != *wanted || self.input.uses_ip_of_another(machine)
         }) || self.is_ordered(it)
             || self.must_rebalance(it)
+            || self.needs_maintenance(it)
+    }
+
+    /// Checks that the group's window lets the update of a machine start. An order, a machine that
+    /// the provider will take away, and a member that waits for its IP address need none.
+    pub(super) fn check_may_update(&self, it: &MemberContext<'s>) -> StepResult {
+        self.check_window(it.group).or_else(|condition| {
+            let mut live = it.observed.live();
+            let is_urgent = self.is_ordered(it)
+                || self.needs_maintenance(it)
+                || self.must_rebalance(it)
+                || live.any(|machine| self.input.uses_ip_of_another(machine));
+            if is_urgent { Ok(()) } else { Err(condition) }
+        })
     }
 
     /// True if a spot worker reported a rebalance recommendation. Nothing confirms the report, so
@@ -96,13 +110,17 @@ impl<'s> Planner<'s> {
     /// Revision for the new machine of an update. While the update to the committed one is stopped,
     /// only an order replaces machines.
     pub(super) fn update_revision(&self, it: &MemberContext<'s>) -> StepResult<&'s RevisionId> {
-        match self.stopped_update(it.group) {
+        // An earlier step of this plan may have stopped it.
+        let stopped = self.next_state.state().stopped_updates.get(&it.group.name);
+        match stopped.filter(|stopped| stopped.revision == self.input.state.revision) {
             Some(stopped) if !self.is_ordered(it) => Err(Condition::UpdateStopped {
                 because: stopped.because.clone(),
                 why: stopped.why.clone(),
             }),
             Some(_) => Ok(self.repair_revision(it.group, &it.address, None)),
-            None => Ok(&self.input.spec.revision),
+            None => self
+                .check_may_update(it)
+                .map(|()| &self.input.spec.revision),
         }
     }
 
@@ -116,6 +134,7 @@ impl<'s> Planner<'s> {
             _ if self.must_rebalance(it) => {
                 "the provider recommends replacing this spot instance".to_owned()
             }
+            _ if self.needs_maintenance(it) => "its maintenance is due".to_owned(),
             _ => "machine is outdated".to_owned(),
         }
     }
@@ -129,10 +148,14 @@ impl<'s> Planner<'s> {
         let is_idle = |it: &MemberContext<'s>| {
             self.next_state.state().intent(&it.address).is_none()
                 && self.input.observed.is_healthy(&it.address)
+                && self.check_not_paused(&it.address).is_ok()
         };
-        members
-            .filter(|it| self.is_outdated(it) && is_idle(it))
-            .collect()
+        let mut outdated = Vec::from_iter(members.filter(|it| self.is_outdated(it) && is_idle(it)));
+        if !self.next_state.state().maintenance.is_empty() {
+            // Otherwise short windows would never reach the last hosts.
+            outdated.sort_by_key(|it| self.last_maintenance(it));
+        }
+        outdated
     }
 
     /// Replaces outdated managers one at a time, the leader last.
@@ -336,10 +359,14 @@ impl<'s> Planner<'s> {
     fn update_slots(
         &mut self,
         group: &'s GroupSpec,
-        outdated: Vec<MemberContext<'s>>,
+        mut outdated: Vec<MemberContext<'s>>,
         unavailable: u32,
         additional: u32,
     ) -> StepResult {
+        outdated.retain(|it| self.check_may_update(it).is_ok());
+        if outdated.is_empty() {
+            return self.check_window(group);
+        }
         if let Some(surplus) = self.surplus(group) {
             // A replaced machine could not be created again before that.
             return Err(Condition::WaitingForRemoval {

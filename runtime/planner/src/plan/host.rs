@@ -105,6 +105,7 @@ impl<'s> Planner<'s> {
         let Some(operation) = self.next_state.state().operation(address) else {
             return Ok(());
         };
+        self.check_planned_reboot(it, &operation)?;
         let stays = |because: &str| host_unreachable(why, because);
         let open_for = input.reconcile_state.operation_for(address, input.now);
         let boot_timeout = it

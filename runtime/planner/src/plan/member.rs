@@ -27,6 +27,9 @@ impl<'s> Planner<'s> {
     }
 
     fn next_step(&mut self, it: &MemberContext<'s>) -> StepResult {
+        // A member with an operation cannot be paused. A later one has only demoted its node.
+        self.check_not_paused(&it.address)
+            .inspect_err(|_| self.end(&it.address))?;
         let is_lost_vote = |node: &&Node| node.may_vote() && node.state == NodeState::Down;
         if !it.is_manager() && it.observed.nodes.iter().any(is_lost_vote) {
             // A promoted worker that is down only raises the majority.
@@ -307,6 +310,9 @@ impl<'s> Planner<'s> {
         };
         if self.joins_as_new_node(it) {
             request = with_boot(request, |boot| boot.new_node = true);
+        }
+        if let Some(maintenance) = self.maintenance_of(it, operation) {
+            request = with_boot(request, |boot| boot.maintenance = Some(maintenance));
         }
         let is_recorded = match &operation.request_hash {
             Some(recorded) => *recorded == request.hash,
@@ -839,6 +845,7 @@ impl<'s> Planner<'s> {
             return self.continue_update(it, machine, node);
         }
         self.use_rejoin_order(it, operation);
+        self.check_maintenance_is_over(it, machine)?;
         if let Some(node) = node
             && (self.remove_former_node(it, node)? || self.change_node(it, operation, node)?)
         {
@@ -883,7 +890,8 @@ impl<'s> Planner<'s> {
         }
         if operation.kind == OperationKind::Update {
             self.check_registered(it, machine)?;
-            if let Some(why) = self.health_failure(it, machine, &operation.revision)? {
+            let failure = self.maintenance_failure(it, operation, machine);
+            if let Some(why) = failure.or(self.health_failure(it, machine, &operation.revision)?) {
                 self.next_state.fail(address, &why);
                 self.next_state.stop_update(&it.group.name, address);
             }

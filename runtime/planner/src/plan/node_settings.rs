@@ -1,4 +1,4 @@
-//! Labels and availability of a node, as its group wants them.
+//! Labels and availability of a node, as the file wants them.
 
 use std::collections::BTreeMap;
 
@@ -43,11 +43,11 @@ impl<'s> Planner<'s> {
                 },
                 "labels are outdated",
             )
-        } else if let Some(availability) = wanted_availability(it.group, node) {
-            let why = if it.group.tasks {
-                "its group runs services"
-            } else {
-                "its group runs no services"
+        } else if let Some(availability) = wanted_availability(it.group, address, node) {
+            let why = match availability {
+                _ if it.group.nodes.contains_key(address) => "the file sets its availability",
+                Availability::Active => "its group runs services",
+                Availability::Drain | Availability::Pause => "its group runs no services",
             };
             (
                 Action::SetAvailability {
@@ -70,47 +70,51 @@ impl<'s> Planner<'s> {
 /// belong to operators.
 const OWN_LABELS: &str = "kit.labels";
 
-/// Node label of groups without services. On nodes with it, Kit controls the availability; on
+/// Label of nodes that the file drains or pauses. On nodes with it, Kit controls the availability; on
 /// others, operators do.
 const NO_TASKS: &str = "kit.no-tasks";
 
 /// Returns true if a node has the labels and the availability of its group.
 pub(super) fn has_wanted_settings(group: &GroupSpec, address: &Address, node: &Node) -> bool {
-    wanted_labels(group, address, node).is_none() && wanted_availability(group, node).is_none()
+    wanted_labels(group, address, node).is_none()
+        && wanted_availability(group, address, node).is_none()
 }
 
-/// True if a node has the labels of its group, and none that the group no longer has.
-#[must_use]
-pub fn has_labels_of(group: &GroupSpec, node: &Node) -> bool {
+/// True if a node has the `wanted` labels, and none that the file no longer has.
+pub(crate) fn has_labels(wanted: &BTreeMap<String, String>, node: &Node) -> bool {
     let mut own = node
         .labels
         .get(OWN_LABELS)
         .into_iter()
         .flat_map(|names| names.split(','));
-    own.all(|name| group.labels.contains_key(name) || !node.labels.contains_key(name))
-        && group
-            .labels
+    own.all(|name| wanted.contains_key(name) || !node.labels.contains_key(name))
+        && wanted
             .iter()
             .all(|(name, value)| node.labels.get(name) == Some(value))
 }
 
-/// Returns the labels of a node if they must change: those of its group, and the record of its
+/// Returns the labels of a node if they must change: those of the file, and the record of its
 /// member.
 fn wanted_labels(
     group: &GroupSpec,
     address: &Address,
     node: &Node,
 ) -> Option<BTreeMap<String, String>> {
-    // Set before the node is drained, and removed after it accepts tasks again.
+    let wanted = group.labels_of(address);
+    let is_restricted = group.availability_of(address) != Availability::Active;
+    // Set before the node is drained, and removed after it accepts tasks again. A node that an
+    // operator drained before its whole group was stays the operator's.
     let is_marked = match node.availability {
-        Availability::Drain => node.labels.contains_key(NO_TASKS),
-        Availability::Active | Availability::Pause => !group.tasks,
+        Availability::Active => is_restricted,
+        _ if node.labels.contains_key(NO_TASKS) => true,
+        Availability::Drain => is_restricted && group.nodes.contains_key(address),
+        Availability::Pause => is_restricted,
     };
-    let own_names = Vec::from_iter(group.labels.keys().map(String::as_str)).join(",");
+    let own_names = Vec::from_iter(wanted.keys().map(String::as_str)).join(",");
     let reserved = [
         (
             OWN_LABELS,
-            (!group.labels.is_empty()).then_some(own_names.as_str()),
+            (!wanted.is_empty()).then_some(own_names.as_str()),
         ),
         (NO_TASKS, is_marked.then_some("true")),
     ];
@@ -120,7 +124,7 @@ fn wanted_labels(
         (address.slot().is_none() || !node.claims(address)) && !node.is_recorded_as(address);
     let has_label =
         |(name, value): &(&str, Option<&str>)| node.labels.get(*name).map(String::as_str) == *value;
-    if !needs_record && reserved.iter().all(has_label) && has_labels_of(group, node) {
+    if !needs_record && reserved.iter().all(has_label) && has_labels(wanted, node) {
         return None;
     }
     let mut labels = BTreeMap::clone(&node.labels);
@@ -131,8 +135,8 @@ fn wanted_labels(
     {
         labels.remove(name);
     }
-    labels.extend(group.labels.clone());
-    if !group.labels.is_empty() {
+    labels.extend(wanted.clone());
+    if !wanted.is_empty() {
         labels.insert(OWN_LABELS.to_owned(), own_names);
     }
     if needs_record {
@@ -144,12 +148,7 @@ fn wanted_labels(
 }
 
 /// Returns the availability of a node if Kit controls it and it must change.
-fn wanted_availability(group: &GroupSpec, node: &Node) -> Option<Availability> {
-    let wanted = if group.tasks {
-        Availability::Active
-    } else {
-        Availability::Drain
-    };
-    let is_drained = node.availability == Availability::Drain;
-    (node.labels.contains_key(NO_TASKS) && is_drained == group.tasks).then_some(wanted)
+fn wanted_availability(group: &GroupSpec, address: &Address, node: &Node) -> Option<Availability> {
+    let wanted = group.availability_of(address);
+    (node.labels.contains_key(NO_TASKS) && node.availability != wanted).then_some(wanted)
 }

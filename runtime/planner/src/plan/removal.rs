@@ -519,6 +519,8 @@ fn group_without_spec() -> GroupSpec {
         start_timeout: None,
         labels: BTreeMap::new(),
         tasks: true,
+        nodes: BTreeMap::new(),
+        window: None,
         service: None,
         autoscale: None,
     }

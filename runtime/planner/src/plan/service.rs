@@ -189,7 +189,7 @@ impl<'s> Planner<'s> {
         self.order_removal(group);
         for address in &group.members {
             let it = MemberContext::new(self.input, group, address);
-            if self.service_member(&it).is_some() {
+            if self.service_member(&it).is_some() || self.check_not_paused(address).is_err() {
                 self.plan_member(&it);
             } else {
                 let result = self.start_joining(&it);

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use kit_graph::format_duration;
-use kit_model::{
-    BootReport, BootStage, Condition, HostProblem, HostWork, Machine, RevisionId, Role,
-};
+use kit_model::{BootReport, BootStage, Condition, HostProblem, Machine, RevisionId, Role};
 
 use super::{MemberContext, Planner, StepResult};
 use crate::repair::is_from_recovery;
@@ -26,10 +24,8 @@ impl<'s> Planner<'s> {
             Condition::BootFailed {
                 why: why.to_owned(),
             }
-        } else if self.input.inventory.busy.get(&machine.id) == Some(&HostWork::Setup) {
-            Condition::HostBusy {
-                work: HostWork::Setup,
-            }
+        } else if let Some(work) = self.input.inventory.boot_work(&machine.id) {
+            Condition::HostBusy { work }
         } else if self.is_in_setup(it, machine) {
             Condition::SetupRunning {
                 left: self.start_left(it, machine),

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use kit_model::{
     Address, Approval, Batch, ClusterState, Condition, Failures, Generation, Inventory, LastGood,
-    MAX_STATE_BYTES, Operation, OperationKind, Policy, RevisionId, Scaling, ServiceGuard,
-    ServiceHarm, ServiceMember, Spec, StoppedUpdate, Timestamp, WaveStage,
+    MAX_STATE_BYTES, MaintenanceCause, MaintenanceOrder, Operation, OperationKind, Policy,
+    RevisionId, Scaling, ServiceGuard, ServiceHarm, ServiceMember, Spec, StoppedUpdate, Timestamp,
+    WaveStage,
 };
 
 use super::groups::MAX_RANGES;
@@ -470,6 +471,19 @@ impl<'a> StateUpdate<'a> {
 
     pub(crate) fn withdraw(&mut self, approval: &Approval) {
         self.state.approvals.remove(approval);
+    }
+
+    /// Orders the maintenance of a window that opened at `since`, unless the group has an order.
+    pub(crate) fn order_maintenance(&mut self, group: &str, since: Timestamp) {
+        let order = MaintenanceOrder {
+            after: self.generation(),
+            cause: MaintenanceCause::Window(since),
+        };
+        self.state.maintenance.entry(group.into()).or_insert(order);
+    }
+
+    pub(crate) fn end_maintenance(&mut self, target: &Address) {
+        self.state.maintenance.remove(target);
     }
 
     pub(crate) fn set_last_good(&mut self, last_good: LastGood) {

@@ -592,9 +592,20 @@ impl Reconciler {
             .leaderless_since
             .max(self.engine_started_at)
             .unwrap_or(now.boot);
-        if now.since(since) < self.policy.recovery_after || self.stopping_engine.is_some() {
+        let is_paused = self.cluster_state().is_some_and(|state| {
+            state
+                .value
+                .paused_members
+                .contains_key(&self.identity.member)
+        });
+        if now.since(since) < self.policy.recovery_after
+            || self.stopping_engine.is_some()
+            || is_paused
+        {
             return;
         }
+        let text = "this manager sees no Swarm leader, and starts its Docker if that is stopped";
+        out.push(report(Level::Info, "engine-started", None, text));
         self.engine_started_at = Some(now.boot);
         let id = self.effect_id();
         out.push(Effect::StartLocalEngine { id });

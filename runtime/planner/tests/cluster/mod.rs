@@ -22,6 +22,8 @@ use kit_model::{
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
+mod maintenance;
+
 pub const UID: &str = "uid";
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -102,6 +104,8 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         start_timeout: None,
         labels: BTreeMap::new(),
         tasks: true,
+        nodes: BTreeMap::new(),
+        window: None,
         service: None,
         autoscale: None,
     };
@@ -559,7 +563,9 @@ impl TestCluster {
                 let id = self.machine(&address(1)).id.clone();
                 self.inventory.busy.insert(
                     id,
-                    if has("setup") {
+                    if has("patch") {
+                        HostWork::Patch
+                    } else if has("setup") {
                         HostWork::Setup
                     } else {
                         HostWork::PackageManager
@@ -567,6 +573,9 @@ impl TestCluster {
                 );
             }
             "idle" => self.inventory.busy.clear(),
+            "hosts" | "reboot" | "window" | "maintenance" | "pause" | "settings" => {
+                self.apply_maintenance(&words)
+            }
             "reports" => {
                 let stage = if has("setup") {
                     BootStage::Setup
@@ -1220,6 +1229,7 @@ pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
 
 fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
     let before = &cluster.state;
+    maintenance::changes(text, before, after);
     for (address, operation) in &after.operations {
         if before.operations.get(address) == Some(operation) {
             continue;
@@ -1380,8 +1390,11 @@ fn action(action: &Action) -> String {
             } else {
                 ""
             };
+            let work = request.boot.maintenance.map_or_else(String::new, |work| {
+                format!(", patch {}, reboot {:?}", work.patch, work.reboot)
+            });
             format!(
-                "{verb} generation {} of {}{ip}{new}",
+                "{verb} generation {} of {}{ip}{new}{work}",
                 request.generation, request.boot.revision
             )
         }

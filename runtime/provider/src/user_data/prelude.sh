@@ -155,14 +155,16 @@ kit_place() {
   kit_die "no writable directory for kitc"
 }
 
-# PATH SHA256 : installs a downloaded kitc if its hash is right.
+# PATH SHA256 : installs a downloaded kitc if its hash is right, and it runs here.
 kit_install() {
   kit_found=$(kit_hash "$1")
   [ -n "$kit_found" ] || rm -f "$1"
   [ -n "$kit_found" ] || kit_die "cannot compute SHA-256: install sha256sum, openssl or shasum"
   kit_why="expected SHA-256 $2, found $kit_found"
   [ "$kit_found" = "$2" ] || return 1
-  chmod 755 "$1" && sync && mv "$1" "$KITC" || kit_die "cannot write $KITC"
+  kit_why="that kitc does not run on this $(uname -m) machine; set \`kitc = { url, sha256 }\` to one that does"
+  chmod 755 "$1" && "$1" --version >/dev/null 2>&1 || return 1
+  sync && mv "$1" "$KITC" || kit_die "cannot write $KITC"
   kit_say "fetched kitc from ${KIT_URL%%\?*} to $KITC"
 }
 
@@ -202,7 +204,7 @@ kit_program() {
     [ -e "$KITC" ] || [ -n "$KIT_MANAGERS" ] || kit_say "waiting for kitc over SSH"
     kit_end=$(($(kit_uptime) + 3600))
     until [ -e "$KITC" ]; do
-      [ -z "$KIT_MANAGERS" ] || kit_die "no manager sent kitc"
+      [ -z "$KIT_MANAGERS" ] || kit_die "no manager sent kitc${kit_why:+: $kit_why}"
       # The operator is gone, and a running machine costs money. `kitc apply` starts it again.
       [ "$(kit_uptime)" -lt "$kit_end" ] || poweroff
       sleep 1

@@ -149,6 +149,7 @@ impl Agent<'_> {
                 None
             },
             work: self.host.work(),
+            maintenance: Some(kit_agent::maintenance_report(self.host.paths)),
             host_keys: ["ed25519", "ecdsa", "rsa"]
                 .into_iter()
                 .filter_map(host_key)
@@ -228,7 +229,7 @@ impl Agent<'_> {
                 self.retire_volume(&mut record).await?;
                 self.write_json(HOST_RECORD, &record)
             }
-            Change::CreateMachine(new) => self.create_machine(record, new).await,
+            Change::CreateMachine(new) => self.create_machine(record, *new).await,
             Change::Start(id) if is_live(&id) => Ok(self.host.start().await?),
             Change::Reboot(id) if is_live(&id) => {
                 run_command(&["systemctl", "reboot", "--no-block"]).await?;
@@ -439,6 +440,7 @@ impl Agent<'_> {
             .configure(
                 &boot,
                 setup.as_ref(),
+                new.patch.as_ref(),
                 new.revision.as_deref(),
                 new.secrets.as_deref(),
             )

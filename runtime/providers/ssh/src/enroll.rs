@@ -492,7 +492,7 @@ impl SshProvider {
             self.change_host(
                 host.ip,
                 uid,
-                Change::CreateMachine(self.new_machine(&request)),
+                Change::CreateMachine(Box::new(self.new_machine(&request))),
             )
             .await?;
         }

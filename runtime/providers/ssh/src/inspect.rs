@@ -1,10 +1,11 @@
 //! State of a host before Kit is installed on it. A shell script reads it, and changes nothing.
 
+use std::collections::BTreeMap;
 use std::io::{self, Seek as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use kit_model::{IpNet, NodeId};
+use kit_model::{Availability, IpNet, NodeId};
 use kit_system::process::{ProcessError, output_of};
 use kit_system::ssh::SshLogin;
 use kit_system::{OperatorError, codes};
@@ -81,6 +82,9 @@ pub struct FoundNode {
     pub is_leader: bool,
     /// True if it is ready and, as a manager, reachable.
     pub is_ready: bool,
+    /// Its labels in the Swarm.
+    pub labels: BTreeMap<String, String>,
+    pub availability: Availability,
 }
 
 impl Facts {
@@ -181,6 +185,12 @@ fn found_node(node: &Value) -> Option<FoundNode> {
         ip: advertised
             .or_else(|| status["Addr"].as_str()?.parse().ok())
             .filter(|ip| !ip.is_unspecified()),
+        labels: serde_json::from_value(node["Spec"]["Labels"].clone()).unwrap_or_default(),
+        availability: match node["Spec"]["Availability"].as_str() {
+            Some("drain") => Availability::Drain,
+            Some("pause") => Availability::Pause,
+            _ => Availability::Active,
+        },
         is_manager,
         is_leader: manager["Leader"] == true,
         is_ready: status["State"] == "ready"

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kit_graph::Value;
 use kit_model::{
     Address, BootDocument, CallError, ClusterUid, ContentHash, ErrorClass, Generation, HostProblem,
-    HostWork, MachineId, NodeId, Timestamp, Token, VolumeId,
+    HostWork, MachineId, MaintenanceReport, NodeId, Timestamp, Token, VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +50,7 @@ pub(super) enum Change {
     MarkFormed(VolumeId),
     /// Moves the Swarm state aside.
     RetireVolume(VolumeId),
-    CreateMachine(NewMachine),
+    CreateMachine(Box<NewMachine>),
     Start(MachineId),
     Reboot(MachineId),
     Terminate(MachineId),
@@ -113,6 +113,9 @@ pub(super) struct NewMachine {
     pub(super) token: Token,
     pub(super) content: ContentHash,
     pub(super) setup: Option<Value>,
+    /// The `patch` script, if the boot document orders it.
+    #[serde(default)]
+    pub(super) patch: Option<Value>,
     /// The first revision and all secrets as JSON, for a manager that may write the first cluster
     /// state.
     pub(super) revision: Option<String>,
@@ -130,6 +133,9 @@ pub(super) struct Report {
     pub(super) problem: Option<HostProblem>,
     #[serde(default)]
     pub(super) work: Option<HostWork>,
+    /// `None` from a version that cannot patch or reboot its host.
+    #[serde(default)]
+    pub(super) maintenance: Option<MaintenanceReport>,
     pub(super) host_keys: Vec<PublicKey>,
     pub(super) manager_key: Option<PublicKey>,
 }

@@ -380,7 +380,9 @@ impl SshProvider {
             }),
             Action::MarkFormed { volume } => Change::MarkFormed(volume.clone()),
             Action::RetireVolume { volume } => Change::RetireVolume(volume.clone()),
-            Action::CreateMachine(request) => Change::CreateMachine(self.new_machine(request)),
+            Action::CreateMachine(request) => {
+                Change::CreateMachine(Box::new(self.new_machine(request)))
+            }
             Action::StartMachine { machine } => Change::Start(machine.clone()),
             Action::TerminateMachine { machine } => Change::Terminate(machine.clone()),
             Action::RebootMachine { machine } if *machine == unreachable_machine(ip) => {
@@ -414,16 +416,17 @@ impl SshProvider {
     pub(super) fn new_machine(&self, request: &MachineRequest) -> NewMachine {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let secrets = Some(self.first_secrets.lock().clone()).filter(|secrets| !secrets.is_empty());
+        let script = |name| {
+            let field = request.machine.properties.get(name);
+            field.filter(|it| matches!(it, Value::Script(_))).cloned()
+        };
+        let patches = request.boot.maintenance.is_some_and(|work| work.patch);
         NewMachine {
             boot: request.boot.clone(),
             token: request.token.clone(),
             content: request.content.clone(),
-            setup: request
-                .machine
-                .properties
-                .get("setup")
-                .filter(|it| matches!(it, Value::Script(_)))
-                .cloned(),
+            setup: script("setup"),
+            patch: script("patch").filter(|_| patches),
             revision: self
                 .first_revision
                 .lock()
@@ -597,6 +600,10 @@ fn add_report(
     inventory
         .busy
         .extend(report.work.map(|work| (id.clone(), work)));
+    let maintenance = report.maintenance.clone();
+    inventory
+        .maintenance
+        .extend(maintenance.map(|maintenance| (id.clone(), maintenance)));
     let ownership = tags(machine.generation, &machine.token, machine.content.clone());
     inventory.machines.push(Machine {
         id,
@@ -814,6 +821,7 @@ pub(super) mod tests {
             is_started: true,
             problem: None,
             work: None,
+            maintenance: None,
             host_keys,
             manager_key: None,
         }))

@@ -122,6 +122,9 @@ impl Simulation {
             FaultKind::Resize => self.operator.change(|edition| edition.resize += 1),
             FaultKind::Rollback => self.operator.changes.push_back(Change::Rollback),
             FaultKind::Pause => self.operator.changes.push_back(Change::Pause),
+            FaultKind::Reboot if self.hosts.is_some() => {
+                self.operator.changes.push_back(Change::Reboot)
+            }
             FaultKind::Deploy => self.deploy(&sample_stack(self.cluster.managers())),
             FaultKind::RotateCa if self.may_rotate_ca() => self.inject(&CloudFault::RotateCa),
             _ => {}
@@ -170,6 +173,10 @@ impl Simulation {
                 self.inject(&CloudFault::Reboot(member));
             }
             FaultKind::Replace => self.order(member, None),
+            FaultKind::PauseMember => {
+                self.operator.changes.push_back(Change::PauseMember(member));
+                self.check_as_operator(Duration::ZERO);
+            }
             FaultKind::Restore => {
                 self.volumes.remove(target);
                 if let Some(snapshot) = self.take_snapshot(target) {
@@ -403,10 +410,10 @@ impl Simulation {
                 }
             }
             (FaultKind::PartialListing, _) => self.has_partial_listings = false,
-            (FaultKind::Pause, _) => {
+            (FaultKind::Pause | FaultKind::PauseMember, member) => {
                 self.operator
                     .changes
-                    .push_back(Change::Resume(ResumeOptions::default()));
+                    .push_back(Change::Resume(ResumeOptions::from(member)));
                 self.check_as_operator(Duration::ZERO);
             }
             (FaultKind::Cut | FaultKind::Isolate, Some(target)) => {

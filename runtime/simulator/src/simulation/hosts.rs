@@ -3,6 +3,7 @@
 //! | on a host | in the simulated cloud |
 //! | --- | --- |
 //! | Kit sets up the host, or stops Docker | a machine is created with its volume, or terminated, at once |
+//! | the host reboots as planned | it is off for [`REBOOT_TIME`] after its machine was created |
 //! | the host is off | its machine is stopped, and only a power command or a person can start it |
 //! | the host is off, frozen or cut off, or its SSH server is down | it is listed in an unknown state, and refuses requests |
 //!
@@ -15,12 +16,12 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Attachment, Call, CallError, ContentHash, ErrorClass, Generation, HostProblem,
-    Inventory, Machine, MachineId, MachineState, MemberSpec, Outcome, OwnershipTags, Timestamp,
-    Token, Volume, VolumeId, VolumeState,
+    Inventory, Machine, MachineId, MachineState, MaintenanceReport, MemberSpec, Outcome,
+    OwnershipTags, Timestamp, Token, Volume, VolumeId, VolumeState,
 };
 use kit_sim::{CloudFault, Sender, SimSettings, SimVolumeState};
 
-use super::Simulation;
+use super::{Simulation, Task};
 use crate::fault::{Fault, FaultKind};
 use crate::run::TimelineActor;
 
@@ -31,12 +32,17 @@ const PERSON_DELAY: Duration = Duration::from_secs(90);
 /// one host fit into it.
 const PATIENCE: Duration = Duration::from_mins(35);
 
+/// Time of a planned reboot.
+const REBOOT_TIME: Duration = Duration::from_secs(40);
+
 /// Power and SSH servers of the hosts. Times are milliseconds of virtual time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Hosts {
     off: BTreeMap<Address, HostOff>,
     /// End of the time in which a host's SSH server is down.
     without_ssh: BTreeMap<Address, Timestamp>,
+    /// Generation of each host's last planned reboot, and its end.
+    reboots: BTreeMap<Address, (Generation, Timestamp)>,
 }
 
 #[derive(Debug, Clone)]
@@ -52,11 +58,14 @@ struct HostOff {
 impl Hosts {
     /// Returns the next time at which an SSH server answers again.
     pub(super) fn next_login(&self, at: Timestamp) -> Option<Timestamp> {
-        self.without_ssh
-            .values()
-            .copied()
-            .filter(|until| *until > at)
-            .min()
+        let reboots = self.reboots.values().map(|(_, until)| until);
+        let ends = self.without_ssh.values().chain(reboots);
+        ends.copied().filter(|until| *until > at).min()
+    }
+
+    fn is_off(&self, address: &Address, at: Timestamp) -> bool {
+        let reboot = self.reboots.get(address);
+        self.off.contains_key(address) || reboot.is_some_and(|(_, until)| at < *until)
     }
 }
 
@@ -134,7 +143,7 @@ impl Simulation {
     /// Lets the machines follow the power of their hosts, and gives new ones the host's disk.
     pub(super) fn update_hosts(&mut self) {
         let Some(hosts) = &self.hosts else { return };
-        let (cluster, off) = (Arc::clone(&self.cluster), hosts.off.clone());
+        let (cluster, hosts) = (Arc::clone(&self.cluster), hosts.clone());
         for address in cluster.spec().members.keys() {
             let Some(machine) = self.cloud.live_machines_at(address).last() else {
                 continue;
@@ -144,7 +153,7 @@ impl Simulation {
                 .volumes_at(address)
                 .find(|volume| volume.state == SimVolumeState::Available);
             // The states are right for each of these, so none fails.
-            match (machine.state, off.contains_key(address), volume) {
+            match (machine.state, hosts.is_off(address, self.at), volume) {
                 (MachineState::Running, true, _) => {
                     _ = self
                         .cloud
@@ -179,7 +188,7 @@ impl Simulation {
                 .any(|it| it.is_cut_off() || it.frozen)
         };
         match from {
-            _ if hosts.off.contains_key(address) => false,
+            _ if hosts.is_off(address, self.at) => false,
             Sender::Member(member) if member == address => true,
             Sender::Member(member) if is_cut_off(member) => false,
             _ => {
@@ -194,9 +203,9 @@ impl Simulation {
 
     /// Converts a listing of the cloud to what the hosts answer. Without hosts, it stays as it is.
     pub(super) fn list_hosts(&self, from: &Sender, mut inventory: Inventory) -> Inventory {
-        if self.hosts.is_none() {
+        let Some(hosts) = &self.hosts else {
             return inventory;
-        }
+        };
         inventory.self_reported = true;
         inventory.machines.retain(|machine| {
             let address = &machine.ownership.address;
@@ -207,6 +216,14 @@ impl Simulation {
                     .last()
                     .is_some_and(|it| it.id == machine.id)
         });
+        for machine in &inventory.machines {
+            let reboot = hosts.reboots.get(&machine.ownership.address);
+            let report = MaintenanceReport {
+                done: reboot.map_or(Generation(0), |(generation, _)| *generation),
+                ..MaintenanceReport::default()
+            };
+            inventory.maintenance.insert(machine.id.clone(), report);
+        }
         for machine in inventory
             .machines
             .iter_mut()
@@ -290,7 +307,13 @@ impl Simulation {
                 let last = self.cloud.machines_at(address).last()?;
                 let is_taken =
                     !last.state.is_terminal() || last.ownership.generation > request.generation;
-                (is_taken && last.ownership.token != request.token)
+                let is_new = last.ownership.token != request.token;
+                if request.boot.maintenance.is_some() && is_new && !is_taken {
+                    let reboot = (request.generation, self.at + REBOOT_TIME);
+                    self.hosts.as_mut()?.reboots.insert(address.clone(), reboot);
+                    self.schedule(reboot.1, Task::EndReboot);
+                }
+                (is_taken && is_new)
                     .then(|| refused(ErrorClass::Conflict, "Host", "the host has another machine"))
             }
             _ => None,

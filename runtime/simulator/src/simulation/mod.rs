@@ -50,6 +50,8 @@ const MAX_MANAGERS_TO_CHECK: usize = 9;
 enum Task {
     StartFault(usize),
     EndFault(usize),
+    /// The planned reboot of a host ends.
+    EndReboot,
     /// Work for one process of a controller. It is dropped if that process has ended.
     Controller {
         member: Address,
@@ -425,12 +427,16 @@ impl Simulation {
     }
 
     fn execute(&mut self, task: Task) {
-        if matches!(task, Task::StartFault(_) | Task::EndFault(_)) {
+        if matches!(
+            task,
+            Task::StartFault(_) | Task::EndFault(_) | Task::EndReboot
+        ) {
             self.wake_controllers();
         }
         match task {
             Task::StartFault(index) => self.start_fault(index),
             Task::EndFault(index) => self.end_fault(index),
+            Task::EndReboot => self.touch(),
             Task::Operator { check } => self.operate(check),
             Task::ScheduleTasks => self.schedule_tasks(),
             Task::Execute {

@@ -44,6 +44,8 @@ pub(super) enum Change {
     Commit(ClusterChanges),
     Rollback,
     Pause,
+    PauseMember(Address),
+    Reboot,
     Resume(ResumeOptions),
     Order(Address, Option<SnapshotId>),
 }
@@ -55,6 +57,15 @@ pub(super) struct ResumeOptions {
     replace_volume: bool,
     outage: bool,
     rejoin: bool,
+}
+
+impl From<Option<Address>> for ResumeOptions {
+    fn from(address: Option<Address>) -> Self {
+        Self {
+            address,
+            ..Self::default()
+        }
+    }
 }
 
 /// State of the operator.
@@ -332,6 +343,22 @@ impl Simulation {
                 "pauses the cluster".to_owned(),
             )),
             Change::Pause => None,
+            Change::PauseMember(member) => {
+                let next = kit_planner::pause_member(state, &committed, member, "maintenance");
+                Some((next.ok()?, None, format!("pauses {member}")))
+            }
+            Change::Reboot => {
+                let work = Some(kit_model::Maintenance {
+                    patch: false,
+                    reboot: kit_model::RebootPolicy::Always,
+                });
+                // The only manager is refused.
+                let next = committed.groups.keys().fold(state.clone(), |state, group| {
+                    kit_planner::order_maintenance(&state, &committed, &group.as_str().into(), work)
+                        .unwrap_or(state)
+                });
+                (next != *state).then(|| (next, None, "orders a reboot of all hosts".to_owned()))
+            }
             Change::Order(member, snapshot) => {
                 let next = order(
                     state,
@@ -407,10 +434,7 @@ impl Simulation {
             .any(|service| service.fails_on_new_machines)
             && image(&self.wanted) != image(self.cluster.spec());
         let problem = |blocked: &BlockedCondition| {
-            let resume = |address: Option<&Address>| ResumeOptions {
-                address: address.cloned(),
-                ..ResumeOptions::default()
-            };
+            let resume = |address: Option<&Address>| ResumeOptions::from(address.cloned());
             let again = resume(blocked.address.as_ref());
             match &blocked.reason {
                 Condition::NewNode {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, Call, ControllerIdentity, Event, MachineId, MachineState,
-    NodeId, Outcome, Role, Timestamp, VolumeId,
+    Action, Address, Call, ControllerIdentity, Event, MachineId, MachineState, NodeId, Outcome,
+    Role, Timestamp, VolumeId,
 };
 use kit_planner::Reconciler;
 use kit_sim::{SimMachine, SimNode};
@@ -575,12 +575,7 @@ impl Simulation {
         }
         let is_ready = |node: SimNode| {
             node.healthy
-                && node.availability
-                    == if group.tasks {
-                        Availability::Active
-                    } else {
-                        Availability::Drain
-                    }
+                && node.availability == group.availability_of(address)
                 && node.generation == machine.ownership.generation
                 && (group.role != Role::Manager || node.votes)
         };
@@ -632,6 +627,9 @@ impl Simulation {
         }
         if let Some(why) = &state.paused {
             return Some(format!("the cluster is paused: {why}"));
+        }
+        if let Some(target) = state.maintenance.keys().next() {
+            return Some(format!("{target} waits for its reboot"));
         }
         if let Some(address) = state.operations.keys().next() {
             return Some(format!("{address} has an open operation"));

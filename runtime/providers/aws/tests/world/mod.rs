@@ -245,6 +245,8 @@ pub fn spec(world: &World) -> Spec {
             start_timeout: None,
             labels: BTreeMap::new(),
             tasks: true,
+            nodes: BTreeMap::new(),
+            window: None,
             service: None,
             autoscale: None,
         };
@@ -532,6 +534,7 @@ impl World {
             disk: None,
             data_disk: None,
             spot: false,
+            maintenance: None,
             health: false,
             join: None,
         };

@@ -207,6 +207,7 @@ impl World {
             disk: None,
             data_disk: None,
             spot: false,
+            maintenance: None,
             health: false,
             join: None,
         };

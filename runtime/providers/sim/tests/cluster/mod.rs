@@ -199,6 +199,7 @@ impl TestCluster {
             disk: None,
             data_disk: None,
             spot: false,
+            maintenance: None,
             health: false,
             join: None,
         };

@@ -1,0 +1,87 @@
+//! `kitc reboot`: patches and reboots hosts, by the rules of a rolling update.
+
+use std::io::Write as _;
+
+use clap::Args;
+use kit_model::{Address, Maintenance, RebootPolicy};
+
+use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::{Console, Exit, Failure};
+
+/// Patch and reboot hosts, with the drains and quorum rules of an update
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The managers do the work, so this command does not wait. It does not wait for a maintenance window either.
+Only hosts of std/ssh are rebooted; on other providers, use `kitc replace`.
+
+Examples:
+  kitc reboot workers.w1
+  kitc reboot managers workers --if-required        only hosts with /run/reboot-required
+  kitc reboot workers --patch --if-required         as in a maintenance window"
+)]
+pub(crate) struct Reboot {
+    /// Groups or members, such as workers or managers.m2
+    #[arg(required = true, value_name = "GROUP|MEMBER")]
+    targets: Vec<Address>,
+
+    /// Reboot only hosts whose package manager has asked for it
+    #[arg(long)]
+    if_required: bool,
+
+    /// Run each host's `patch` script first, while its node is drained
+    #[arg(long)]
+    patch: bool,
+
+    /// Cancel an earlier `kitc reboot`; a host that has begun its work completes it
+    #[arg(long, conflicts_with_all = ["if_required", "patch"])]
+    cancel: bool,
+
+    #[command(flatten)]
+    cluster_args: ClusterArgs,
+}
+
+impl Reboot {
+    /// Commits the order.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let operator = self.cluster_args.operator().await?;
+        let work = (!self.cancel).then_some(Maintenance {
+            patch: self.patch,
+            reboot: if self.if_required {
+                RebootPolicy::IfRequired
+            } else {
+                RebootPolicy::Always
+            },
+        });
+        let first = self.targets.first().map(Address::as_str);
+        let changed = operator
+            .order_maintenance(&self.targets, work)
+            .await
+            .map_err(|error| instead_of_file(error.into(), first))?;
+        if self.cancel {
+            let text = if changed.unchanged {
+                "nothing to cancel"
+            } else {
+                "cancelled"
+            };
+            writeln!(console.out(), "{text}")?;
+            return Ok(Exit::Success);
+        }
+        let status = self
+            .cluster_args
+            .complete("kitc status", operator.cluster(), None);
+        writeln!(
+            console.out(),
+            "Kit {}reboots {}{}; `{status}` shows the progress",
+            if self.patch { "patches and " } else { "" },
+            Vec::from_iter(self.targets.iter().map(Address::as_str)).join(", "),
+            if self.if_required {
+                " where a reboot is required"
+            } else {
+                ""
+            },
+        )?;
+        let paused = changed.now.value.paused.as_deref();
+        notices::warn_if_on_hold(&operator, paused, &self.cluster_args, console).await?;
+        Ok(Exit::Success)
+    }
+}
