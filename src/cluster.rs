@@ -113,7 +113,7 @@ impl ClusterArgs {
         Ok(self
             .at(cluster)
             .await?
-            .filter(|operator| operator.connection.manager().is_some()))
+            .filter(|operator| operator.connection.manager().is_some() || self.via.is_some()))
     }
 
     /// Adds the fingerprints of the secrets to the graph, so that a changed secret creates a new
@@ -487,9 +487,21 @@ impl AnyCluster {
     }
 
     /// Opens the SSH tunnel of `--via` for a recovery, and clears the option: the cluster is then
-    /// observed through its provider.
-    pub(crate) fn open_tunnel(&mut self) -> Result<Option<SshTunnel>, Failure> {
-        self.cluster_args.is_provider_only = true;
+    /// observed through its provider. Hosts need no tunnel.
+    pub(crate) async fn open_tunnel(&mut self) -> Result<Option<SshTunnel>, Failure> {
+        let args = &mut self.cluster_args;
+        args.is_provider_only = true;
+        if let Some(via) = &args.via {
+            let (cluster, directory) = (args.cluster.as_deref(), args.state_directory());
+            if args
+                .manager
+                .on_hosts(via, cluster, directory)
+                .await?
+                .is_some()
+            {
+                return Ok(None);
+            }
+        }
         Ok(self
             .cluster_args
             .via

@@ -104,6 +104,11 @@ impl Sources {
         self.links.insert((user, path.into()), target);
     }
 
+    /// Returns the files that `use "path"` has loaded. One that is used twice appears twice.
+    pub fn used_files(&self) -> impl Iterator<Item = &Source> {
+        self.links.values().filter_map(|id| self.get((*id)?))
+    }
+
     /// True if the file of `use "path"` is set, also to none.
     #[must_use]
     pub fn is_linked(&self, user: SourceId, path: &str) -> bool {

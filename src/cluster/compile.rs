@@ -2,6 +2,7 @@
 //! sources.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use kit_compiler::{Inputs, MAX_LOOKUP_ROUNDS, Sources, Step};
 use kit_graph::{Graph, Instance, Value};
@@ -179,6 +180,7 @@ impl Input {
             .map(|one| ParameterSource::new(one, committed.as_ref()))
             .collect();
         let mut compiled = CompiledForCluster::new(built.graph, parameters, committed.as_ref());
+        add_source_files(&mut compiled.graph, root, &findings.sources);
         compiled.check_unset_parameters(&keep.unset, committed.as_ref())?;
         compiled.graph = cluster_args
             .with_fingerprints(compiled.graph, &built.secrets, committed.as_ref())
@@ -228,6 +230,18 @@ impl Input {
         let kind = value.split('{').next()?.trim().to_owned();
         let module = kind.strip_suffix(".Provider")?;
         kit_compiler::stdlib::module(&format!("std/{module}")).map(|_| kind)
+    }
+}
+
+/// Records the file and its local modules in `graph`. Files of parameters are left out, because they
+/// may have secrets.
+fn add_source_files(graph: &mut Graph, root: SourceId, sources: &Sources) {
+    graph.add_source_file("", sources.text(root));
+    let directory = Path::new(sources.name(root)).parent();
+    for module in sources.used_files().filter(|it| !it.name.contains("://")) {
+        let path = Path::new(&module.name);
+        let relative = directory.and_then(|directory| path.strip_prefix(directory).ok());
+        graph.add_source_file(&relative.unwrap_or(path).to_string_lossy(), &module.text);
     }
 }
 

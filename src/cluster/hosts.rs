@@ -92,12 +92,14 @@ impl Hosts {
                         .map(|member| SshLogin::of_host(member, ip))
                         .transpose();
                     let of_revision = of_revision.map_err(OperatorError::from)?;
-                    Access::Ssh(
-                        match of_revision.or_else(|| operator.connection.login(&address)) {
-                            Some(login) => with_user(login)?,
-                            None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
-                        },
-                    )
+                    let own = operator.connection.login(&address);
+                    // With `--via`, that has the operator's own user.
+                    let of_revision =
+                        of_revision.filter(|_| own.is_none() || cluster_args.via().is_none());
+                    Access::Ssh(match of_revision.or(own) {
+                        Some(login) => with_user(login)?,
+                        None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
+                    })
                 }
             };
             let is_leader = view.leader.as_ref() == Some(&address);

@@ -6,10 +6,10 @@ use std::fmt;
 use std::path::Path;
 
 use kit_controller::ThisMachine;
-use kit_operator::{Connection, EngineLocation, Operator, Route};
+use kit_operator::{Clusters, Connection, EngineLocation, Operator, Route};
 use kit_swarm::{Engine, engine_socket};
 use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
-use kit_system::ssh::SshTunnel;
+use kit_system::ssh::{SshLogin, SshTunnel};
 
 use crate::Failure;
 use crate::providers::PROVIDERS;
@@ -19,6 +19,8 @@ use crate::providers::PROVIDERS;
 pub(crate) struct ThroughManager {
     /// The manager in `--via`, or this machine.
     chosen: OnceCell<Option<Operator>>,
+    /// The cluster of `--via`, if that names a host of `std/ssh`.
+    on_hosts: OnceCell<Option<Operator>>,
     /// The result of the search through the provider.
     found: RefCell<Option<Operator>>,
 }
@@ -32,6 +34,35 @@ impl fmt::Debug for ThroughManager {
 }
 
 impl ThroughManager {
+    /// Returns the operator for the cluster on hosts that has the manager `via`. It reaches each
+    /// manager with the user of `via`, so it works without a quorum. None for other machines.
+    pub(crate) async fn on_hosts(
+        &self,
+        via: &str,
+        cluster: Option<&str>,
+        directory: &Path,
+    ) -> Result<Option<Operator>, Failure> {
+        if let Some(known) = self.on_hosts.get() {
+            return Ok(known.clone());
+        }
+        let clusters = Clusters {
+            directory,
+            providers: &PROVIDERS,
+        };
+        let found = kit_ssh::find_cluster(&SshLogin::parse(via)?).await;
+        let connection = found.map(|(name, provider)| clusters.of_provider(&name, provider));
+        if let Some((found, wanted)) = connection.as_ref().map(Connection::cluster).zip(cluster)
+            && found != wanted
+        {
+            let why = format!("{via} is a manager of cluster {found}, not of {wanted}");
+            return Err(Failure::new(kit_system::codes::NO_CLUSTER, why));
+        }
+        Ok(self
+            .on_hosts
+            .get_or_init(|| connection.map(Operator::new))
+            .clone())
+    }
+
     /// Returns the operator for the manager in `via`, or for this machine if it is a manager.
     pub(crate) async fn chosen(
         &self,
@@ -43,6 +74,9 @@ impl ThroughManager {
             return Ok(known.clone());
         }
         let found = match via {
+            Some(to) if let Some(operator) = self.on_hosts(to, cluster, clusters).await? => {
+                Some(operator)
+            }
             Some(to) => Some(
                 open(
                     EngineLocation::Remote(Box::new(SshTunnel::open(to)?)),

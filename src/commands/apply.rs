@@ -565,6 +565,9 @@ impl Apply {
                 .await;
             operator.update_resources(spec, spec, progress).await?;
         }
+        if change.has_changes || change.evicted.is_some() {
+            operator.record_command().await;
+        }
         if let Some(address) = &change.evicted {
             operator.evict(spec, address, progress).await?;
         }

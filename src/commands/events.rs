@@ -45,7 +45,7 @@ const REMOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 impl Events {
     /// Prints the events.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?;
+        let operator = self.cluster.operator(console).await?.for_display();
         let connection = &operator.connection;
         let elsewhere = connection.route().reaches_other_machines();
         if connection.route() == Route::ProviderOnly {

@@ -1,24 +1,39 @@
 //! `kitc history`: lists the revisions of a cluster, the newest first.
 
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 
 use clap::Args;
+use itertools::Itertools as _;
+use kit_model::AuditEntry;
+use kit_operator::Operator;
 
 use crate::cluster::AnyCluster;
 use crate::output::formats::{Format, write_json};
 use crate::output::plan::changed;
-use crate::output::printable::printable_line;
+use crate::output::printable::{printable, printable_line};
 use crate::output::timestamp::date_and_minute;
-use crate::{Console, Exit, Failure};
+use crate::{Console, Exit, Failure, codes};
 
 /// Maximum number of changed values that are printed for a revision.
 const MAX_CHANGES: usize = 6;
 
 /// List the revisions of a cluster and their changes
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc history
+  kitc history --commands                                   who did what
+  kitc history --source --via ssh://bob@m1 > cluster.kit    get the committed file")]
 pub(crate) struct History {
     #[command(flatten)]
     cluster: AnyCluster,
+
+    /// List who has changed the cluster, and with which command
+    #[arg(long)]
+    commands: bool,
+
+    /// Print the file of the committed revision, or one of its modules
+    #[arg(long, value_name = "MODULE", num_args = 0..=1, require_equals = true, default_missing_value = "", conflicts_with_all = ["commands", "format"])]
+    source: Option<String>,
 
     /// Output format: human or json
     #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
@@ -28,7 +43,13 @@ pub(crate) struct History {
 impl History {
     /// Prints the list.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?;
+        let operator = self.cluster.operator(console).await?.for_display();
+        if let Some(name) = &self.source {
+            return write_source(&operator, name, console).await;
+        }
+        if self.commands {
+            return write_commands(&operator, self.format, console).await;
+        }
         let history = operator.history().await?;
         match self.format {
             Format::Json => write_json(console.out(), &history)?,
@@ -75,4 +96,84 @@ impl History {
         }
         Ok(Exit::Success)
     }
+}
+
+/// Prints the last commands of operators.
+async fn write_commands(
+    operator: &Operator,
+    format: Format,
+    console: &mut Console,
+) -> Result<Exit, Failure> {
+    let entries = operator.audit_log().await?;
+    match format {
+        Format::Json => write_json(console.out(), &entries)?,
+        Format::Human if entries.is_empty() => writeln!(console.out(), "no commands are recorded")?,
+        Format::Human => {
+            let width = entries
+                .iter()
+                .map(|entry| entry.by.len())
+                .max()
+                .unwrap_or(0)
+                .min(40);
+            for AuditEntry { by, at, command } in entries {
+                let line = format!("{}  {by:<width$}  {command}", date_and_minute(at));
+                writeln!(console.out(), "{}", printable_line(&line))?;
+            }
+        }
+    }
+    Ok(Exit::Success)
+}
+
+/// Prints a source file of the committed revision. The cluster's own file has the empty `name`.
+async fn write_source(
+    operator: &Operator,
+    name: &str,
+    console: &mut Console,
+) -> Result<Exit, Failure> {
+    let (revision, graph) = match operator.committed_graph().await {
+        Ok(committed) => committed,
+        Err(error) => {
+            let known = operator.last_known_graph().await.ok_or(error)?;
+            let why = "no manager answers for the Swarm, so this is the last known revision";
+            writeln!(console.err(), "warning: {why}: {}", known.0.short())?;
+            known
+        }
+    };
+    let files = graph.source_files();
+    let modules = files.keys().filter(|module| !module.is_empty()).join(", ");
+    let modules = printable_line(&modules);
+    let Some(text) = files.get(name) else {
+        let revision = revision.short();
+        return Err(if files.is_empty() {
+            Failure::new(
+                codes::NOT_FOUND,
+                format!("revision {revision} was stored without its file"),
+            )
+            .with_help("the next `kitc apply FILE` that changes the cluster stores it")
+        } else {
+            let help = match &*modules {
+                "" => "it has no modules".to_owned(),
+                modules => format!("it has {modules}"),
+            };
+            Failure::new(
+                codes::NOT_FOUND,
+                format!("revision {revision} has no module {name}"),
+            )
+            .with_help(help)
+        });
+    };
+    if name.is_empty() && !modules.is_empty() {
+        writeln!(
+            console.err(),
+            "the file has modules, which `--source=MODULE` prints: {modules}"
+        )?;
+    }
+    // A file gets the exact text.
+    if std::io::stdout().is_terminal() {
+        write!(console.out(), "{}", printable(text))?;
+    } else {
+        console.flush()?;
+        std::io::stdout().write_all(text.as_bytes())?;
+    }
+    Ok(Exit::Success)
 }

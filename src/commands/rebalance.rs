@@ -61,6 +61,9 @@ impl Rebalance {
         operator
             .rebalance(self.dry_run, self.timeout, &mut report)
             .await?;
+        if restarted > 0 && !self.dry_run {
+            operator.record_command().await;
+        }
         match (restarted, skipped) {
             (0, 0) => writeln!(
                 console.out(),

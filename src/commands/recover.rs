@@ -33,7 +33,7 @@ pub(crate) struct Recover {
 impl Recover {
     /// Shows the revision, prompts and recovers the managers.
     pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
-        let tunnel = self.cluster.open_tunnel()?;
+        let tunnel = self.cluster.open_tunnel().await?;
         let help =
             "add the cluster's file to the command: a Swarm without a leader cannot return it";
         let operator = self
@@ -95,6 +95,7 @@ impl Recover {
             )?;
             return Ok(Exit::Success);
         }
+        operator.record_command().await;
         writeln!(
             console.out(),
             "{name} has a leader again; its controllers repair the other nodes"

@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use clap::Args;
 use kit_operator::Progress as _;
+use kit_system::ssh::SshLogin;
 
 use crate::cluster::ClusterArgs;
 use crate::input::Input;
@@ -76,8 +77,11 @@ impl Release {
             .cluster_args
             .clusters()
             .directory_of(&graph.cluster.name);
-        let released =
-            kit_ssh::release_hosts(&graph, &directory, confirm, &|line| progress.step(line)).await;
+        let via = self.cluster_args.via().map(SshLogin::parse).transpose()?;
+        let released = kit_ssh::release_hosts(&graph, &directory, via, confirm, &|line| {
+            progress.step(line)
+        })
+        .await;
         progress.finish();
         released?;
         writeln!(

@@ -64,7 +64,7 @@ impl Target {
             .address
             .split_once('@')
             .map_or((None, &*self.address), |(a, b)| (Some(a), b));
-        let operator = self.cluster_args.operator().await?;
+        let operator = self.cluster_args.operator().await?.for_display();
         let (hosts, cluster) = (
             Hosts::of(&operator, &self.cluster_args, user, Some(address)).await?,
             operator.cluster(),

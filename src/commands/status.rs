@@ -30,7 +30,7 @@ pub(crate) struct Status {
 impl Status {
     /// Prints the state. Exits with 1 if a person should look.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?;
+        let operator = self.cluster.operator(console).await?.for_display();
         let mut report = operator.report(None).await?;
         if report.revision.is_none()
             && let Some(revision) = self.cluster.of_file().await

@@ -78,6 +78,7 @@ impl Upgrade {
             writeln!(console.out(), "{member}: upgraded")?;
             console.flush()?;
         }
+        operator.record_command().await;
         Ok(Exit::Success)
     }
 }

@@ -1865,3 +1865,29 @@ fn commands_with_json(cluster: &Cluster, command: &[&str]) -> Vec<String> {
     assert!(!command.is_empty() || found.len() > 10, "{found:?}");
     found
 }
+
+#[test]
+fn history_returns_the_committed_file_and_its_modules() {
+    let cluster = Cluster::applied();
+    let example = std::fs::read_to_string(FILE).expect("the example");
+    assert_eq!(cluster.ok(&["history", "--source"]), example);
+
+    let module = "# Shared by all clusters.\nlet rack = 7\n";
+    let imports = "\nuse \"./parts/site.kit\"\nuse std/";
+    let file = example.replacen("\nuse std/", imports, 1) + "output rack = site.rack\n";
+    std::fs::create_dir_all(cluster.path("prod/parts")).expect("a directory");
+    std::fs::write(cluster.path("prod/parts/site.kit"), module).expect("written");
+    std::fs::write(cluster.path("prod/shop.kit"), &file).expect("written");
+    cluster.ok(&["commit", "prod/shop.kit", "--yes"]);
+    assert_eq!(cluster.ok(&["history", "--source"]), file);
+    assert_eq!(cluster.ok(&["history", "--source=parts/site.kit"]), module);
+    assert!(
+        !cluster
+            .run(&["history", "--source=net.kit"])
+            .status
+            .success()
+    );
+
+    cluster.ok(&["rollback", "--yes"]);
+    assert_eq!(cluster.ok(&["history", "--source"]), example);
+}

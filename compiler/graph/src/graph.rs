@@ -165,7 +165,35 @@ pub enum OriginKind {
 /// read.
 const PARAMETERS: &str = "param";
 
+/// Prefix of the keys in [`Graph::provenance`] whose [`Origin::file`] is the text of a source file.
+/// No address has a space.
+///
+/// The files have no field of their own, for the same reason as [`PARAMETERS`]. Like origins, they
+/// are not part of the hash.
+const SOURCE_FILE: &str = "source ";
+
 impl Graph {
+    /// Records the text of the cluster's file, with the empty name, or that of a module.
+    pub fn add_source_file(&mut self, name: &str, text: &str) {
+        let origin = Origin {
+            file: text.into(),
+            line: 1,
+            column: 1,
+            kind: OriginKind::Literal,
+        };
+        self.provenance
+            .insert(format!("{SOURCE_FILE}{name}"), origin);
+    }
+
+    /// Returns the texts of [`Self::add_source_file`] by name.
+    #[must_use]
+    pub fn source_files(&self) -> BTreeMap<&str, &str> {
+        let origins = self.provenance.iter();
+        origins
+            .filter_map(|(key, origin)| Some((key.strip_prefix(SOURCE_FILE)?, &*origin.file)))
+            .collect()
+    }
+
     /// Returns the parameters used for compiling, or `None` for graphs of older versions. Secrets
     /// are represented by their names.
     #[must_use]

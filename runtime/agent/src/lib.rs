@@ -19,7 +19,7 @@ mod certificates;
 mod services;
 
 pub use boot::{
-    BootPaths, Booted, HOST_RECORD, Installation, InstallationError, boot_machine, last_boot_error,
-    maintenance_report, manager_state, report_rebalance, run_service,
+    BootPaths, Booted, HOST_RECORD, INSTALL_DOCKER, Installation, InstallationError, boot_machine,
+    last_boot_error, maintenance_report, manager_state, report_rebalance, run_service,
 };
 pub use services::{SERVICES_SOCKET, ServiceError, Supervision, engine_of_this_machine, supervise};

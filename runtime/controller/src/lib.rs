@@ -35,7 +35,7 @@ pub use join_service::JoinService;
 pub use request_log::{describe_failure, logged};
 pub use revision::{RevisionError, spec_of};
 pub use revision_cache::{RevisionCache, envelope, open_envelope};
-pub use state_directory::StateDirectory;
+pub use state_directory::{CACHED_STATE, StateDirectory};
 pub use status_file::{
     MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY, memory_in, status_in,
 };

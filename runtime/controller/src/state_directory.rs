@@ -5,9 +5,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kit_model::{ClusterState, MAX_STATE_BYTES, Versioned};
+use kit_model::{ClusterState, MAX_STATE_BYTES, RevisionId, Versioned};
 use kit_system::file_lock::FileLock;
-use kit_system::{atomic_file, private_directory};
+use kit_system::{atomic_file, file_name, private_directory};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -16,6 +16,9 @@ use crate::revision_cache::RevisionCache;
 /// Maximum size of a status or reconcile state when it is read, in bytes. That of 10,000 members
 /// has about 10 MB.
 const MAX_FILE_BYTES: usize = 64 << 20;
+
+/// File with the cached cluster state.
+pub const CACHED_STATE: &str = "head.json";
 
 /// Directory of one controller.
 #[derive(Debug)]
@@ -57,10 +60,16 @@ impl StateDirectory {
         &self.revisions
     }
 
+    /// Returns the path of a cached revision, relative to a controller's directory.
+    #[must_use]
+    pub fn revision_file(revision: &RevisionId) -> String {
+        format!("cache/revisions/{}", file_name::of(revision.as_str()))
+    }
+
     /// Returns the cached cluster state. None if there is none, or it cannot be read.
     #[must_use]
     pub fn cached_state(&self) -> Option<Versioned<ClusterState>> {
-        atomic_file::read_json(&self.path.join("head.json"), 2 * MAX_STATE_BYTES).ok()?
+        atomic_file::read_json(&self.path.join(CACHED_STATE), 2 * MAX_STATE_BYTES).ok()?
     }
 
     /// Caches a cluster state.
@@ -69,7 +78,7 @@ impl StateDirectory {
     /// If the file cannot be written.
     pub fn cache_state(&self, cluster_state: &Versioned<ClusterState>) -> io::Result<()> {
         atomic_file::replace(
-            &self.path.join("head.json"),
+            &self.path.join(CACHED_STATE),
             &serde_json::to_vec(cluster_state)?,
         )
     }

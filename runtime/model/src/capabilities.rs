@@ -43,6 +43,13 @@ pub trait Hosts: Send + Sync {
         step: StepLog<'_>,
     ) -> Result<Vec<Address>, ProviderError>;
 
+    /// Lets a manager answer later listings, instead of each host. They may be some seconds old, so
+    /// the process must change nothing because of them.
+    fn list_for_display(&self);
+
+    /// Returns the members that have the host of a manager. Sends no request.
+    fn managers(&self) -> Vec<Address>;
+
     /// Returns the members that still have a host, although the last call of
     /// [`Hosts::prepare_hosts`] did not have them. Sends no request.
     fn removed_hosts(&self) -> Vec<Address>;

@@ -98,8 +98,8 @@ pub use ticket::{
 };
 pub use time::{BootInstant, Now, Timestamp, millis, serde_millis};
 pub use traits::{
-    Admission, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore, SwarmControl,
-    TRACE_TARGET,
+    Admission, AuditEntry, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore,
+    SwarmControl, TRACE_TARGET,
 };
 pub use wording::Wording;
 pub use workload::{

@@ -251,4 +251,26 @@ pub trait StateStore: Send + Sync {
 
     /// Lists the stored revisions in order of ID.
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError>;
+
+    /// Reads the last commands of operators, the newest first. Only a real Swarm keeps them.
+    async fn audit_log(&self) -> Result<Vec<AuditEntry>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// Adds a command to that log, and drops the oldest one of a full log.
+    async fn add_to_audit_log(&self, _entry: &AuditEntry) -> Result<(), StoreError> {
+        Ok(())
+    }
+}
+
+/// Command with which an operator has changed the cluster. It is information only: everyone with
+/// access to a manager's Docker can edit it.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct AuditEntry {
+    /// User and host of the operator.
+    pub by: String,
+    #[serde(rename = "at_wall_ms")]
+    pub at: crate::Timestamp,
+    /// The command line, without the values of parameters.
+    pub command: String,
 }

@@ -108,6 +108,7 @@ impl Operator {
                         value: next,
                     };
                     self.remember(&now, revision.map(|(_, bytes)| bytes)).await;
+                    self.record_command_at(&reached).await;
                     return Ok(Changed {
                         before,
                         now,

@@ -143,6 +143,17 @@ impl Clusters<'_> {
         self.load(&name, kind)
     }
 
+    /// Connects to a cluster through a provider that is open already. Writes nothing.
+    #[must_use]
+    pub fn of_provider(&self, cluster: &str, provider: OperatorProvider) -> Connection {
+        Connection::through_provider(
+            cluster,
+            self.directory_of(cluster),
+            provider,
+            self.providers,
+        )
+    }
+
     /// Returns the simulated cloud with this name, or the only one.
     ///
     /// # Errors
@@ -172,12 +183,7 @@ impl Clusters<'_> {
         settings: &Value,
     ) -> Result<Connection, OperatorError> {
         let opened = (definition.for_operator)(cluster, settings)?;
-        Ok(Connection::through_provider(
-            cluster,
-            self.directory_of(cluster),
-            opened,
-            self.providers,
-        ))
+        Ok(self.of_provider(cluster, opened))
     }
 
     /// Returns the clusters in order of name.

@@ -70,6 +70,7 @@ impl Operator {
                 // The controller would take the move back.
                 "it waits for an update that moves services".to_owned()
             } else if let Some(action) = request {
+                self.record_command_at(&reached).await;
                 let call = self.call(address, action);
                 let sent = timeout(
                     self.time_limit(),

@@ -17,6 +17,7 @@
 
 mod account;
 mod apply;
+mod audit_log;
 mod author;
 mod autoscale;
 mod boots;

@@ -69,6 +69,16 @@ impl Operator {
         self.provider().hosts().is_some()
     }
 
+    /// Returns the operator for a command that changes nothing. A manager may then answer for all
+    /// hosts, with reports that are some seconds old.
+    #[must_use]
+    pub fn for_display(self) -> Self {
+        if let Some(hosts) = self.provider().hosts() {
+            hosts.list_for_display();
+        }
+        self
+    }
+
     pub(crate) fn time_limit(&self) -> Duration {
         self.connection.policy().call_timeout
     }

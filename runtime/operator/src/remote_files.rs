@@ -1,16 +1,19 @@
 //! Copies of the files of controllers on other machines. With the docker provider, all managers are
 //! accessible. Over SSH, only the manager at the other end is.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use futures_util::future::join_all;
+use kit_controller::{CACHED_STATE, StateDirectory};
 use kit_model::Address;
 use kit_provider::AccessError;
 use kit_system::event_log::{EVENTS, FORMER_EVENTS, PEERS};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::Operator;
+use crate::{Operator, Route};
 
 /// Temporary directory with copied files, in a subdirectory for each member.
 pub struct CopiedFiles {
@@ -38,6 +41,12 @@ impl CopiedFiles {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         fs::read_dir(self.members()).is_ok_and(|mut members| members.next().is_none())
+    }
+
+    /// Returns the directories of all members.
+    pub(crate) fn directories(&self) -> impl Iterator<Item = PathBuf> {
+        let members = fs::read_dir(self.members()).into_iter().flatten();
+        members.flatten().map(|member| member.path())
     }
 
     /// Returns the directory of a member.
@@ -97,6 +106,30 @@ impl Operator {
             &Vec::from_iter(names.iter().map(String::as_str)),
         )
         .await
+    }
+
+    /// Copies the cluster state and its revisions that the controllers on hosts have cached. That
+    /// needs no quorum. None for other clusters.
+    pub(crate) async fn copy_caches_of_hosts(&self) -> Option<CopiedFiles> {
+        let hosts = self
+            .provider()
+            .hosts()
+            .filter(|_| self.route() == Route::Direct)?;
+        let (copies, managers) = (CopiedFiles::create().ok()?, hosts.managers());
+        let copy = async |manager: &Address| {
+            let only = std::slice::from_ref(manager);
+            self.bring(&copies, only, &[CACHED_STATE]).await.ok()?;
+            let state = StateDirectory::open(copies.of(manager))
+                .ok()?
+                .cached_state()?;
+            let revisions = BTreeSet::from_iter(state.value.revisions());
+            let names = Vec::from_iter(revisions.into_iter().map(StateDirectory::revision_file));
+            let names = Vec::from_iter(names.iter().map(String::as_str));
+            self.bring(&copies, only, &names).await.ok()
+        };
+        // Managers that do not answer are left out.
+        join_all(managers.iter().map(copy)).await;
+        Some(copies)
     }
 
     /// Returns the managers on other machines whose files are accessible.

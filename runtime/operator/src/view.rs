@@ -388,12 +388,14 @@ impl Operator {
     }
 
     /// Returns the latest cluster state in the caches of controllers and operators on this machine,
-    /// with its revision.
+    /// and of the managers on hosts, with its revision.
     pub(crate) async fn cached_revision(
         &self,
         uid: &ClusterUid,
     ) -> Option<(Versioned<ClusterState>, Arc<[u8]>)> {
-        let caches = self.caches();
+        // Another operator may have committed since this machine has.
+        let copies = self.copy_caches_of_hosts().await;
+        let caches = self.caches(copies.as_ref());
         let cluster_state = caches
             .iter()
             .filter_map(StateDirectory::cached_state)
@@ -404,11 +406,12 @@ impl Operator {
         Some((cluster_state, bytes))
     }
 
-    /// Returns the caches of controllers and operators on this machine.
-    fn caches(&self) -> Vec<StateDirectory> {
+    /// Returns the caches of controllers and operators on this machine, and those in `copies`.
+    fn caches(&self, copies: Option<&CopiedFiles>) -> Vec<StateDirectory> {
         // Opening a missing directory would create it.
         let places = self
             .cache_directories()
+            .chain(copies.into_iter().flat_map(CopiedFiles::directories))
             .filter(|path| path.join("head.json").exists());
         places
             .filter_map(|path| StateDirectory::open(path).ok())
@@ -422,10 +425,12 @@ impl Operator {
         let (cached, committed) = self.cached(&uid).await?;
         let cluster_state = cached.value;
         let mut specs = Specs::from_iter([Arc::clone(&committed)]);
-        let (caches, former_revisions) = (self.caches(), specs.missing(&cluster_state));
+        let former_revisions = specs.missing(&cluster_state);
         if former_revisions.is_empty() {
             return None;
         }
+        let copies = self.copy_caches_of_hosts().await;
+        let caches = self.caches(copies.as_ref());
         for revision in &former_revisions {
             let bytes = read_revision(&caches, revision).await;
             if let Some(spec) = bytes.and_then(|bytes| spec_of(&bytes, revision).ok()) {

@@ -18,11 +18,11 @@ use bollard::query_parameters::ListNodesOptions;
 use itertools::Itertools as _;
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
-    Address, Admission, Availability, BootDocument, CaDigest, Call, Claim, ClusterState,
-    ClusterUid, CommitResult, EffectError, Generation, IpNet, JoinCredentials, LeaderDetector,
-    Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeRole, NodeState, Outcome,
-    Reachability, RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmPin,
-    SwarmView, Ticket, TicketKey, Versioned, Workload,
+    Address, Admission, AuditEntry, Availability, BootDocument, CaDigest, Call, Claim,
+    ClusterState, ClusterUid, CommitResult, EffectError, Generation, IpNet, JoinCredentials,
+    LeaderDetector, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeRole, NodeState,
+    Outcome, Reachability, RevisionId, StateStore, StateVersion, StoreError, SwarmControl,
+    SwarmPin, SwarmView, Ticket, TicketKey, Versioned, Workload,
 };
 use thiserror::Error;
 use tokio::sync::Mutex;
@@ -36,7 +36,7 @@ use crate::engine::{
 };
 use crate::local_engine::EngineService;
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, Names, UID_LABEL};
-use crate::store::{all_named, cluster_state, key, remove, revisions, secrets};
+use crate::store::{all_named, audit_log, cluster_state, key, remove, revisions, secrets};
 use crate::workload::list_services;
 
 /// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a
@@ -327,6 +327,14 @@ impl StateStore for ManagerEngine {
 
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {
         revisions::list(&self.engine, &self.names).await
+    }
+
+    async fn audit_log(&self) -> Result<Vec<AuditEntry>, StoreError> {
+        audit_log::read(&self.engine, &self.names.audit_log()).await
+    }
+
+    async fn add_to_audit_log(&self, entry: &AuditEntry) -> Result<(), StoreError> {
+        audit_log::add(&self.engine, &self.names.audit_log(), entry).await
     }
 }
 

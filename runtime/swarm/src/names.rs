@@ -60,6 +60,10 @@ impl Names {
         format!("{}key", self.prefix)
     }
 
+    pub(crate) fn audit_log(&self) -> String {
+        format!("{}audit", self.prefix)
+    }
+
     pub(crate) fn tickets(&self) -> String {
         format!("{}tickets", self.prefix)
     }

@@ -1,6 +1,10 @@
 //! Docker's configuration file. Kit adds labels with the machine's member. All other settings stay.
+//!
+//! On a host, the file belongs to its administrators and their tools, such as Ansible. The labels
+//! are in it only while Docker reads it.
 
 use std::fmt::Display;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use kit_model::BootDocument;
@@ -34,8 +38,28 @@ impl EngineConfig {
         self.write(Some(document))
     }
 
-    /// Removes Kit's labels. An empty list stays, because Docker keeps its labels when it reloads a
-    /// file without that setting. Returns false if there are none.
+    /// Sets the labels of this machine, or none of Kit, until the result is dropped. The file always
+    /// gets a list, because Docker keeps its labels when it reloads a file without that setting.
+    pub(super) fn set_temporary_labels(
+        &self,
+        document: Option<&BootDocument>,
+    ) -> Result<TemporaryLabels, OperatorError> {
+        // An earlier version, or an interrupted boot, has left its labels.
+        self.remove_labels()?;
+        let original = self.read()?;
+        let (config, _) = self.with_labels(original.as_deref(), document)?;
+        let temporary = self.to_bytes(&config)?;
+        // The file may be a link.
+        let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
+        atomic_file::replace_config(&path, &temporary).map_err(|error| self.failed(error))?;
+        Ok(TemporaryLabels {
+            path,
+            original,
+            temporary,
+        })
+    }
+
+    /// Removes Kit's labels. Returns false if there are none.
     pub(super) fn remove_labels(&self) -> Result<bool, OperatorError> {
         self.write(None)
     }
@@ -58,9 +82,25 @@ impl EngineConfig {
     /// Returns the file with the labels of this machine, or without any of Kit. None if it is like
     /// that already.
     fn labelled(&self, document: Option<&BootDocument>) -> Result<Option<Vec<u8>>, OperatorError> {
-        let bytes = atomic_file::read_limited(&self.path, MAX_CONFIG_BYTES)
-            .map_err(|error| self.failed(error))?;
-        let mut config: Map<String, Value> = match &bytes {
+        let (config, has_changed) = self.with_labels(self.read()?.as_deref(), document)?;
+        has_changed.then(|| self.to_bytes(&config)).transpose()
+    }
+
+    fn read(&self) -> Result<Option<Vec<u8>>, OperatorError> {
+        atomic_file::read_limited(&self.path, MAX_CONFIG_BYTES).map_err(|error| self.failed(error))
+    }
+
+    fn to_bytes(&self, config: &Map<String, Value>) -> Result<Vec<u8>, OperatorError> {
+        serde_json::to_vec_pretty(config).map_err(|error| self.failed(error))
+    }
+
+    /// Returns the settings of `file` with these labels of Kit, and true if it has other ones.
+    fn with_labels(
+        &self,
+        file: Option<&[u8]>,
+        document: Option<&BootDocument>,
+    ) -> Result<(Map<String, Value>, bool), OperatorError> {
+        let mut config: Map<String, Value> = match file {
             Some(bytes) if !bytes.trim_ascii().is_empty() => {
                 serde_json::from_slice(bytes).map_err(|error| self.failed(error))?
             }
@@ -94,27 +134,40 @@ impl EngineConfig {
                 .zip(values)
                 .map(|(name, value)| Value::String(format!("{name}={value}"))),
         );
-        if labels == before {
-            return Ok(None);
-        }
+        let has_changed = labels != before;
         config.insert(LABELS.to_owned(), Value::Array(labels));
-        serde_json::to_vec_pretty(&config)
-            .map(Some)
-            .map_err(|error| self.failed(error))
+        Ok((config, has_changed))
+    }
+}
+
+/// Restores the former content of the file when it is dropped, unless another program has written
+/// the file since.
+pub(super) struct TemporaryLabels {
+    path: PathBuf,
+    /// None if there was no file.
+    original: Option<Vec<u8>>,
+    temporary: Vec<u8>,
+}
+
+impl Drop for TemporaryLabels {
+    fn drop(&mut self) {
+        if !fs::read(&self.path).is_ok_and(|content| content == self.temporary) {
+            return;
+        }
+        // After an error the labels stay, and the next boot removes them.
+        let _ = match &self.original {
+            Some(original) => atomic_file::replace_config(&self.path, original),
+            None => fs::remove_file(&self.path),
+        };
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
-    #[test]
-    fn labels_are_added_and_other_settings_stay() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("docker/daemon.json");
-        let document = BootDocument {
+    fn document() -> BootDocument {
+        BootDocument {
             uid: "u".into(),
             address: "managers.m1".into(),
             generation: kit_model::Generation(4),
@@ -131,8 +184,51 @@ mod tests {
             maintenance: None,
             health: false,
             join: None,
-        };
-        let config = EngineConfig::at(&path);
+        }
+    }
+
+    #[test]
+    fn temporary_labels_leave_the_file_as_it_was() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("daemon.json");
+        let (config, document) = (EngineConfig::at(&path), document());
+        for original in [
+            None,
+            Some("{ \"mtu\":1400,\n\t\"labels\": [\"rack=7\"] }\n"),
+        ] {
+            original.inspect(|text| fs::write(&path, text).unwrap());
+            let labels = config.set_temporary_labels(Some(&document)).unwrap();
+            assert!(config.has_labels(&document).unwrap());
+            drop(labels);
+            assert_eq!(fs::read_to_string(&path).ok().as_deref(), original);
+        }
+    }
+
+    #[test]
+    fn file_that_another_program_writes_in_between_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("daemon.json");
+        let labels = EngineConfig::at(&path).set_temporary_labels(Some(&document()));
+        fs::write(&path, r#"{"mtu": 1400}"#).unwrap();
+        drop(labels.unwrap());
+        assert_eq!(fs::read_to_string(&path).unwrap(), r#"{"mtu": 1400}"#);
+    }
+
+    #[test]
+    fn temporary_labels_remove_those_of_an_earlier_version() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("daemon.json");
+        let (config, document) = (EngineConfig::at(&path), document());
+        config.add_labels(&document).unwrap();
+        drop(config.set_temporary_labels(Some(&document)).unwrap());
+        assert!(!fs::read_to_string(&path).unwrap().contains("kit."));
+    }
+
+    #[test]
+    fn labels_are_added_and_other_settings_stay() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("docker/daemon.json");
+        let (config, document) = (EngineConfig::at(&path), document());
         assert!(config.add_labels(&document).unwrap());
         assert!(!config.add_labels(&document).unwrap());
         fs::write(

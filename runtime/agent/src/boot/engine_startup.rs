@@ -10,7 +10,8 @@ use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{ENGINE_TIMEOUT, Machine, POLL_INTERVAL};
+use super::engine_config::TemporaryLabels;
+use super::{ENGINE_TIMEOUT, Installation, Machine, POLL_INTERVAL};
 
 /// Timeout for a running Docker to return its labels. A busy one answers later, and must not be
 /// stopped with its containers.
@@ -19,7 +20,7 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of one request for the labels. Docker waits up to 20 s for a Swarm leader before it
 /// answers (`swarmRequestTimeout` in moby); after a shorter timeout, the boot would stop a working
 /// manager.
-const INFO_TIMEOUT: Duration = Duration::from_secs(25);
+pub(super) const INFO_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Timeout for connecting to Docker's socket. The kernel accepts the connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,6 +40,13 @@ impl Machine<'_> {
             }
             return Ok(false);
         };
+        if self.is_host() && !is_machine_of(&identity, &self.document) {
+            // Docker starts with the host, and then has none of Kit's labels.
+            let host = Installation { paths: self.paths };
+            let reloaded = host.reload_labels(Some(&self.document)).await;
+            reloaded.with_code(codes::ENGINE_NOT_STARTED)?;
+            return Ok(true);
+        }
         let ours = is_machine_of(&identity, &self.document)
             && (!self.document.has_volume || self.state_volume.observe()?.mounted);
         if !ours {
@@ -92,11 +100,13 @@ impl Machine<'_> {
             .context(codes::ENGINE_NOT_STARTED, "cannot stop Docker")
     }
 
-    /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
-    /// another configuration could join the Swarm.
-    pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
+    /// Writes the labels of this member into Docker's configuration. On a host, they stay until the
+    /// result is dropped.
+    fn write_labels(&mut self) -> Result<Option<TemporaryLabels>, OperatorError> {
         let config = self.paths.engine_config();
-        self.move_containerd().await;
+        if self.is_host() {
+            return config.set_temporary_labels(Some(&self.document)).map(Some);
+        }
         if config.add_labels(&self.document)? {
             self.steps.did(
                 "boot-labels",
@@ -108,6 +118,30 @@ impl Machine<'_> {
                 "Docker's configuration has the labels of this member",
             );
         }
+        Ok(None)
+    }
+
+    /// Installs Docker on a host whose `setup` script has not, and lets it start with the host.
+    async fn provide_engine(&mut self) -> Result<(), OperatorError> {
+        let host = Installation { paths: self.paths };
+        let is_new = host.install_missing_engine().await;
+        if is_new.with_code(codes::ENGINE_NOT_STARTED)? {
+            self.steps.did("boot-engine", "installed Docker");
+            // The package has started it, without the labels.
+            self.stop_engine().await?;
+        }
+        let enabled = host.enable_engine().await;
+        enabled.with_code(codes::ENGINE_NOT_STARTED)
+    }
+
+    /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
+    /// another configuration could join the Swarm.
+    pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
+        if self.is_host() {
+            self.provide_engine().await?;
+        }
+        self.move_containerd().await;
+        let _labels = self.write_labels()?;
         let log = self.services.engine_log();
         let failed = |why: String| {
             OperatorError::new(

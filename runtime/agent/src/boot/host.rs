@@ -2,22 +2,24 @@
 //! for other machines.
 
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, io};
 
 use kit_graph::Value;
 use kit_model::{BootDocument, HostProblem, HostWork, NodeId, Timestamp};
 use kit_planner::{FoundRecord, FoundSwarm, VolumeRecord};
-use kit_swarm::{CommandError, Engine, EngineServiceError, node_on_disk, run_command};
+use kit_swarm::{CommandError, Engine, EngineServiceError, Identity, node_on_disk, run_command};
 use kit_system::event_log::EVENTS;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::REVISION;
+use kit_system::process::{ProcessError, output_of};
 use kit_system::{OperatorError, PathError, atomic_file};
 use rustix::process::{FlockType, fcntl_getlk};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::engine_startup::is_machine_of;
+use super::engine_startup::{INFO_TIMEOUT, is_machine_of};
 use super::last_boot::last_boot;
 use super::state_volume::{RECORD, StateVolume};
 use super::{
@@ -29,6 +31,12 @@ use crate::services::{ServiceError, Storage};
 /// File with the member of a host, in the directory of the boot document. Machines that Kit created
 /// have none.
 pub const HOST_RECORD: &str = "host.json";
+
+/// Shell script that installs the distribution's Docker. A new host may still run its first update.
+pub const INSTALL_DOCKER: &str = "export DEBIAN_FRONTEND=noninteractive
+command -v apt-get >/dev/null || { echo 'the host has no apt: install Docker in `setup`' >&2; exit 1; }
+apt='apt-get -qy -o DPkg::Lock::Timeout=120'
+$apt update >/dev/null; $apt install docker.io >/dev/null";
 
 /// Timeout for Docker to read its configuration again.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,6 +77,12 @@ pub enum InstallationError {
     /// Docker does not stop.
     #[error(transparent)]
     EngineService(#[from] EngineServiceError),
+    /// The lock of the `setup` script cannot be taken.
+    #[error("cannot check if the setup script runs: {0}")]
+    SetupLock(#[source] io::Error),
+    /// [`INSTALL_DOCKER`] failed.
+    #[error("cannot install Docker: {0}")]
+    InstallDocker(#[source] ProcessError),
     /// Docker does not use the labels in this configuration file.
     #[error("Docker did not reload {}, and was left as it is; `journalctl -u docker` shows the reason", .0.display())]
     NotReloaded(PathBuf),
@@ -127,21 +141,11 @@ impl Installation<'_> {
         })
     }
 
-    /// Accepts the work of the host's administrators, for which the boot would stop Docker: a new
-    /// node, or a configuration without Kit's labels.
-    pub(super) async fn accept_changes(
-        &self,
-        document: &BootDocument,
-    ) -> Result<(), InstallationError> {
-        if let Some(record) = self.record_of_other_node()? {
-            self.claim_data(&record)?;
-        }
-        let has_labels = self.paths.engine_config().has_labels(document)?;
-        if has_labels {
-            Ok(())
-        } else {
-            self.label_running_engine(document).await
-        }
+    /// Accepts a node that the host's administrators have created, for which the boot would stop
+    /// Docker.
+    pub(super) fn accept_other_node(&self) -> Result<(), InstallationError> {
+        self.record_of_other_node()?
+            .map_or(Ok(()), |record| self.claim_data(&record))
     }
 
     /// Writes the files of the next boot. The first manager also gets the `revision` and the
@@ -154,7 +158,9 @@ impl Installation<'_> {
         revision: Option<&str>,
         secrets: Option<&str>,
     ) -> Result<(), InstallationError> {
-        self.label_running_engine(document).await?;
+        if self.engine_runs().await {
+            self.reload_labels(Some(document)).await?;
+        }
         self.remove_files()?;
         let setup = setup.map(serde_json::to_string).transpose()?;
         let patch = patch.map(serde_json::to_string).transpose()?;
@@ -176,27 +182,32 @@ impl Installation<'_> {
         Ok(())
     }
 
-    /// Gives a running Docker the labels of the member without a restart. The boot would stop a
-    /// Docker without them, and its containers.
-    async fn label_running_engine(&self, document: &BootDocument) -> Result<(), InstallationError> {
-        if !self.engine_runs().await {
-            return Ok(());
-        }
-        let (config, engine) = (self.paths.engine_config(), Engine::at(&self.paths.socket));
-        config.add_labels(document)?;
-        reload_engine().await?;
+    /// Gives the running Docker the labels of the member, or none of Kit. Its containers keep
+    /// running.
+    pub(super) async fn reload_labels(
+        &self,
+        document: Option<&BootDocument>,
+    ) -> Result<(), InstallationError> {
+        let engine = Engine::at(&self.paths.socket);
+        let has_labels = |identity: Identity| match document {
+            Some(document) => is_machine_of(&identity, document),
+            None => identity.uid.is_none(),
+        };
+        let _labels = self.paths.engine_config().set_temporary_labels(document)?;
+        systemctl(&["reload", "docker.service"]).await?;
         let begun = Instant::now();
-        while begun.elapsed() < RELOAD_TIMEOUT {
-            let identity = engine.identity(RELOAD_TIMEOUT).await;
-            if identity.is_ok_and(|identity| is_machine_of(&identity, document)) {
+        loop {
+            // Without a leader, an answer is 20 s old.
+            let is_last = begun.elapsed() > RELOAD_TIMEOUT;
+            if engine.identity(INFO_TIMEOUT).await.is_ok_and(has_labels) {
                 return Ok(());
+            }
+            if is_last {
+                let path = self.paths.engine_config.clone();
+                return Err(InstallationError::NotReloaded(path));
             }
             sleep(POLL_INTERVAL).await;
         }
-        config.remove_labels()?;
-        Err(InstallationError::NotReloaded(
-            self.paths.engine_config.clone(),
-        ))
     }
 
     async fn engine_runs(&self) -> bool {
@@ -254,28 +265,59 @@ impl Installation<'_> {
     /// Stops Kit and Docker. Neither starts with the host, until [`Self::enable_engine`].
     pub async fn stop(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
-        systemctl(&["disable", "docker.service", "docker.socket"]).await?;
-        services::of_this_machine(&self.paths.units).stop().await?;
+        if has_engine().await? {
+            systemctl(&["disable", "docker.service", "docker.socket"]).await?;
+            services::of_this_machine(&self.paths.units).stop().await?;
+        }
         Ok(self.remove_files()?)
     }
 
-    /// Lets Docker start with the host, so that services do not depend on Kit.
+    /// Lets Docker start with the host, so that services do not depend on Kit. Does nothing while
+    /// Docker is not installed.
     pub async fn enable_engine(&self) -> Result<(), InstallationError> {
-        systemctl(&["enable", "docker.service"]).await
+        if has_engine().await? {
+            systemctl(&["enable", "docker.service"]).await?;
+        }
+        Ok(())
+    }
+
+    /// Installs Docker, unless the host has it, for example from its `setup` script. Returns false
+    /// if it does.
+    pub(super) async fn install_missing_engine(&self) -> Result<bool, InstallationError> {
+        if has_engine().await? {
+            return Ok(false);
+        }
+        // A script may have written the unit without a reload.
+        systemctl(&["daemon-reload"]).await?;
+        if has_engine().await? {
+            return Ok(false);
+        }
+        let _lock = FileLock::take(&self.file(setup::LOCK), setup::LOCK_TIMEOUT)
+            .await
+            .map_err(InstallationError::SetupLock)?;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", INSTALL_DOCKER]);
+        let output = output_of(shell, Stdio::null()).await;
+        output.map_err(InstallationError::InstallDocker)?;
+        Ok(true)
     }
 
     /// Starts Docker, now and with the host.
     pub async fn start_engine(&self) -> Result<(), InstallationError> {
-        systemctl(&["enable", "--now", "docker.service"]).await
+        if has_engine().await? {
+            systemctl(&["enable", "--now", "docker.service"]).await?;
+        }
+        Ok(())
     }
 
     /// Removes Kit's services, labels and files, except the program and [`HOST_RECORD`]. Docker
     /// keeps running.
     pub async fn uninstall(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
-        let had_labels = self.paths.engine_config().remove_labels()?;
-        if had_labels && self.engine_runs().await {
-            reload_engine().await?;
+        self.paths.engine_config().remove_labels()?;
+        if self.engine_runs().await {
+            // A Docker that hangs loses the labels with its next start.
+            let _ = self.reload_labels(None).await;
         }
         self.remove_files()?;
         Ok(atomic_file::remove(&self.paths.state.join("kit"))?)
@@ -307,9 +349,10 @@ pub(super) fn package_manager_runs() -> bool {
     })
 }
 
-/// Makes Docker read its configuration file again. Containers keep running.
-async fn reload_engine() -> Result<(), InstallationError> {
-    systemctl(&["reload", "docker.service"]).await
+/// True if Docker is installed as a service.
+async fn has_engine() -> Result<bool, InstallationError> {
+    let state = run_command(&["systemctl", "show", "-p", "LoadState", "docker.service"]).await?;
+    Ok(state.trim() != "LoadState=not-found")
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<(), InstallationError> {

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use disk::Disk;
 use engine_config::EngineConfig;
-pub use host::{HOST_RECORD, Installation, InstallationError};
+pub use host::{HOST_RECORD, INSTALL_DOCKER, Installation, InstallationError};
 use host_keys::{HostKeys, HostKeysError};
 use join::{JoinAttempts, JoinOutcome};
 use kit_model::{BootDocument, BootReport, BootStage, NodeId, ServiceReport, Spec};
@@ -322,9 +322,7 @@ impl Machine<'_> {
             return self.boot_service().await;
         }
         if self.is_host() {
-            let accepted = Installation { paths: self.paths }
-                .accept_changes(&self.document)
-                .await;
+            let accepted = Installation { paths: self.paths }.accept_other_node();
             accepted.with_code(codes::ENGINE_NOT_STARTED)?;
         }
         let mut runs = self.engine_is_ours().await?;

@@ -59,21 +59,18 @@ impl ScriptKind {
         }
     }
 
-    /// Returns the shell command that starts the script.
-    const fn launcher(self) -> &'static str {
-        match self {
-            // Its files may hold secrets, so they are for root alone, unless it says otherwise.
-            Self::Setup => "umask 077; exec \"$@\"",
-            // Nobody could answer a question of apt.
-            Self::Patch => "umask 022; DEBIAN_FRONTEND=noninteractive exec \"$@\"",
-        }
-    }
-
     fn failed(self, why: impl Display) -> OperatorError {
         let message = format!("the {} script failed: {why}", self.name());
         OperatorError::new(codes::SETUP_FAILED, message)
     }
 }
+
+/// Runs a script with the usual umask. With a stricter one, apt cannot read a key that the script
+/// downloads, and containers cannot read its files.
+const USUAL_UMASK: &str = "umask 022; exec \"$@\"";
+
+/// Runs a script that has secrets. Its files are for root alone, unless it says otherwise.
+const PRIVATE_UMASK: &str = "umask 077; exec \"$@\"";
 
 impl Machine<'_> {
     /// Runs the script with these environment variables, unless it succeeded before. Returns true
@@ -95,7 +92,9 @@ impl Machine<'_> {
         let has_engine = self.document.data.is_none();
         if has_engine {
             self.move_containerd().await;
-            self.paths.engine_config().add_labels(&self.document)?;
+            if !self.is_host() {
+                self.paths.engine_config().add_labels(&self.document)?;
+            }
             self.services.let_engine_start().map_err(failed)?;
         }
         self.steps.is("boot-setup", "running the setup script");
@@ -173,7 +172,11 @@ pub(super) async fn run(
     write(&path, &rendered.script, &hidden, rendered.secrets.as_ref())
         .map_err(|error| kind.failed(format!("cannot write it: {error}")))?;
     let mut command = Command::new("sh");
-    command.args(["-c", kind.launcher(), "sh"]);
+    let umask = match rendered.secrets {
+        Some(_) => PRIVATE_UMASK,
+        None => USUAL_UMASK,
+    };
+    command.args(["-c", umask, "sh"]);
     if !rendered.script.starts_with("#!") {
         command.arg("sh");
     }
@@ -181,6 +184,8 @@ pub(super) async fn run(
     // Programs need it to find files such as ~/.docker/config.json. Neither systemd nor cloud-init
     // sets it.
     command.env("HOME", home_directory());
+    // Debian's packages must not prompt, because the script has no terminal.
+    command.env("DEBIAN_FRONTEND", "noninteractive");
     // Standard output may be a log of events.
     let output = io::stderr()
         .as_fd()
@@ -292,6 +297,34 @@ mod tests {
         .await
         .unwrap_err();
         assert!(error.message.contains("depends on token"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn only_a_script_with_secrets_writes_private_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let (document, out) = (
+            directory.path().join("boot.json"),
+            directory.path().join("out"),
+        );
+        let secrets = Secrets::from_iter([("token".to_owned(), SecretText::new("t".to_owned()))]);
+        let with_secret = script(&format!("umask >{}", out.display()));
+        let plain = Script {
+            variables: [].into_iter().collect(),
+            ..with_secret.clone()
+        };
+        for (script, umask) in [(plain, "0022\n"), (with_secret, "0077\n")] {
+            let result = run(
+                ScriptKind::Setup,
+                &script,
+                &secrets,
+                &[],
+                &document,
+                directory.path(),
+            )
+            .await;
+            result.unwrap();
+            assert_eq!(fs::read_to_string(&out).unwrap(), umask);
+        }
     }
 
     #[test]

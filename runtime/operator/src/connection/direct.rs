@@ -6,9 +6,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_controller::Context;
 use kit_model::{
-    Address, Admission, BootDocument, BootReport, Call, ClusterState, CommitResult, EffectError,
-    Host, HostState, IpNet, LeaderDetector, Leadership, Outcome, Provider, RevisionId, StateStore,
-    StateVersion, StoreError, SwarmControl, SwarmView, Versioned,
+    Address, Admission, AuditEntry, BootDocument, BootReport, Call, ClusterState, CommitResult,
+    EffectError, Host, HostState, IpNet, LeaderDetector, Leadership, Outcome, Provider, RevisionId,
+    StateStore, StateVersion, StoreError, SwarmControl, SwarmView, Versioned,
 };
 use kit_provider::MachineAccess;
 use kit_swarm::{Engine, ManagerEngine};
@@ -170,5 +170,13 @@ impl StateStore for MemberMachine {
 
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {
         self.store().await?.revisions().await
+    }
+
+    async fn audit_log(&self) -> Result<Vec<AuditEntry>, StoreError> {
+        self.store().await?.audit_log().await
+    }
+
+    async fn add_to_audit_log(&self, entry: &AuditEntry) -> Result<(), StoreError> {
+        self.store().await?.add_to_audit_log(entry).await
     }
 }

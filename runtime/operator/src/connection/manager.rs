@@ -273,7 +273,7 @@ async fn open_manager(
         Some(tunnel) => {
             let why = why.replace(&tunnel.socket().display().to_string(), tunnel.to());
             OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(format!(
-                    "`docker --host {} info` must show a Swarm with a leader, and your user there must be in the group \
+                    "`docker info` on {} must show a Swarm with a leader, and your user there needs sudo or the group \
                      docker. Without a leader, use `kitc status FILE` without --via",
                     tunnel.to()
                 ))

@@ -33,7 +33,8 @@ use super::protocol::{
     Change, Enrollment, HostRecord, MachineTags, NewMachine, PREFIX, READY, Report, Request,
     VolumeTags,
 };
-use super::provider::SshProvider;
+use super::provider::{Reports, SshProvider};
+use super::shared_reports::{recent_reports, share_reports};
 
 /// File with the [`HostList`], in the directory of the boot document.
 pub(super) const HOST_LIST: &str = "hosts.json";
@@ -102,7 +103,7 @@ impl Agent<'_> {
         Ok(match request {
             Request::Report => json!(self.report().await?),
             Request::GetList => json!(self.list()?),
-            Request::ReadFile { name } if is_plain(&name, "") => {
+            Request::ReadFile { name } if is_plain(&name, "/%") && !name.contains("..") => {
                 let record = self.record()?.ok_or_else(not_enrolled)?;
                 json!(
                     fs::read_to_string(controller_file_path(&record.enrollment.address, &name))
@@ -111,6 +112,8 @@ impl Agent<'_> {
             }
             Request::ReadFile { name } => return Err(fatal(format!("invalid file name {name:?}"))),
             Request::CheckLogins => json!(self.check_logins().await.map_err(failed)?),
+            Request::RecentReports => json!(recent_reports()),
+            Request::CollectReports => json!(self.collect_reports().await.map_err(failed)?),
             Request::RunPower { ip } => json!(self.run_power(ip).await.map_err(fatal)?),
             Request::Change(uid, change) => json!(self.change(&uid, *change).await?),
         })
@@ -163,6 +166,13 @@ impl Agent<'_> {
         SshProvider::on_manager(&self.host.paths.document)?
             .login_errors()
             .await
+    }
+
+    async fn collect_reports(&self) -> Result<Reports, HostError> {
+        let provider = SshProvider::on_manager(&self.host.paths.document)?;
+        let (_, reports) = provider.observe().await?.ok_or(HostError::NoList)?;
+        share_reports(&reports);
+        Ok(reports)
     }
 
     async fn run_power(&self, ip: IpAddr) -> Result<(), AgentError> {

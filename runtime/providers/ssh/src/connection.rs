@@ -12,7 +12,7 @@ use kit_model::CallError;
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::own_program::KITC;
 use kit_system::process::{MAX_FILE_BYTES, MAX_STDERR_BYTES, all_of, last_error_line};
-use kit_system::ssh::{AS_ROOT, InvalidLogin, SshLogin};
+use kit_system::ssh::{AS_ROOT, InvalidLogin, SshLogin, limited_login};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -32,7 +32,8 @@ pub(super) const MANAGER_KEY: &str = "id_ed25519";
 /// File with the keys of all hosts, in the same directory.
 pub(super) const KNOWN_HOSTS: &str = "known_hosts";
 
-/// Timeout for connecting to a host, in seconds.
+/// Timeout of a manager for connecting to a host, in seconds. An operator has the longer default,
+/// which includes the login to a jump host.
 const CONNECT_S: u32 = 5;
 
 /// Timeout for a login. It is longer than that of the connection, because `sudo` may wait for DNS.
@@ -43,6 +44,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Timeout for such a request with its logins. A listing of all hosts has 30 s.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The same for an operator, whose login may wait for those to hundreds of other hosts.
+const QUEUED_REPORT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Timeout for any other request. It may wait for another change, and then stop Docker.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -158,7 +162,7 @@ impl Route {
                     "test -e {} && exec {KITC} host; echo {PREFIX}{NOT_ENROLLED}",
                     needs.display()
                 );
-                let mut command = login.batch_command(&[connect]);
+                let mut command = login.batch_command(&[]);
                 command.arg(format!("{AS_ROOT} sh -c '{line}'"));
                 command
             }
@@ -180,6 +184,14 @@ impl Session {
         route: &Route,
         enrolls: bool,
     ) -> Result<Option<Self>, ConnectionError> {
+        match route {
+            Route::Operator(_) => limited_login(|| Self::log_in(route, enrolls)).await,
+            // A manager uses no jump host, and hosts that are off must not delay its repairs.
+            Route::Local | Route::Manager(..) => Self::log_in(route, enrolls).await,
+        }
+    }
+
+    async fn log_in(route: &Route, enrolls: bool) -> Result<Option<Self>, ConnectionError> {
         let mut command = tokio::process::Command::from(route.command(enrolls));
         command
             .stdin(Stdio::piped())
@@ -218,7 +230,11 @@ impl Session {
         // After an error, the read returns the reason.
         let _ = self.input.write_all(&line).await;
         let limit = match request {
-            Request::GetList | Request::ReadFile { .. } | Request::CheckLogins => MAX_FILE_BYTES,
+            Request::GetList
+            | Request::ReadFile { .. }
+            | Request::CheckLogins
+            | Request::RecentReports
+            | Request::CollectReports => MAX_FILE_BYTES,
             _ => MAX_REPORT_BYTES,
         };
         let answer = timeout(CHANGE_TIMEOUT, self.line(limit))
@@ -302,6 +318,10 @@ impl Connection {
             .clone()
             .filter(|(at, _)| at.elapsed() < FAILURE_LASTS);
         let is_retry = failure.is_some();
+        let time_limit = match self.route {
+            Route::Operator(_) => QUEUED_REPORT_TIMEOUT,
+            Route::Local | Route::Manager(..) => REPORT_TIMEOUT,
+        };
         let runtime = CONNECTIONS.as_ref().map_err(ConnectionError::Runtime)?;
         let task = runtime.spawn(async move {
             let mut session = match self.session.try_lock() {
@@ -316,14 +336,16 @@ impl Connection {
             *self.failure.lock() = answer
                 .as_ref()
                 .err()
+                // An older kitc refuses new requests, and answers the others.
+                .filter(|why| !matches!(***why, ConnectionError::Refused(_)))
                 .map(|why| (Instant::now(), Arc::clone(why)));
             answer
         });
         match failure {
             Some((_, why)) => Err(why.into()),
-            None => match timeout(REPORT_TIMEOUT, task).await {
+            None => match timeout(time_limit, task).await {
                 Ok(answer) => Ok(answer??),
-                Err(_) => Err(ConnectionError::NoAnswer(REPORT_TIMEOUT)),
+                Err(_) => Err(ConnectionError::NoAnswer(time_limit)),
             },
         }
     }

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
+use kit_agent::INSTALL_DOCKER;
 use kit_graph::{Secrets, Value};
 use kit_model::{Address, ClusterUid, Generation, HostProblem, Spec, StepLog, Token};
 use kit_system::machine_program;
@@ -23,15 +24,10 @@ use super::provider::{
     Reports, SshProvider, Target, hosts_behind, is_formed, own_report, targets_of,
 };
 
-/// Installs the distribution's Docker. A new host may still run its first update.
-const INSTALL_DOCKER: &str = "export DEBIAN_FRONTEND=noninteractive
-apt='apt-get -qy -o DPkg::Lock::Timeout=120'
-$apt update >/dev/null; $apt install docker.io >/dev/null";
-
-/// Lets the user of the login use Docker's socket, which commands reach through SSH. It may become
-/// root anyway.
-const ALLOW_DOCKER: &str =
-    r#"PATH=$PATH:/usr/sbin:/sbin; test "$1" = root || usermod -aG docker "$1""#;
+/// Lets the user `$account` use Docker's socket, as `DOCKER_HOST` does through SSH. It may become root
+/// anyway. The group is missing if `setup` installs Docker later.
+const ALLOW_DOCKER: &str = r#"PATH=$PATH:/usr/sbin:/sbin
+test "$account" = root || { groupadd -f -r docker && usermod -aG docker "$account"; }"#;
 
 /// Hosts of a file, compared with the cluster.
 pub(super) struct HostComparison {
@@ -82,8 +78,16 @@ fn power_of(spec: &Spec, address: &Address) -> Result<Option<String>, HostError>
     Ok(Some(rendered.script))
 }
 
+fn has_setup(spec: &Spec, address: &Address) -> bool {
+    let setup = spec
+        .machine_of(address)
+        .and_then(|it| it.properties.get("setup"));
+    matches!(setup, Some(Value::Script(_)))
+}
+
 /// Returns the Swarm of the managers, if one of the `new` hosts is a node of any Swarm.
 async fn find_swarm(
+    provider: &SshProvider,
     targets: &BTreeMap<IpAddr, Target>,
     new: &BTreeMap<IpAddr, Candidate>,
     is_formed: impl Fn(&IpAddr) -> bool,
@@ -99,10 +103,10 @@ async fn find_swarm(
     if managers.iter().any(|(ip, _)| is_formed(ip)) {
         managers.retain(|(ip, _)| is_formed(ip));
     }
-    for (ip, target) in managers {
+    for (ip, _) in managers {
         let swarm = match new.get(ip) {
             Some(host) => host.facts.swarm(),
-            None => Facts::of(&target.login)
+            None => Facts::of(&provider.login(*ip).ok()?)
                 .await
                 .ok()
                 .and_then(|facts| facts.swarm()),
@@ -186,13 +190,12 @@ impl SshProvider {
             let manager = targets
                 .iter()
                 .find(|(other, target)| target.is_manager && *other != ip);
-            (
-                *ip,
-                Facts::with_route(&targets[ip].login, manager.map(|(other, _)| *other)).await,
-            )
+            let peer = manager.map(|(other, _)| *other);
+            let (login, account) = (self.login(*ip)?, targets[ip].login.user());
+            Ok::<_, HostError>((*ip, Facts::of_new_host(&login, account, peer).await))
         };
         let (mut new, mut errors) = (BTreeMap::new(), Vec::new());
-        for (ip, facts) in join_all(targets.keys().filter(is_new).map(inspect)).await {
+        for (ip, facts) in try_join_all(targets.keys().filter(is_new).map(inspect)).await? {
             let target = targets[&ip].clone();
             match facts {
                 Ok(facts) if is_down(&ip) && facts.record().is_some() => {}
@@ -204,6 +207,7 @@ impl SshProvider {
                         ip,
                         Candidate {
                             ip,
+                            has_setup: has_setup(spec, &target.address),
                             target,
                             facts,
                             is_listed: listed(&ip).is_some(),
@@ -218,7 +222,7 @@ impl SshProvider {
             }
         }
         let has_formed_volume = |ip: &IpAddr| report(ip).is_some_and(|it| it.record.is_formed());
-        let swarm = find_swarm(&targets, &new, has_formed_volume).await;
+        let swarm = find_swarm(self, &targets, &new, has_formed_volume).await;
         let uid = list.as_ref().map(|list| &list.uid);
         for host in new.values() {
             if let Err(finding) = host
@@ -296,7 +300,7 @@ impl SshProvider {
                 .is_some_and(|host| host.login != target.login);
             if has_other_login && !new.contains_key(&ip) {
                 let record = async {
-                    let facts = Facts::of(&target.login).await?;
+                    let facts = Facts::of(&self.login(ip)?).await?;
                     self.record(&list.uid, ip, &target, &facts).await
                 };
                 match record.await {
@@ -343,8 +347,10 @@ impl SshProvider {
         host: &Candidate,
         step: StepLog<'_>,
     ) -> Result<Report, HostError> {
-        let (Target { address, login, .. }, facts) = (&host.target, &host.facts);
-        if !host.has_docker() {
+        let (address, facts) = (&host.target.address, &host.facts);
+        let login = &self.login(host.ip)?;
+        // With a `setup`, the boot installs Docker after that, if it is still missing.
+        if !host.has_docker() && !host.has_setup {
             step(&format!("{address}: install Docker on {}", host.ip));
             run_script(login, INSTALL_DOCKER)
                 .await
@@ -377,13 +383,12 @@ impl SshProvider {
         target: &Target,
         facts: &Facts,
     ) -> Result<Report, HostError> {
-        let Target {
-            address,
-            login,
-            is_manager,
-        } = target;
+        let (address, is_manager, login) = (&target.address, &target.is_manager, self.login(ip)?);
+        // The managers keep the user of the file, also if an operator has another one.
+        let user = target.login.user();
         if *is_manager {
-            run_script(login, ALLOW_DOCKER).await?;
+            let script = format!("account={}\n{ALLOW_DOCKER}", user.unwrap_or("$1"));
+            run_script(&login, &script).await?;
         }
         let enrollment = Enrollment {
             cluster: self.cluster.clone(),
@@ -391,11 +396,11 @@ impl SshProvider {
             address: address.clone(),
             ip,
             is_manager: *is_manager,
-            user: facts.one("user").to_owned(),
+            user: user.unwrap_or_else(|| facts.one("user")).to_owned(),
             port: facts.one("port").parse().unwrap_or(22),
             adopts: facts.node(),
         };
-        let mut session = Session::open(&Route::Operator(login.clone()), true)
+        let mut session = Session::open(&Route::Operator(login), true)
             .await?
             .ok_or(HostError::NoKitc)?;
         let enroll = Request::Change(uid.clone(), Box::new(Change::Enroll(enrollment)));

@@ -1,12 +1,13 @@
 //! State of a host before Kit is installed on it. A shell script reads it, and changes nothing.
 
 use std::collections::BTreeMap;
-use std::io::{self, Seek as _, Write as _};
+use std::io::{self, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kit_model::{Availability, IpNet, NodeId};
-use kit_system::process::{ProcessError, output_of};
+use kit_system::clock::{Clock as _, SystemClock};
+use kit_system::process::ProcessError;
 use kit_system::ssh::SshLogin;
 use kit_system::{OperatorError, codes};
 use serde_json::Value;
@@ -14,6 +15,7 @@ use thiserror::Error;
 use tokio::time::timeout;
 
 use super::protocol::HostRecord;
+use super::requirements::foreign_engine;
 
 const SCRIPT: &str = include_str!("inspect.sh");
 
@@ -21,8 +23,9 @@ const SCRIPT: &str = include_str!("inspect.sh");
 /// login, which `sudo` hides.
 const RUN_SCRIPT: &str = r#"sh -c 'set -- sh -s "$(id -un)" "$SSH_CONNECTION"; test "$(id -u)" = 0 || exec sudo -n "$@"; exec "$@"'"#;
 
-/// Timeout of the script. Docker waits 20 s for a leader of the Swarm, in each of three requests.
-const INSPECT_TIMEOUT: Duration = Duration::from_secs(90);
+/// Timeout of the script, with the wait for other logins. Docker waits 20 s for a leader of the
+/// Swarm, in each of three requests.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Error of a shell script on a host.
 #[derive(Debug, Error)]
@@ -43,12 +46,11 @@ pub(super) async fn run_script(login: &SshLogin, script: &str) -> Result<String,
         let mut file = tempfile::tempfile()?;
         // The shell reads the whole script before a command can read standard input.
         write!(file, "{{\n{script}\n}} </dev/null\n")?;
-        file.rewind().map(|()| file)
+        Ok(file)
     };
     let input = write().map_err(InspectError::TemporaryFile)?;
-    let mut ssh = login.batch_command(&[]);
-    ssh.arg(RUN_SCRIPT);
-    Ok(String::from_utf8_lossy(&output_of(ssh, input.into()).await?).into_owned())
+    let output = login.run(RUN_SCRIPT, Some(&input)).await?;
+    Ok(String::from_utf8_lossy(&output).into_owned())
 }
 
 /// Output of `inspect.sh`.
@@ -89,17 +91,21 @@ pub struct FoundNode {
 
 impl Facts {
     pub(super) async fn of(login: &SshLogin) -> Result<Self, InspectError> {
-        Self::with_route(login, None).await
+        Self::of_new_host(login, None, None).await
     }
 
-    /// Also finds the source address of the host's connections to `peer`.
-    pub(super) async fn with_route(
+    /// Also checks the `account` of the managers, which is that of the login by default, and finds
+    /// the source address of the host's connections to `peer`.
+    pub(super) async fn of_new_host(
         login: &SshLogin,
+        account: Option<&str>,
         peer: Option<IpAddr>,
     ) -> Result<Self, InspectError> {
         let script = format!(
-            "peer={}\n{SCRIPT}",
-            peer.map(|ip| ip.to_string()).unwrap_or_default()
+            "account={} peer={} now={}\n{SCRIPT}",
+            account.unwrap_or_default(),
+            peer.map(|ip| ip.to_string()).unwrap_or_default(),
+            SystemClock.now().wall.since_epoch().as_secs()
         );
         let facts = Self(
             timeout(INSPECT_TIMEOUT, run_script(login, &script))
@@ -136,9 +142,18 @@ impl Facts {
 
     /// Returns the part of `docker info` about the Swarm. Null if Docker does not answer.
     pub(super) fn swarm_info(&self) -> Value {
-        serde_json::from_str::<Value>(self.one("info"))
-            .map(|info| info["Swarm"].clone())
-            .unwrap_or_default()
+        self.info()["Swarm"].clone()
+    }
+
+    /// Returns the output of `docker info`. Null if Docker does not answer.
+    pub(super) fn info(&self) -> Value {
+        let info: Value = serde_json::from_str(self.one("info")).unwrap_or_default();
+        // The client also prints it without a server.
+        if info["ServerErrors"].is_array() {
+            Value::Null
+        } else {
+            info
+        }
     }
 
     /// Returns the host's node, if Docker runs as an active one.
@@ -219,6 +234,10 @@ pub async fn inspect_swarm(login: &SshLogin) -> Result<FoundSwarm, OperatorError
             OperatorError::new(codes::CANNOT_ADOPT, format!("Kit manages {url} already"))
                 .with_help(format!("`kitc status --via {url}` shows its cluster")),
         );
+    }
+    if let Some(finding) = foreign_engine(&facts) {
+        let why = format!("{url}: {finding}");
+        return Err(OperatorError::new(codes::HOST_REFUSED, why));
     }
     facts.swarm().ok_or_else(|| {
         OperatorError::new(

@@ -11,12 +11,13 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `inspect.rs`, `preflight.rs` | state of a host before Kit is on it, and whether it can join |
+//! | `inspect.rs`, `preflight.rs`, `requirements.rs` | state of a host before Kit is on it, and whether it can join |
 //! | `enroll.rs` | the operator installs Kit on hosts, and removes it |
 //! | `evict.rs` | the operator removes a host that was stolen |
 //! | `host_list.rs` | hosts of a cluster with their public keys |
 //! | `protocol.rs`, `connection.rs` | requests to a host, over `ssh` |
 //! | `agent.rs`, `authorized_keys.rs` | `kitc host`, which executes them |
+//! | `shared_reports.rs` | the reports of all hosts, through one manager |
 //! | `provider.rs`, `operator.rs` | access of controllers and of operators |
 //!
 //! ```
@@ -37,7 +38,9 @@ mod operator;
 mod preflight;
 mod protocol;
 mod provider;
+mod requirements;
+mod shared_reports;
 
 pub use agent::serve_host;
 pub use inspect::{FoundNode, FoundSwarm, inspect_swarm};
-pub use operator::{DEFINITION, release_hosts};
+pub use operator::{DEFINITION, find_cluster, release_hosts};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -15,15 +14,17 @@ use kit_provider::{
 };
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::own_program::KITC;
-use kit_system::ssh::{SshLogin, SshTunnel};
+use kit_system::ssh::{AS_ROOT, SshError, SshLogin, SshTunnel};
 use kit_system::{OperatorError, atomic_file, codes};
 use parking_lot::Mutex;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
+use crate::connection::{Connection, Route};
 use crate::error::HostError;
+use crate::host_list::HostList;
 use crate::protocol::Request;
-use crate::provider::{SshProvider, targets_of};
+use crate::provider::{SshProvider, Via, targets_of};
 
 /// The provider of `std/ssh`.
 pub const DEFINITION: ProviderDefinition = ProviderDefinition {
@@ -57,36 +58,69 @@ fn for_manager(
 }
 
 fn for_operator(cluster: &str, hosts: &Value) -> Result<OperatorProvider, OperatorError> {
-    let provider = Arc::new(SshProvider::new(
-        cluster,
-        BTreeMap::deserialize(hosts).map_err(unreadable)?,
-    ));
+    let targets = BTreeMap::deserialize(hosts).map_err(unreadable)?;
+    Ok(operator_provider(SshProvider::new(cluster, targets)))
+}
+
+/// Returns the name and the provider of the cluster whose manager has the login `via`. That needs
+/// neither Docker nor a quorum. All later logins have the same user.
+///
+/// None if the login fails, or the machine is not the host of a manager.
+pub async fn find_cluster(via: &SshLogin) -> Option<(String, OperatorProvider)> {
+    let connection = Connection::new(Route::Operator(via.clone()));
+    let own = Arc::clone(&connection)
+        .report()
+        .await
+        .ok()??
+        .record
+        .enrollment;
+    let list: HostList = Arc::clone(&connection)
+        .read(Request::GetList)
+        .await
+        .ok()??;
+    if !own.is_manager {
+        return None;
+    }
+    let mut provider = SshProvider::new(&own.cluster, BTreeMap::new());
+    provider.via = Some(Via {
+        login: via.clone(),
+        ip: Some(own.ip),
+    });
+    provider.save_list(Some(list));
+    provider.keep_connection(own.ip, connection);
+    Some((own.cluster, operator_provider(provider)))
+}
+
+fn operator_provider(provider: SshProvider) -> OperatorProvider {
+    let provider = Arc::new(provider);
     let machines = SshMachines {
         provider: Arc::clone(&provider),
         tunnels: Mutex::default(),
     };
-    Ok(OperatorProvider {
+    OperatorProvider {
         provider: Arc::clone(&provider) as _,
         bootstrap: provider,
         machines: Some(Arc::new(machines)),
-    })
+    }
 }
 
 /// Removes Kit from the hosts of a cluster, after `confirm` has accepted their members and
 /// addresses, and the errors of hosts that are left out. Docker and the Swarm keep running. Deletes
-/// the cluster's `directory` on this computer.
+/// the cluster's `directory` on this computer. The user of `via` replaces that of the file.
 ///
 /// # Errors
 /// If a host refuses, Kit is on none that answers, or `confirm` fails.
 pub async fn release_hosts<E: From<OperatorError>>(
     graph: &Graph,
     directory: &Path,
+    via: Option<SshLogin>,
     confirm: impl FnOnce(&[(Address, IpAddr)], &[String]) -> Result<(), E>,
     step: StepLog<'_>,
 ) -> Result<(), E> {
     let revision = Revision::of(graph)?;
     let targets = targets_of(&revision.spec).map_err(OperatorError::from)?;
-    let provider = SshProvider::new(&revision.spec.cluster, targets);
+    let mut provider = SshProvider::new(&revision.spec.cluster, targets);
+    provider.via = via.map(|login| Via { login, ip: None });
     let failed = |error: HostError| {
         OperatorError::new(codes::HOST_REFUSED, error)
             .with_help("correct this, and run the same command again to continue")
@@ -121,6 +155,8 @@ impl Bootstrap for SshProvider {
     }
 }
 
+const NOT_A_MANAGER: &str = "it is not a manager";
+
 /// The hosts of one cluster.
 struct SshMachines {
     provider: Arc<SshProvider>,
@@ -145,6 +181,15 @@ impl SshMachines {
             .ok_or(HostError::NotStarted)
     }
 
+    /// True for a listed worker. It has no controller and no cluster state, so a login is of no use.
+    fn is_worker(&self, member: &Address) -> bool {
+        let list = self.provider.known_list();
+        list.is_some_and(|list| {
+            list.find(member)
+                .is_some_and(|(_, host)| !host.is_manager())
+        })
+    }
+
     fn is_manager(&self, ip: IpAddr) -> bool {
         self.provider
             .known_list()
@@ -155,6 +200,9 @@ impl SshMachines {
 #[async_trait]
 impl MachineAccess for SshMachines {
     async fn state(&self, member: &Address) -> HostState {
+        if self.is_worker(member) {
+            return HostState::Down(NOT_A_MANAGER.to_owned());
+        }
         self.running_ip(member).await.map_or_else(
             |error| HostState::Down(error.to_string()),
             |_| HostState::Running(BootId::from("elsewhere")),
@@ -164,7 +212,7 @@ impl MachineAccess for SshMachines {
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError> {
         let ip = self.provider.ip_of(member)?;
         if !self.is_manager(ip) {
-            return Err("it is not a manager".into());
+            return Err(NOT_A_MANAGER.into());
         }
         if let Some(tunnel) = self.tunnels.lock().get(&ip) {
             return Ok(tunnel.socket().to_owned());
@@ -188,6 +236,9 @@ impl MachineAccess for SshMachines {
         member: &Address,
         name: &str,
     ) -> Result<Option<Vec<u8>>, AccessError> {
+        if self.is_worker(member) {
+            return Ok(None);
+        }
         let connection = self.provider.connection(self.provider.ip_of(member)?)?;
         let text: Option<String> = connection
             .read(Request::ReadFile {
@@ -200,9 +251,8 @@ impl MachineAccess for SshMachines {
 
     async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError> {
         let login = self.provider.login(self.running_ip(member).await?)?;
-        Ok(login
-            .run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null())
-            .await?)
+        let line = format!("{AS_ROOT} {KITC} {}", arguments.join(" "));
+        Ok(login.run(&line, None).await.map_err(SshError::from)?)
     }
 
     async fn install_kitc(

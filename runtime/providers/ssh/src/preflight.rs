@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{ClusterUid, MachineId, NewHost, NodeId};
-use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE};
+use kit_system::machine::BOOT_DOCUMENT;
 
 use super::error::HostError;
 use super::inspect::{Facts, FoundNode, FoundSwarm};
@@ -19,6 +19,8 @@ pub(super) struct Candidate {
     pub(super) ip: IpAddr,
     pub(super) target: Target,
     pub(super) facts: Facts,
+    /// True if its member has a `setup` script, which may install Docker.
+    pub(super) has_setup: bool,
     /// True if the cluster has its member already.
     pub(super) is_listed: bool,
     /// True if the cluster exists, and has no member at its IP address.
@@ -67,6 +69,9 @@ impl Candidate {
                 format!("set up host {ip} again: it has lost its state, and joins as a new node")
             }
             None if self.has_docker() => format!("set up host {ip}: install kitc, join the Swarm"),
+            None if self.has_setup => format!(
+                "set up host {ip}: install kitc, run `setup`, install Docker if it is still missing, join the Swarm"
+            ),
             None => format!("set up host {ip}: install Docker and kitc, join the Swarm"),
         };
         NewHost {
@@ -86,11 +91,6 @@ impl Candidate {
             .as_ref()
             .filter(|it| it.live_machine().is_some())
             .map(|it| &it.enrollment.address);
-        let flag = ["--label", "--config-file"].into_iter().find(|flag| {
-            facts
-                .all("argument")
-                .any(|argument| argument.split('=').next() == Some(flag))
-        });
         let (arch, own_arch) = (facts.one("arch"), std::env::consts::ARCH);
         let finding = if let Some(other) = other {
             format!(
@@ -130,16 +130,8 @@ impl Candidate {
             )
         } else if self.target.is_manager && !facts.has("program", "ssh") {
             "a manager needs the program ssh: install OpenSSH's client".to_owned()
-        } else if !self.has_docker() && !facts.has("program", "apt-get") {
-            "it has no Docker, and Kit installs that only with apt: install Docker first".to_owned()
-        } else if self.has_docker() && !facts.has("unit", "LoadState=loaded") {
-            "its Docker is not the service docker.service of systemd".to_owned()
-        } else if let Some(flag) = flag {
-            format!(
-                "dockerd runs with {flag}, so it would not get Kit's labels: move these settings to /etc/docker/daemon.json"
-            )
-        } else if let Some(root) = facts.all("elsewhere").find(|root| !root.is_empty()) {
-            format!("Docker's data is in {root}: make {ENGINE_STATE} a symbolic link to it")
+        } else if let Some(finding) = self.unmet_requirement() {
+            finding
         } else if self.node().is_none()
             && facts.has("file", NODE_CERTIFICATE)
             && record.is_none_or(|record| record.machine.is_none())
@@ -152,9 +144,26 @@ impl Candidate {
         Err(HostError::Check(finding))
     }
 
+    /// Checks that no Docker that Kit does not see is a node at the host's address.
+    fn check_address_is_free(&self, swarm: Option<&FoundSwarm>) -> Result<(), HostError> {
+        let mut nodes = swarm.iter().flat_map(|swarm| &swarm.nodes);
+        let node = nodes.find(|node| node.is_ready && !node.is_manager && node.ip == Some(self.ip));
+        // The node of a member stays ready for some seconds after its host was installed again.
+        match node.filter(|_| !self.is_listed && self.facts.record().is_none()) {
+            Some(node) => Err(HostError::Check(format!(
+                "the Swarm has the ready node {} at this address, but the host's docker.service is not that node: \
+                 `docker node inspect {}` shows it",
+                node.hostname, node.id
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that the host's node belongs to `swarm`, with the role and the address of the file.
     pub(super) fn check_node(&self, swarm: Option<&FoundSwarm>) -> Result<(), HostError> {
-        let Some(id) = self.node() else { return Ok(()) };
+        let Some(id) = self.node() else {
+            return self.check_address_is_free(swarm);
+        };
         let Some(node) = swarm.and_then(|swarm| swarm.nodes.iter().find(|node| node.id == id))
         else {
             return Err(HostError::Check(format!(
@@ -257,6 +266,7 @@ mod tests {
             ip: ip(1),
             target: targets().remove(&ip(1)).unwrap(),
             facts,
+            has_setup: false,
             is_listed: false,
             is_outside: false,
         }
@@ -286,6 +296,7 @@ mod tests {
         for facts in [
             &[FRESH][..],
             &[FRESH, DOCKER],
+            &[FRESH, "fact listener udp 4789 \n"],
             &[FRESH, DOCKER, NODE, "fact argument --label-like\n"],
         ] {
             manager(facts).check("shop", None).unwrap();
@@ -312,6 +323,57 @@ mod tests {
                 "fact elsewhere /data/docker\n",
                 "Docker's data is in /data/docker",
             ),
+            (
+                "fact socket-unit LoadState=not-found\n",
+                "it has no unit docker.socket",
+            ),
+            ("fact snap docker\n", "its Docker is a snap"),
+            ("fact other-engine 28.1.1\n", "a Docker answers at"),
+            (
+                "fact unit CanReload=no\n",
+                "its docker.service cannot reload",
+            ),
+            (
+                "fact unit LoadState=masked\n",
+                "its docker.service is masked",
+            ),
+            (
+                "fact unit ActiveState=active\nfact program docker\nfact info {\"ServerErrors\":[\"\"]}\n",
+                "its Docker runs, but does not answer",
+            ),
+            (
+                "fact info {\"LiveRestoreEnabled\":true}\n",
+                "Docker runs with `live-restore`",
+            ),
+            (
+                "fact config {\"live-restore\": true}\n",
+                "/etc/docker/daemon.json has `live-restore`",
+            ),
+            (
+                "fact config {\"mtu\": 1400,}\n",
+                "/etc/docker/daemon.json is invalid",
+            ),
+            (
+                "fact config {\"firewall-backend\": \"nftables\"}\n",
+                "Docker uses the firewall backend nftables",
+            ),
+            (
+                "fact read-only /usr/local/bin\n",
+                "/usr/local/bin is read-only",
+            ),
+            ("fact no-user admin\n", "it has no user admin"),
+            (
+                "fact no-keys authorizedkeysfile none\n",
+                "its sshd has `authorizedkeysfile none`",
+            ),
+            (
+                "fact clock-ahead -7200\n",
+                "its clock is 120 minutes behind",
+            ),
+            (
+                "fact listener udp 7946 \"serf\"\n",
+                "\"serf\" uses port 7946/udp",
+            ),
             (&certificate, "it has the state of a Swarm"),
             (
                 "fact file /var/lib/kit/boot.json\n",
@@ -324,6 +386,35 @@ mod tests {
                 .to_string();
             assert!(found.starts_with(error), "{found}");
         }
+    }
+
+    #[test]
+    fn host_without_apt_needs_a_setup() {
+        let mut host = manager(&[&FRESH.replace("apt-get", "dnf")]);
+        let error = host.check("shop", None).unwrap_err().to_string();
+        assert!(
+            error.ends_with("install Docker first, or in `setup`"),
+            "{error}"
+        );
+        host.has_setup = true;
+        host.check("shop", None).unwrap();
+    }
+
+    #[test]
+    fn ports_of_an_adopted_node_are_its_own() {
+        let host = manager(&[FRESH, DOCKER, NODE, "fact listener tcp 2377 \"dockerd\"\n"]);
+        host.check("shop", None).unwrap();
+    }
+
+    #[test]
+    fn host_at_the_address_of_a_ready_node_is_refused() {
+        let error = manager(&[FRESH]).check_node(Some(&swarm(&["worker"])));
+        assert!(
+            error
+                .unwrap_err()
+                .to_string()
+                .contains("docker node inspect n1")
+        );
     }
 
     #[test]

@@ -32,6 +32,10 @@ pub(super) enum Request {
     ReadFile { name: String },
     /// Logs in to all hosts from this manager, and returns the errors by IP address.
     CheckLogins,
+    /// Returns the reports of all hosts, if this manager has read them in the last seconds.
+    RecentReports,
+    /// Logs in to all hosts from this manager, and returns their reports.
+    CollectReports,
     /// Runs the power command of another host on this manager.
     RunPower { ip: IpAddr },
     /// Changes the host, if it belongs to this cluster.

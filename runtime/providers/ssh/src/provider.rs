@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
@@ -25,6 +26,7 @@ use super::connection::{Connection, Route, Session};
 use super::error::HostError;
 use super::host_list::{HostEntry, HostList};
 use super::protocol::{Change, HostRecord, NewMachine, Report, Request, VolumeTags, refusal};
+use super::shared_reports::share_reports;
 
 /// Errors of OpenSSH for a server that runs.
 const REFUSED_LOGIN: [&str; 2] = ["Host key verification failed", "Permission denied ("];
@@ -59,6 +61,13 @@ pub(super) fn targets_of(spec: &Spec) -> Result<BTreeMap<IpAddr, Target>, Invali
     Ok(targets)
 }
 
+/// Login that an operator has chosen.
+pub(super) struct Via {
+    pub(super) login: SshLogin,
+    /// IP address of its host, if that is known.
+    pub(super) ip: Option<IpAddr>,
+}
+
 /// Hosts of one cluster.
 pub(crate) struct SshProvider {
     pub(super) cluster: String,
@@ -67,6 +76,10 @@ pub(crate) struct SshProvider {
     manager: Option<(IpAddr, PathBuf)>,
     /// Hosts that the operator's file names.
     pub(super) targets: Mutex<BTreeMap<IpAddr, Target>>,
+    /// The operator's own login, from `--via`. Its user counts for all hosts.
+    pub(super) via: Option<Via>,
+    /// True if listings are only displayed, so that a manager may answer for the other hosts.
+    is_for_display: AtomicBool,
     /// The newest list so far.
     list: Mutex<Option<HostList>>,
     connections: Mutex<BTreeMap<IpAddr, Arc<Connection>>>,
@@ -91,6 +104,8 @@ impl SshProvider {
             cluster: cluster.to_owned(),
             manager: None,
             targets: targets.into(),
+            via: None,
+            is_for_display: false.into(),
             list: None.into(),
             connections: Mutex::default(),
             first_revision: None.into(),
@@ -122,7 +137,8 @@ impl SshProvider {
         *self.list.lock() = list;
     }
 
-    /// Returns the operator's login to a host: from the file, or else from the list.
+    /// Returns the operator's login to a host: from the file, or else from the list, with the user
+    /// of `--via`.
     pub(super) fn login(&self, ip: IpAddr) -> Result<SshLogin, HostError> {
         let of_file = self
             .targets
@@ -130,7 +146,12 @@ impl SshProvider {
             .get(&ip)
             .map(|target| target.login.clone());
         let listed = || Some(self.list.lock().as_ref()?.hosts.get(&ip)?.login.clone());
-        of_file.or_else(listed).ok_or(HostError::UnknownHost(ip))
+        let login = of_file.or_else(listed).ok_or(HostError::UnknownHost(ip))?;
+        Ok(match &self.via {
+            Some(via) if via.ip == Some(ip) => via.login.clone(),
+            Some(via) => login.with_user(via.login.user())?,
+            None => login,
+        })
     }
 
     /// Returns the host of a member.
@@ -174,6 +195,11 @@ impl SshProvider {
         let connection = known.unwrap_or_else(|| Connection::new(route));
         connections.insert(ip, Arc::clone(&connection));
         Ok(connection)
+    }
+
+    /// Keeps an open connection for later requests to the host at `ip`.
+    pub(super) fn keep_connection(&self, ip: IpAddr, connection: Arc<Connection>) {
+        self.connections.lock().insert(ip, connection);
     }
 
     /// Asks hosts for their state, all at once.
@@ -663,13 +689,17 @@ impl Provider for SshProvider {
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         let at = SystemClock.now();
-        let observed = self
-            .observe()
-            .await
+        let observed = if self.is_for_display.load(Ordering::Relaxed) {
+            self.observe_through_manager().await
+        } else {
+            self.observe().await
+        };
+        let observed = observed
             .map_err(error)?
             .filter(|(list, _)| list.uid == *uid);
         let (list, reports) = observed.ok_or_else(|| error(HostError::NoList))?;
         if self.is_on_manager() {
+            share_reports(&reports);
             // A host that was off has missed changes, such as the key of a new manager. After an
             // error, the next listing tries again.
             for ip in hosts_behind(&list, &reports) {
@@ -735,6 +765,22 @@ impl Hosts for SshProvider {
         step: StepLog<'_>,
     ) -> Result<Vec<Address>, ProviderError> {
         self.prepare(spec, step).await.map_err(error)
+    }
+
+    fn list_for_display(&self) {
+        self.is_for_display
+            .store(!self.is_on_manager(), Ordering::Relaxed);
+    }
+
+    fn managers(&self) -> Vec<Address> {
+        let hosts = self
+            .known_list()
+            .into_iter()
+            .flat_map(|list| list.hosts.into_values());
+        hosts
+            .filter(HostEntry::is_manager)
+            .map(|host| host.address)
+            .collect()
     }
 
     fn removed_hosts(&self) -> Vec<Address> {
@@ -901,5 +947,25 @@ pub(super) mod tests {
             ]
         );
         assert!(!kit_planner::is_formed(&inventory));
+    }
+
+    #[test]
+    fn user_of_via_counts_for_all_hosts() {
+        let mut provider = SshProvider::new("shop", BTreeMap::new());
+        let mut list = three_hosts();
+        for host in list.hosts.values_mut() {
+            host.login = host.login.clone().with_user(Some("admin")).unwrap();
+        }
+        provider.save_list(Some(list));
+        assert_eq!(provider.login(ip(2)).unwrap().url(), "ssh://admin@10.0.0.2");
+        provider.via = Some(Via {
+            login: SshLogin::parse("ssh://bob@m1.example:2222").unwrap(),
+            ip: Some(ip(1)),
+        });
+        assert_eq!(
+            provider.login(ip(1)).unwrap().url(),
+            "ssh://bob@m1.example:2222"
+        );
+        assert_eq!(provider.login(ip(2)).unwrap().url(), "ssh://bob@10.0.0.2");
     }
 }

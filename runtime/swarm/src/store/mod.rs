@@ -1,6 +1,7 @@
 //! Cluster state and revisions as configs of the Swarm. Only the labels of a config can change, and
 //! an update must have the current version.
 
+pub(crate) mod audit_log;
 pub(crate) mod cluster_state;
 pub(crate) mod key;
 pub(crate) mod pruning;

@@ -17,6 +17,15 @@ pub const MAX_STDERR_BYTES: u64 = 4096;
 /// Maximum size of a file that is read, in bytes. The status of 10,000 members has about 10 MB.
 pub const MAX_FILE_BYTES: u64 = 64 << 20;
 
+/// Parts of OpenSSH's errors about a jump host, or about its connection to the host.
+const JUMP_ERRORS: [&str; 5] = [
+    "open failed: ",
+    "ssh: ",
+    "Permission denied (",
+    "Host key verification failed",
+    "timed out",
+];
+
 /// Error of [`output_of`].
 #[derive(Debug, Error)]
 pub enum ProcessError {
@@ -64,14 +73,16 @@ pub async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Res
     Ok(bytes)
 }
 
-/// Returns the last line of ssh's error output.
+/// Returns the last line of ssh's error output. Behind a jump host, that only says that the
+/// connection is closed, so an earlier line with the reason counts.
 pub fn last_error_line(stderr_text: &str) -> String {
-    let last = stderr_text
-        .lines()
-        .map(str::trim)
-        .rfind(|line| !line.is_empty());
-    last.unwrap_or("ssh ended without an error message")
-        .to_owned()
+    let mut lines = stderr_text.lines().map(str::trim);
+    let last = lines.rfind(|line| !line.is_empty());
+    let last = last.unwrap_or("ssh ended without an error message");
+    let is_reason = |line: &&str| JUMP_ERRORS.iter().any(|error| line.contains(error));
+    let is_proxied = last.contains("UNKNOWN port 65535") || last.starts_with("kex_exchange");
+    let reason = lines.rfind(is_reason).filter(|_| is_proxied);
+    reason.unwrap_or(last).to_owned()
 }
 
 /// True if `text` needs no quoting in a shell, and cannot be an option of ssh. `also` has more

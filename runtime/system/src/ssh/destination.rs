@@ -7,7 +7,7 @@ use crate::process::is_plain;
 use crate::{OperatorError, codes};
 
 /// Docker's socket on a machine.
-const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
+pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 
 /// Destination of a tunnel.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! Logins to machines.
 
+use std::fs::File;
+use std::io::Seek as _;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -8,13 +10,13 @@ use kit_model::MemberSpec;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::SshError;
 use super::command::{
     AS_ROOT, NO_CREDENTIALS, NO_FORWARDINGS, PinnedKey, batch_mode, require_key, ssh_program,
 };
 use super::destination::{Destination, destination, split_user};
+use super::{SshError, limited_login};
 use crate::own_program::{INSTALL, KITC};
-use crate::process::{is_plain, output_of};
+use crate::process::{ProcessError, is_plain, output_of};
 use crate::{OperatorError, PathError, codes};
 
 /// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
@@ -255,6 +257,21 @@ impl SshLogin {
         Ok(output_of(ssh, input).await?)
     }
 
+    /// Runs a command line with `input` from its start, and returns its output. The whole command
+    /// counts as a login of [`limited_login`].
+    pub async fn run(&self, line: &str, input: Option<&File>) -> Result<Vec<u8>, ProcessError> {
+        limited_login(|| async {
+            let input = match input {
+                Some(mut file) => file.rewind().and_then(|()| file.try_clone())?.into(),
+                None => Stdio::null(),
+            };
+            let mut ssh = self.batch_command(&[]);
+            ssh.arg(line);
+            output_of(ssh, input).await
+        })
+        .await
+    }
+
     /// Installs the `kitc` at `program`, with this SHA-256, on a machine. On a manager with a
     /// controller, waits until that runs it. See [`INSTALL`].
     pub async fn install_kitc(
@@ -263,14 +280,11 @@ impl SshLogin {
         sha256: &str,
         has_controller: bool,
     ) -> Result<(), SshError> {
-        let file = std::fs::File::open(program).map_err(PathError::at(program))?;
+        let file = File::open(program).map_err(PathError::at(program))?;
         let waits = if has_controller { "" } else { "no-controller" };
-        self.run_as_root(
-            &format!("sh -c '{INSTALL}' sh {KITC} {sha256} {waits}"),
-            file.into(),
-        )
-        .await
-        .map(drop)
+        let line = format!("{AS_ROOT} sh -c '{INSTALL}' sh {KITC} {sha256} {waits}");
+        self.run(&line, Some(&file)).await?;
+        Ok(())
     }
 }
 

@@ -6,12 +6,16 @@ mod command;
 mod destination;
 mod error;
 mod login;
+mod login_limit;
 mod settings;
+mod socket_proxy;
 mod tunnel;
 
 pub use attempts::{first_success, working_login};
 pub use command::{AS_ROOT, PinnedKey};
 pub use error::SshError;
 pub use login::{InvalidLogin, SshLogin};
+pub use login_limit::limited_login;
 pub use settings::SshSettings;
+pub use socket_proxy::serve_socket_proxy;
 pub use tunnel::{FindManagers, SshTunnel};

@@ -16,11 +16,14 @@ use tempfile::TempDir;
 use thiserror::Error;
 
 use super::command::{AS_ROOT, NO_FORWARDINGS, ssh_program, ssh_to};
-use super::destination::{Destination, destination, split_user};
+use super::destination::{DEFAULT_SOCKET, Destination, destination, split_user};
+use super::login_limit::{RETRY_PAUSES, is_dropped};
+use super::socket_proxy::{PROXY_DIRECTORY, PROXY_OPEN};
 use super::{SshError, SshLogin, working_login};
 use crate::clock::{Clock as _, SystemClock};
 use crate::own_program::{INSTALL, KITC};
 use crate::process::{MAX_STDERR_BYTES, ProcessError, is_plain, last_error_line, output_of};
+use crate::random::random_uid;
 use crate::{OperatorError, PathError, codes, private_directory};
 
 /// Timeout for opening the tunnel: 10 s for the connection, and time for a slow login.
@@ -86,6 +89,8 @@ enum OpenError {
         program: OsString,
         source: io::Error,
     },
+    #[error("cannot prepare the socket for sudo: {0}")]
+    Proxy(#[source] io::Error),
     #[error("cannot read the output of ssh")]
     NoPipes,
     #[error("no connection within {} s", .0.as_secs())]
@@ -160,8 +165,17 @@ impl SshTunnel {
         let directory =
             private_directory::temporary().map_err(|error| failed(OpenError::Directory(error)))?;
         let socket = directory.path().join("docker.sock");
-        let (line, far_s) =
-            SshProcess::open(program, &destination, &socket, time_limit).map_err(failed)?;
+        let mut pauses = RETRY_PAUSES.into_iter();
+        let (line, far_s) = loop {
+            let error = match SshProcess::open(program, &destination, &socket, time_limit) {
+                Ok(opened) => break opened,
+                Err(error) => error,
+            };
+            match pauses.next().filter(|_| is_dropped(&error)) {
+                Some(pause) => thread::sleep(pause),
+                None => return Err(failed(error)),
+            }
+        };
         let here_ms = i64::try_from(SystemClock.now().wall.as_millis()).unwrap_or(i64::MAX);
         let line = Arc::new(Mutex::new(line));
         let others = Arc::new(Mutex::new(Others::default()));
@@ -383,6 +397,41 @@ async fn remote_output(
     output_of(ssh, input).await
 }
 
+/// Returns the ssh command that forwards `socket` to Docker. If the user cannot open Docker's
+/// socket, it starts a proxy with `sudo`, to which `to_proxy` leads.
+fn tunnel_command(
+    program: &OsStr,
+    to: &Destination,
+    socket: &Path,
+    to_proxy: &Path,
+) -> Result<Command, OpenError> {
+    let mut command = ssh_to(program, to);
+    command.args(["-o", "ExitOnForwardFailure=yes"]);
+    let (engine, mut line) = (&to.socket, String::new());
+    if engine == DEFAULT_SOCKET {
+        let name = random_uid().map_err(OpenError::Proxy)?;
+        let forwarding = format!("{}:{PROXY_DIRECTORY}/{name}", to_proxy.display());
+        command.args(["-L", &forwarding]);
+        line = format!("test -w {engine} || ");
+        // A manager of a cloud that still boots is left for another one.
+        if to.pinned.is_some() {
+            line += &format!("test ! -S {engine} || ");
+        }
+        // Without sudo, or with an older kitc, the line continues.
+        line += &format!("sudo -n {KITC} host --proxy {name}; ");
+    }
+    command.args(["-L", &format!("{}:{engine}", socket.display())]);
+    // A session keeps the groups of its start, so one that begins while a machine boots could
+    // never open the socket.
+    if to.pinned.is_some() {
+        line +=
+            &format!("test -w {engine} || echo 'cannot open {engine}' >&2; test -w {engine} && ");
+    }
+    line += &format!("echo {OPEN:?} && date +%s && exec cat");
+    command.args(["--", &to.host, &line]);
+    Ok(command)
+}
+
 impl SshProcess {
     /// Starts ssh, which forwards the manager's socket to `socket`. Also returns the manager's
     /// time, in seconds since 1970.
@@ -392,25 +441,11 @@ impl SshProcess {
         socket: &Path,
         time_limit: Duration,
     ) -> Result<(Self, i64), OpenError> {
-        // An earlier ssh process may have left it.
+        let to_proxy = socket.with_extension("sudo");
+        // An earlier ssh process may have left them.
         let _ = std::fs::remove_file(socket);
-        let mut command = ssh_to(program, to);
-        command.args(["-o", "ExitOnForwardFailure=yes"]);
-        command
-            .arg("-L")
-            .arg(format!("{}:{}", socket.display(), to.socket));
-        // A session keeps the groups of its start, so one that begins while a machine boots could
-        // never open the socket.
-        let check = format!(
-            "test -w {0} || echo 'cannot open {0}' >&2; test -w {0} && ",
-            to.socket
-        );
-        let check = if to.pinned.is_some() { &check } else { "" };
-        command.args([
-            "--",
-            &to.host,
-            &format!("{check}echo {OPEN:?} && date +%s && exec cat"),
-        ]);
+        let _ = std::fs::remove_file(&to_proxy);
+        let mut command = tunnel_command(program, to, socket, &to_proxy)?;
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -444,17 +479,20 @@ impl SshProcess {
                 .by_ref()
                 .take(64)
                 .map_while(Result::ok)
-                .any(|line| line == OPEN);
+                .find(|line| line == OPEN || line == PROXY_OPEN);
             let time = lines
                 .next()
                 .and_then(Result::ok)
                 .and_then(|line| line.trim().parse::<i64>().ok());
             // After the timeout, the channel is closed.
-            let _ = line_sender.send(time.filter(|_| open));
+            let _ = line_sender.send(open.zip(time));
         });
         let outcome = line_receiver.recv_timeout(time_limit);
-        if let Ok(Some(far_s)) = outcome {
-            return Ok((line, far_s));
+        if let Ok(Some((open, far_s))) = &outcome {
+            if open == PROXY_OPEN {
+                std::fs::rename(&to_proxy, socket).map_err(OpenError::Proxy)?;
+            }
+            return Ok((line, *far_s));
         }
         drop(line);
         // A child process of ssh may keep the pipe open.
