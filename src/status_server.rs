@@ -11,6 +11,7 @@ mod host_check;
 mod listener;
 mod live;
 mod metrics;
+mod metrics_port;
 mod page;
 mod routes;
 mod server;
@@ -24,7 +25,8 @@ use clap::Args;
 use kit_model::{Address, Spec};
 use kit_operator::Operator;
 pub(crate) use listener::Listener;
-use server::Server;
+pub(crate) use metrics_port::serve_metrics;
+use server::{Scope, Server};
 
 use crate::Failure;
 use crate::input::arguments::Expected;
@@ -78,7 +80,7 @@ pub(crate) fn serve(
         ));
     }
     let server = Server::start(
-        listener,
+        (listener, Scope::All),
         operator.clone(),
         Arc::clone(spec),
         members.to_vec(),

@@ -1,6 +1,7 @@
 //! `kitc apply`: creates or changes a cluster and waits until it is up to date. With `--watch` it
 //! also runs controllers.
 
+mod monitoring;
 mod watch_exit;
 
 use std::io::Write as _;
@@ -303,9 +304,12 @@ impl Apply {
         let join_service = connection
             .prepare_controller(&machine, &graph, events(self.format))
             .await?;
+        let monitor = Arc::clone(&join_service.monitor);
         let join_service = tokio::spawn(join_service.run());
         let credentials = tokio::spawn(connection.follow_credentials(&graph));
         let operator = Operator::new(connection);
+        let _monitoring =
+            monitoring::start(&operator, &member, monitor, &spec, &events(self.format))?;
         let pruning = tokio::spawn(
             operator
                 .clone()

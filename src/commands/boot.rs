@@ -70,6 +70,10 @@ pub(crate) struct Boot {
     #[arg(long, hide = true, conflicts_with = "supervise")]
     rebalance: bool,
 
+    /// Report the facts of this machine to the managers
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    facts: bool,
+
     /// Output format: human or json (one object per line)
     #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
@@ -106,6 +110,10 @@ impl Boot {
         }
         if self.service {
             kit_agent::run_service(&paths, Arc::new(events), interrupt::received()).await?;
+            return Ok(Exit::Success);
+        }
+        if self.facts {
+            kit_agent::report_facts(paths, Arc::new(events)).await?;
             return Ok(Exit::Success);
         }
         if self.rebalance {
@@ -165,7 +173,7 @@ impl Host {
 }
 
 /// Returns the paths on this machine.
-fn paths(document: PathBuf) -> Result<BootPaths, Failure> {
+pub(super) fn paths(document: PathBuf) -> Result<BootPaths, Failure> {
     Ok(BootPaths {
         document,
         state: ENGINE_STATE.into(),

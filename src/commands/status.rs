@@ -18,7 +18,7 @@ pub(crate) struct Status {
     #[command(flatten)]
     cluster: AnyCluster,
 
-    /// List the nodes of large groups one by one
+    /// List the nodes of large groups one by one, and the facts that all nodes report
     #[arg(long)]
     all: bool,
 

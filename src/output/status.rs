@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use itertools::Itertools as _;
 use kit_operator::{Report, Row};
 
 use crate::output::printable::printable_line;
@@ -14,7 +15,7 @@ const MAX_COMMANDS: usize = 5;
 const MAX_LEFT: usize = 72;
 
 /// Prints the state for people. `complete` adds to a command what selects the cluster. `all` lists
-/// the nodes of large groups.
+/// the nodes of large groups, and the facts of all nodes.
 pub(crate) fn write(
     report: &Report,
     all: bool,
@@ -95,6 +96,9 @@ pub(crate) fn write(
         line("")?;
         let rows = report.rows(all);
         table(&rows, color, out)?;
+        if all {
+            fact_table(report.fact_rows(), out)?;
+        }
         if rows.len() < report.members.len() + report.unmanaged_nodes.len() {
             writeln!(
                 out,
@@ -115,6 +119,7 @@ fn table(rows: &[Row], color: bool, out: &mut impl Write) -> Result<(), Failure>
         "TYPE",
         "MACHINE",
         "VOLUME",
+        "DISK",
         "AGE",
     ]
     .map(str::to_owned);
@@ -128,16 +133,17 @@ fn table(rows: &[Row], color: bool, out: &mut impl Write) -> Result<(), Failure>
             &row.type_name,
             &row.machine,
             &row.volume,
+            &row.disk,
             &row.age,
         ]
         .map(|cell| printable_line(cell).into_owned())
     };
-    let values: Vec<[String; 9]> = rows.iter().map(cells).collect();
+    let values: Vec<[String; 10]> = rows.iter().map(cells).collect();
     // A column without any value is left out: Docker machines have no type.
-    let is_empty: [bool; 9] =
+    let is_empty: [bool; 10] =
         std::array::from_fn(|column| values.iter().all(|cells| cells[column] == "-"));
-    let lines: Vec<[String; 9]> = std::iter::once(header).chain(values).collect();
-    let mut widths = [0; 9];
+    let lines: Vec<[String; 10]> = std::iter::once(header).chain(values).collect();
+    let mut widths = [0; 10];
     for line in &lines {
         for (width, cell) in widths.iter_mut().zip(line) {
             *width = (*width).max(cell.chars().count());
@@ -157,6 +163,24 @@ fn table(rows: &[Row], color: bool, out: &mut impl Write) -> Result<(), Failure>
             true => writeln!(out, "\x1b[33m{}\x1b[0m", text.trim_end())?,
             false => writeln!(out, "{}", text.trim_end())?,
         }
+    }
+    Ok(())
+}
+
+fn fact_table(mut rows: Vec<[String; 7]>, out: &mut impl Write) -> Result<(), Failure> {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    rows.insert(0, kit_operator::FACT_COLUMNS.map(str::to_owned));
+    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+    let widths: [usize; 7] = std::array::from_fn(width);
+    writeln!(out)?;
+    for row in &rows {
+        let cells = row.iter().zip(widths);
+        let text = cells
+            .map(|(cell, width)| format!("{cell:<width$}"))
+            .join("  ");
+        writeln!(out, "{}", printable_line(text.trim_end()))?;
     }
     Ok(())
 }

@@ -54,6 +54,8 @@ struct State<'a> {
     unreachable_causes: Vec<&'a str>,
     warnings: &'a [String],
     rows: Vec<Row>,
+    /// The table of facts, with its header. Empty if no node has reported.
+    facts: Vec<[String; 7]>,
     /// Nodes without a row.
     left_out: usize,
 }
@@ -88,7 +90,13 @@ impl<'a> State<'a> {
             rows.sort_by_key(|row| row.ready);
             rows.truncate(MAX_ROWS);
         }
+        let mut facts = report.fact_rows();
+        facts.truncate(MAX_ROWS);
+        if !facts.is_empty() {
+            facts.insert(0, kit_operator::FACT_COLUMNS.map(str::to_owned));
+        }
         Self {
+            facts,
             age: begun.elapsed(),
             via: report.via.as_ref().map(kit_model::Address::as_str),
             health: report.health,

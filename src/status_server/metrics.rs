@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
+use kit_model::{DiskFacts, MachineFacts};
 use kit_operator::{ControllerStatus, Health, Report};
 
 use super::status_cache::ClusterStatus;
@@ -17,6 +18,9 @@ const MAX_GROUPS: usize = 50;
 
 /// Services with a series of their own.
 const MAX_SERVICES: usize = 50;
+
+/// Nodes with series of their own: those with the fullest disks.
+const MAX_NODES: usize = 500;
 
 /// Label of the groups beyond [`MAX_GROUPS`]. No group can have this name.
 const OTHER: &str = "-other-";
@@ -88,6 +92,7 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
     nodes_of(report, out);
     conditions_of(report, out);
     services_of(report, out);
+    facts_of(report, out);
     out.gauge(
         "kit_failed_replacements",
         "Failed replacements in a row, summed over all members.",
@@ -120,6 +125,11 @@ fn health_of(report: &Report, out: &mut Exposition) {
             "kit_cluster_paused",
             "1 if a person paused the cluster.",
             report.paused.is_some(),
+        ),
+        (
+            "kit_notify_failing",
+            "1 if the last run of the script `notify` failed.",
+            report.notify_failure.is_some(),
         ),
         (
             "kit_cluster_controller_down",
@@ -203,6 +213,68 @@ fn services_of(report: &Report, out: &mut Exposition) {
             );
         }
     }
+}
+
+fn facts_of(report: &Report, out: &mut Exposition) {
+    let in_swarm = || report.members.iter().filter(|it| it.is_in_swarm());
+    out.gauge(
+        "kit_nodes_without_facts",
+        "Nodes of the Swarm that have not reported their facts recently.",
+        in_swarm().filter(|member| member.facts.is_none()).count(),
+    );
+    let mut nodes: Vec<(&str, &MachineFacts)> = in_swarm()
+        .filter_map(|member| Some((member.address.as_str(), member.facts.as_ref()?)))
+        .collect();
+    nodes.sort_by_key(|(_, facts)| std::cmp::Reverse(facts.fullest_disk().map(DiskFacts::percent)));
+    nodes.truncate(MAX_NODES);
+    out.family("kit_node_info", GAUGE, "Versions on a node; always 1.");
+    for (member, facts) in &nodes {
+        let labels = [
+            ("member", *member),
+            ("kernel", &facts.kernel),
+            ("docker", facts.docker.as_deref().unwrap_or_default()),
+            ("kitc", &facts.kitc),
+        ];
+        out.sample(&labels, 1);
+    }
+    let help = "1 if updated packages require a reboot.";
+    out.family("kit_node_reboot_required", GAUGE, help);
+    for (member, facts) in &nodes {
+        out.sample(&[("member", member)], u8::from(facts.reboot_required));
+    }
+    let help = "MTU of the interface through which a node reaches the managers.";
+    out.family("kit_node_mtu_bytes", GAUGE, help);
+    for (member, facts) in &nodes {
+        if let Some(mtu) = facts.mtu {
+            out.sample(&[("member", member)], mtu);
+        }
+    }
+    let mut of_disks = |name, help, value: fn(&DiskFacts) -> u64| {
+        out.family(name, GAUGE, help);
+        for (member, facts) in &nodes {
+            for disk in &facts.disks {
+                out.sample(&[("member", member), ("path", &disk.path)], value(disk));
+            }
+        }
+    };
+    of_disks("kit_node_disk_size_bytes", "Size of Docker's disk.", |it| {
+        it.bytes.total
+    });
+    of_disks(
+        "kit_node_disk_free_bytes",
+        "Free space of Docker's disk.",
+        |it| it.bytes.free,
+    );
+    of_disks(
+        "kit_node_disk_inodes",
+        "Inodes of Docker's disk; 0 without a limit.",
+        |it| it.inodes.total,
+    );
+    of_disks(
+        "kit_node_disk_inodes_free",
+        "Free inodes of Docker's disk.",
+        |it| it.inodes.free,
+    );
 }
 
 const GAUGE: &str = "gauge";

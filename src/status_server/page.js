@@ -56,7 +56,7 @@ function causes({ state, controller_error }) {
 }
 
 function nodes(state) {
-  const all = ["name", "role", "status", "ip", "public_ip", "type", "machine", "volume", "age"];
+  const all = ["name", "role", "status", "ip", "public_ip", "type", "machine", "volume", "disk", "age"];
   const names = all.filter((name) => state.rows.some((row) => row[name] !== "-"));
   const table = make("table"), head = make("thead"), body = make("tbody"), titles = make("tr");
   for (const name of names) titles.append(make("th", "", name.replace("_", " ").toUpperCase()));
@@ -76,6 +76,22 @@ function nodes(state) {
   table.append(head, body);
   fill("nodes", state.rows.length ? [table] : [make("p", "soft", "This cluster has no nodes.")]);
   at("left-out").textContent = state.left_out ? `and ${state.left_out} more` : "";
+}
+
+// The facts that machines report. The first row is the header.
+function machines({ facts: [titles, ...rows] }) {
+  at("machines-section").hidden = !titles;
+  if (!titles) return;
+  const table = make("table"), head = table.createTHead().insertRow(), body = table.createTBody();
+  head.append(...titles.map((title) => make("th", "", title)));
+  for (const [name, ...cells] of rows) {
+    const row = body.insertRow();
+    row.append(make("th", "name", name));
+    cells.forEach((text, index) => {
+      row.appendChild(make("td", "", text)).dataset.label = titles[index + 1];
+    });
+  }
+  fill("machines", [table]);
 }
 
 function timeline(events) {
@@ -139,6 +155,7 @@ function show(answer) {
     fill("facts", [state.quorum, state.controller, state.revision].filter(Boolean).map((text) => make("li", "", text)));
     causes(answer);
     nodes(state);
+    machines(state);
   }
   timeline(answer.events);
 }

@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::live::Live;
 use super::metrics;
 use super::page::Page;
+use super::server::Scope;
 use super::status_cache::{ClusterStatus, StatusCache};
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -80,13 +81,17 @@ impl ServerState {
 }
 
 /// The routes. `get` answers HEAD, too, and refuses all other methods.
-pub(super) fn routes(state: Arc<ServerState>) -> Router {
-    Router::new()
+pub(super) fn routes(scope: Scope, state: Arc<ServerState>) -> Router {
+    let metrics = Router::new()
+        .route("/metrics", get(metrics_text))
+        .route("/healthz", get(healthz));
+    if scope == Scope::Metrics {
+        return metrics.with_state(state);
+    }
+    metrics
         .route("/", get(page))
         .route("/live.json", get(live_data))
         .route("/status.json", get(cluster_status))
-        .route("/metrics", get(metrics_text))
-        .route("/healthz", get(healthz))
         .fallback(not_found)
         .with_state(state)
 }

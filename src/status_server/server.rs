@@ -54,6 +54,14 @@ const AFTER_FAILURE: Duration = Duration::from_millis(500);
 /// Number of threads. An observation reads files, which blocks one of them.
 const THREADS: usize = 2;
 
+/// Paths that a server answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    All,
+    /// Only `/metrics` and `/healthz`. Prometheus may use any name of the machine.
+    Metrics,
+}
+
 /// Running server. It stops when dropped.
 #[derive(Debug)]
 pub(crate) struct Server {
@@ -64,7 +72,7 @@ impl Server {
     /// Starts the server. `spec` describes the cluster while nothing is committed; `members` are
     /// the managers whose controllers this process runs.
     pub(super) fn start(
-        listener: Listener,
+        (listener, scope): (Listener, Scope),
         operator: Operator,
         spec: Arc<Spec>,
         members: Vec<Address>,
@@ -77,7 +85,7 @@ impl Server {
             .build();
         let started = runtime.and_then(|runtime| {
             std::thread::Builder::new().name("status-server".to_owned()).spawn(move || {
-                if let Err(error) = runtime.block_on(serve(listener, operator, spec, members, stopped)) {
+                if let Err(error) = runtime.block_on(serve((listener, scope), operator, spec, members, stopped)) {
                     super::print_notice(&format!(
                         "warning: the HTTP server stopped: {error}. The controller continues to run"
                     ));
@@ -91,7 +99,7 @@ impl Server {
 }
 
 async fn serve(
-    listener: Listener,
+    (listener, scope): (Listener, Scope),
     operator: Operator,
     spec: Arc<Spec>,
     members: Vec<Address>,
@@ -99,12 +107,15 @@ async fn serve(
 ) -> io::Result<()> {
     let socket = TcpListener::from_std(listener.socket)?;
     let cache = StatusCache::start(operator.clone(), spec);
-    let routes = routes(Arc::new(ServerState {
-        operator,
-        members,
-        cache,
-        page: Page::new(),
-    }));
+    let routes = routes(
+        scope,
+        Arc::new(ServerState {
+            operator,
+            members,
+            cache,
+            page: Page::new(),
+        }),
+    );
     let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let accepted = async {
@@ -121,7 +132,7 @@ async fn serve(
         };
         match accepted? {
             (Ok((stream, _)), permit) => {
-                tokio::spawn(answer(stream, routes.clone(), permit));
+                tokio::spawn(answer(stream, routes.clone(), scope, permit));
             }
             (Err(_), _) => sleep(AFTER_FAILURE).await,
         }
@@ -129,7 +140,7 @@ async fn serve(
 }
 
 /// Answers one request per connection. Errors of the client are ignored.
-async fn answer(stream: TcpStream, routes: Router, _permit: OwnedSemaphorePermit) {
+async fn answer(stream: TcpStream, routes: Router, scope: Scope, _permit: OwnedSemaphorePermit) {
     let Ok(local) = stream.local_addr() else {
         return;
     };
@@ -138,7 +149,7 @@ async fn answer(stream: TcpStream, routes: Router, _permit: OwnedSemaphorePermit
         let routes = routes.clone();
         async move {
             let refusal = host_check::refusal(request.uri(), request.headers(), local.ip());
-            let mut answer = match refusal {
+            let mut answer = match refusal.filter(|_| scope == Scope::All) {
                 Some(why) => text(StatusCode::MISDIRECTED_REQUEST, why.to_owned()),
                 None if !matches!(*request.method(), Method::GET | Method::HEAD) => {
                     let mut answer = text(

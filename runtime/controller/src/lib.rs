@@ -22,6 +22,7 @@ mod join_service;
 #[cfg(test)]
 #[path = "../tests/support/memory_store.rs"]
 mod memory_store;
+mod monitor;
 mod request_log;
 mod revision;
 mod revision_cache;
@@ -32,6 +33,7 @@ mod this_machine;
 pub use controller::{Context, Controller, ControllerExit, IfRunning};
 pub use hook::Hooks;
 pub use join_service::JoinService;
+pub use monitor::{Monitor, PublishedMonitor};
 pub use request_log::{describe_failure, logged};
 pub use revision::{RevisionError, spec_of};
 pub use revision_cache::{RevisionCache, envelope, open_envelope};

@@ -88,7 +88,17 @@ impl StateDirectory {
     /// # Errors
     /// If it cannot be written.
     pub fn show<T: Serialize>(&self, name: &str, content: &T) -> io::Result<()> {
-        atomic_file::replace_unsynced(&self.path.join(name), &serde_json::to_vec(content)?)
+        let (path, bytes) = (self.path.join(name), serde_json::to_vec(content)?);
+        match atomic_file::replace_unsynced(&path, &bytes) {
+            // The blocks of the old file are still available. With an old status, `kitc status`
+            // would say that the controller does not respond.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                let mut file = std::fs::File::options().write(true).open(&path)?;
+                io::Write::write_all(&mut file, &bytes)?;
+                file.set_len(bytes.len() as u64)
+            }
+            result => result,
+        }
     }
 
     /// Reads a file that [`StateDirectory::show`] wrote. Creates nothing.

@@ -36,6 +36,8 @@ pub(crate) enum CertificateError {
     NotKey { path: PathBuf, source: pem::Error },
     #[error(transparent)]
     Tls(#[from] rustls::Error),
+    #[error("cannot use the Swarm's CA: {0}")]
+    Ca(#[from] rustls::server::VerifierBuilderError),
 }
 
 /// Present and earlier CA certificates of the Swarm since this process started, the newest at the

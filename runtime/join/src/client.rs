@@ -22,11 +22,14 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
 /// Timeout for the answer. The manager lists machines and nodes, and writes the cluster state. It
 /// has a shorter timeout of its own.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
+pub(crate) const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Reason why there is no answer.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum JoinRequestError {
+    /// The certificate of this node cannot be used.
+    #[error("cannot read the certificate of this node: {0}")]
+    NoCertificate(String),
     /// The connection failed.
     #[error("cannot connect: {0}")]
     Unreachable(String),
@@ -46,21 +49,31 @@ pub async fn ask(
     pin: &SwarmPin,
     request: &Request,
 ) -> Result<Answer, JoinRequestError> {
-    let timed_out = |limit: Duration| format!("timeout after {} s", limit.as_secs());
-    let stream = timeout(CONNECT_WITHIN, connect(manager, from))
-        .await
-        .map_err(|_| JoinRequestError::Unreachable(timed_out(CONNECT_WITHIN)))?
-        .map_err(|error| JoinRequestError::Unreachable(error.to_string()))?;
+    let stream = connect(manager, from).await?;
     timeout(ANSWERED_WITHIN, exchange(stream, pin, request))
         .await
         .map_err(|_| broken(timed_out(ANSWERED_WITHIN)))?
 }
 
-fn broken(why: impl ToString) -> JoinRequestError {
+pub(crate) fn broken(why: impl ToString) -> JoinRequestError {
     JoinRequestError::Broken(why.to_string())
 }
 
-async fn connect(manager: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStream> {
+fn timed_out(limit: Duration) -> String {
+    format!("timeout after {} s", limit.as_secs())
+}
+
+pub(crate) async fn connect(
+    manager: SocketAddr,
+    from: Option<IpAddr>,
+) -> Result<TcpStream, JoinRequestError> {
+    timeout(CONNECT_WITHIN, open_socket(manager, from))
+        .await
+        .map_err(|_| JoinRequestError::Unreachable(timed_out(CONNECT_WITHIN)))?
+        .map_err(|error| JoinRequestError::Unreachable(error.to_string()))
+}
+
+async fn open_socket(manager: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStream> {
     let socket = if manager.is_ipv4() {
         TcpSocket::new_v4()
     } else {
@@ -80,8 +93,17 @@ async fn exchange(
     let config = tls::client(PinnedManager { pin: pin.clone() })
         .map_err(broken)?
         .with_no_client_auth();
+    let mut stream = handshake(stream, config).await?;
+    write_request(&mut stream, request).await.map_err(broken)?;
+    read_answer(&mut stream).await.map_err(broken)
+}
+
+pub(crate) async fn handshake(
+    stream: TcpStream,
+    config: rustls::ClientConfig,
+) -> Result<tokio_rustls::client::TlsStream<TcpStream>, JoinRequestError> {
     let name = ServerName::try_from(MANAGER).map_err(broken)?;
-    let mut stream = TlsConnector::from(Arc::new(config))
+    TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await
         .map_err(|error| {
@@ -94,7 +116,5 @@ async fn exchange(
                 }
                 _ => broken(error),
             }
-        })?;
-    write_request(&mut stream, request).await.map_err(broken)?;
-    read_answer(&mut stream).await.map_err(broken)
+        })
 }

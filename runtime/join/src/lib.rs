@@ -5,6 +5,8 @@
 //! that CA, it is a manager, and it belongs to that Swarm. The [`JoinHandler`] decides about
 //! requests. This module stores nothing.
 //!
+//! A node that has joined uses [`ask_as_node`], with its own certificate instead of a ticket.
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() {
@@ -22,6 +24,7 @@
 
 mod certificate;
 mod client;
+mod node;
 mod pin;
 mod program;
 mod server;
@@ -29,6 +32,7 @@ mod wire;
 
 pub use client::{JoinRequestError, ask};
 pub use kit_system::machine::JOIN_PORT as PORT;
+pub use node::{NodeAnswer, NodeIdentity, NodeRequest, ask_as_node};
 pub use server::{JoinHandler, Rejected, serve};
 pub use wire::{Answer, JoinGrant, Request};
 

@@ -16,12 +16,13 @@ use thiserror::Error;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use super::certificate::{CertificateError, KnownCas, NodeCertificate};
+use super::node::{NodeAnswer, NodeIdentity, NodeRequest, client_verifier};
 use super::program;
-use super::wire::{Answer, ReadError, Request, read_request, write_answer};
+use super::wire::{Answer, ReadError, Request, read, read_request, write_answer, write_json};
 
 /// Maximum number of open connections, with those that wait for a place: half of the usual limit of
 /// file descriptors.
@@ -61,6 +62,16 @@ const AFTER_FAILURE: Duration = Duration::from_millis(500);
 pub trait JoinHandler: Send + Sync {
     /// Answers a request from the IP address `from`.
     async fn answer(&self, request: Request, from: IpAddr) -> Answer;
+
+    /// Answers a request of a node of this Swarm, which has proved its identity.
+    fn answer_node(
+        &self,
+        _request: NodeRequest,
+        _sender: NodeIdentity,
+        _from: IpAddr,
+    ) -> NodeAnswer {
+        NodeAnswer::Refused
+    }
 
     /// Reports a connection without a valid request.
     fn rejected(&self, from: IpAddr, why: Rejected);
@@ -188,22 +199,29 @@ async fn answer(
     handler: &dyn JoinHandler,
 ) -> Result<(), Rejected> {
     // Read for each connection, because Docker renews it.
-    let acceptor =
+    let (acceptor, own) =
         acceptor(certificates, cas).map_err(|error| Rejected::NoCertificate(error.to_string()))?;
-    let received = timeout(REQUEST_WITHIN, async {
-        let mut stream = acceptor
-            .accept(stream)
-            .await
-            .map_err(|error| Rejected::NoTls(error.to_string()))?;
-        let request = read_request(&mut stream)
-            .await
-            .map_err(|error| match error {
-                ReadError::TooLarge => Rejected::TooLarge,
-                error => Rejected::Invalid(error.to_string()),
-            })?;
-        Ok((stream, request))
-    });
-    let (mut stream, request) = received.await.map_err(|_| Rejected::TooSlow)??;
+    let deadline = Instant::now() + REQUEST_WITHIN;
+    let mut stream = timeout_at(deadline, acceptor.accept(stream))
+        .await
+        .map_err(|_| Rejected::TooSlow)?
+        .map_err(|error| Rejected::NoTls(error.to_string()))?;
+    if let Some(chain) = stream.get_ref().1.peer_certificates() {
+        // Several Swarms may share an external CA.
+        let sender = NodeIdentity::from_chain(chain)
+            .filter(|sender| own.is_some_and(|own| own.swarm == sender.swarm))
+            .ok_or_else(|| Rejected::NoTls("not a node of this Swarm".to_owned()))?;
+        let request = read_until(deadline, read(&mut stream, sender.max_request_bytes())).await?;
+        let answer = handler.answer_node(request, sender, from);
+        // The node repeats its request anyway.
+        let _ = timeout(SENT_WITHIN, async {
+            write_json(&mut stream, &answer).await?;
+            stream.shutdown().await
+        })
+        .await;
+        return Ok(());
+    }
+    let request = read_until(deadline, read_request(&mut stream)).await?;
     let answer = timeout(ANSWER_WITHIN, handler.answer(request, from))
         .await
         .unwrap_or_else(|_| Answer::try_again("no-answer", "the manager timed out"));
@@ -216,15 +234,39 @@ async fn answer(
     Ok(())
 }
 
-fn acceptor(certificates: &Path, cas: &KnownCas) -> Result<TlsAcceptor, CertificateError> {
+async fn read_until<T>(
+    deadline: Instant,
+    request: impl Future<Output = Result<T, ReadError>>,
+) -> Result<T, Rejected> {
+    match timeout_at(deadline, request).await {
+        Ok(Ok(request)) => Ok(request),
+        Ok(Err(ReadError::TooLarge)) => Err(Rejected::TooLarge),
+        Ok(Err(error)) => Err(Rejected::Invalid(error.to_string())),
+        Err(_) => Err(Rejected::TooSlow),
+    }
+}
+
+/// Returns the TLS settings, and the identity of this node.
+fn acceptor(
+    certificates: &Path,
+    cas: &KnownCas,
+) -> Result<(TlsAcceptor, Option<NodeIdentity>), CertificateError> {
     let NodeCertificate { chain, key } = NodeCertificate::in_directory(certificates, cas)?;
+    let (own, clients) = (
+        NodeIdentity::from_chain(&chain),
+        client_verifier(certificates)?,
+    );
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
-        .and_then(|config| config.with_no_client_auth().with_single_cert(chain, key))?;
+        .and_then(|config| {
+            config
+                .with_client_cert_verifier(clients)
+                .with_single_cert(chain, key)
+        })?;
     // No session resumption.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    Ok(TlsAcceptor::from(Arc::new(config)))
+    Ok((TlsAcceptor::from(Arc::new(config)), own))
 }
 
 /// Number of open connections of each IP address.

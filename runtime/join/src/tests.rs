@@ -16,6 +16,7 @@ use super::certificates::*;
 use super::server::{MAX_DOWNLOADS, MAX_OPEN, MAX_PER_IP};
 use super::wire::MAX_REQUEST_BYTES;
 use super::{Answer, JoinGrant, JoinHandler, JoinRequestError, Rejected, Request, ask, serve};
+use super::{NodeAnswer, NodeIdentity, NodeRequest, ask_as_node};
 
 /// Address of a member with a reserved place.
 const RESERVED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 200));
@@ -25,6 +26,7 @@ const RESERVED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 200));
 struct Recorder {
     requests: Mutex<Vec<(Request, IpAddr)>>,
     rejected: Mutex<Vec<&'static str>>,
+    nodes: Mutex<Vec<NodeIdentity>>,
 }
 
 fn granted() -> Answer {
@@ -40,6 +42,11 @@ impl JoinHandler for Recorder {
     async fn answer(&self, request: Request, from: IpAddr) -> Answer {
         self.requests.lock().unwrap().push((request, from));
         granted()
+    }
+
+    fn answer_node(&self, _: NodeRequest, sender: NodeIdentity, _: IpAddr) -> NodeAnswer {
+        self.nodes.lock().unwrap().push(sender);
+        NodeAnswer::Refused
     }
 
     fn rejected(&self, _: IpAddr, why: Rejected) {
@@ -463,4 +470,54 @@ async fn refused_connection_is_unreachable() {
         ask(at, None, &pin, &request()).await,
         Err(JoinRequestError::Unreachable(_))
     ));
+}
+
+const WORKER_NODE: Node<'static> = Node {
+    id: "w1",
+    unit: "swarm-worker",
+    names: &["swarm-worker", "w1"],
+    ..MANAGER
+};
+
+fn facts_of_group(group: String) -> NodeRequest {
+    let facts = kit_model::MachineFacts::default();
+    NodeRequest::Facts { group, facts }
+}
+
+#[tokio::test]
+async fn node_is_known_by_its_certificate_and_its_request_is_limited() {
+    let ca = ca();
+    let manager = Manager::with(&ca, &MANAGER).await;
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), &WORKER_NODE, &ca, &ca.pem());
+    let send =
+        async |group| ask_as_node(manager.at, None, directory.path(), &facts_of_group(group)).await;
+    assert_eq!(send("workers".to_owned()).await, Ok(NodeAnswer::Refused));
+    send("w".repeat(MAX_REQUEST_BYTES)).await.unwrap_err();
+    assert_eq!(manager.rejected(1).await, ["too-large"]);
+    let worker = NodeIdentity {
+        node: "w1".into(),
+        is_manager: false,
+        swarm: SWARM.to_owned(),
+    };
+    assert_eq!(*manager.handler.nodes.lock().unwrap(), [worker]);
+}
+
+#[tokio::test]
+async fn node_with_a_foreign_or_expired_certificate_is_refused() {
+    let (ours, foreign) = (ca(), ca());
+    let manager = Manager::with(&ours, &MANAGER).await;
+    let expired = Node {
+        until: 2021,
+        ..WORKER_NODE
+    };
+    for (node, signer) in [(&WORKER_NODE, &foreign), (&expired, &ours)] {
+        let directory = tempfile::tempdir().unwrap();
+        write(directory.path(), node, signer, &ours.pem());
+        let request = facts_of_group("workers".to_owned());
+        let answer = ask_as_node(manager.at, None, directory.path(), &request).await;
+        answer.unwrap_err();
+    }
+    assert_eq!(manager.rejected(2).await, ["no-tls", "no-tls"]);
+    assert_eq!(*manager.handler.nodes.lock().unwrap(), []);
 }

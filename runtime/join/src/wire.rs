@@ -310,7 +310,7 @@ pub(crate) async fn write_answer(
     write(stream, &bytes).await
 }
 
-async fn read<T: DeserializeOwned>(
+pub(crate) async fn read<T: DeserializeOwned>(
     stream: &mut (impl AsyncRead + Unpin),
     max: usize,
 ) -> Result<T, ReadError> {
@@ -328,6 +328,13 @@ async fn read<T: DeserializeOwned>(
     // The error must not repeat the data, which may be a ticket.
     serde_json::from_slice(&bytes)
         .map_err(|error| ReadError::Invalid(format!("JSON error at character {}", error.column())))
+}
+
+pub(crate) async fn write_json(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: &impl Serialize,
+) -> io::Result<()> {
+    write(stream, &serde_json::to_vec(message)?).await
 }
 
 async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {

@@ -102,6 +102,7 @@ pages! {
     "KIT7093": "a drain may end a service permanently",
     "KIT7094": "an update waits for the health script",
     "KIT7095": "no capacity for additional machines",
+    "KIT7100": "the disk with Docker's data is full",
 }
 
 #[cfg(test)]

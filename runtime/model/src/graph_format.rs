@@ -1,7 +1,9 @@
 //! Fields of a graph that older versions of `kitc` do not know. Their controllers would ignore such
 //! a field without an error.
 
-use kit_graph::{Graph, Properties};
+use kit_graph::{Graph, Properties, Value};
+
+use crate::spec::UNHASHED_LINE;
 
 /// Names of the fields that the standard library got after format 5, each with the
 /// [`crate::STATE_FORMAT`] of the first version that knows it. A new field must be optional, so
@@ -15,6 +17,10 @@ pub const NEWER_FIELDS: &[(&str, u32)] = &[
     ("nodes", 9),
     ("patch", 9),
     ("reboot", 9),
+    ("notify", 9),
+    ("metrics_port", 9),
+    ("metrics_ip", 9),
+    ("prune_images_above", 9),
 ];
 
 /// Returns the field of `graph` that needs the newest format, with that format. `None` if it has
@@ -41,7 +47,15 @@ pub fn newest_field(graph: &Graph) -> Option<(&'static str, u32)> {
             .any(|record| has_field(record, name) && is_new(record, name))
     };
     let used = NEWER_FIELDS.iter().filter(|(name, _)| is_used(name));
-    used.max_by_key(|(_, format)| format).copied()
+    // Earlier versions hash these lines, and would replace the machines.
+    let has_unhashed_line = |name: &&str| {
+        let mut scripts = records.iter().filter_map(|record| record.get(*name));
+        scripts.any(|it| matches!(it, Value::Script(script) if script.text.contains(UNHASHED_LINE)))
+    };
+    let unhashed = ["run", "health"].into_iter().find(has_unhashed_line);
+    used.copied()
+        .chain(unhashed.map(|name| (name, 9)))
+        .max_by_key(|(_, format)| *format)
 }
 
 /// True if `record`, or a record in it, has the field. The keys of labels and tags are not fields.

@@ -22,6 +22,7 @@ mod constraint;
 mod docker_api;
 mod effect_error;
 mod event;
+mod facts;
 mod graph_format;
 mod guarded_call;
 mod identity;
@@ -29,6 +30,7 @@ mod inventory;
 mod last_good;
 mod maintenance;
 mod metadata;
+mod monitoring;
 mod plan;
 mod policy;
 mod service_guard;
@@ -62,6 +64,7 @@ pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
 pub use docker_api::DockerApiVersion;
 pub use effect_error::EffectError;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
+pub use facts::{DISK_WARNING_PERCENT, DiskFacts, MachineFacts, Usage};
 pub use graph_format::{NEWER_FIELDS, newest_field};
 pub use guarded_call::GuardedCall;
 pub use identity::{
@@ -80,6 +83,7 @@ pub use maintenance::{
     RebootPolicy, WindowState,
 };
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
+pub use monitoring::{MAX_OPEN_ALERTS, Monitoring, NotifierRank, NotifierState, SentAlerts};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
 pub use service_guard::{ServiceGuard, ServiceHarm, ServiceShortage};
@@ -91,7 +95,7 @@ pub use spec::{
 pub use store::{CommitResult, StateVersion, StoreError};
 pub use swarm::{
     Availability, Claim, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeRole, NodeState,
-    Reachability, SwarmView,
+    OverlayNetwork, Reachability, SwarmView,
 };
 pub use ticket::{
     CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey,

@@ -33,6 +33,8 @@ pub struct Spec {
     pub groups: BTreeMap<String, GroupSpec>,
     /// Members by address.
     pub members: BTreeMap<Address, MemberSpec>,
+    /// Settings for notifications, metrics and unused images.
+    pub monitoring: crate::Monitoring,
     /// Address pool of overlay networks. `None` in revisions of earlier versions, which used
     /// [`DOCKER_POOL`].
     pub overlay_pool: Option<IpNet>,
@@ -407,6 +409,7 @@ impl Spec {
             leader: graph.cluster.leader.clone(),
             resources,
             groups,
+            monitoring: crate::Monitoring::from_graph(graph)?,
             members,
             fingerprints: graph.fingerprints.clone(),
         })
@@ -579,12 +582,13 @@ impl Spec {
         of_groups.chain(self.members.values().map(|member| &*member.machine))
     }
 
-    /// Returns the names of the secrets that the Swarm needs: those that any `setup` reads, and the
-    /// provider's credentials.
+    /// Returns the names of the secrets that the Swarm needs: those that any `setup` or `notify`
+    /// reads, and the provider's credentials.
     #[must_use]
     pub fn secrets(&self) -> BTreeSet<&str> {
         self.machines()
             .flat_map(|machine| secrets_of_setup(&machine.properties))
+            .chain(self.monitoring.notify.iter().flat_map(|it| it.secrets()))
             .chain(credentials_of(&self.provider))
             .collect()
     }
@@ -922,13 +926,27 @@ fn with_service(
     let Some(service) = service else {
         return Ok(content);
     };
-    let scripts = ["run", "health"].map(|name| service.scripts.get(name));
+    let scripts = ["run", "health"].map(|name| service.scripts.get(name).map(hashed_lines));
     let scripts = serde_json::to_vec(&scripts)?;
     Ok(ContentHash::of(&[
         content.as_str().as_bytes(),
         service.data.as_bytes(),
         &scripts,
     ]))
+}
+
+/// End of a line in the scripts `run` and `health` that is not part of the hash. Only new machines
+/// get such a line, so the standard library can add one without replacing any.
+pub(crate) const UNHASHED_LINE: &str = " # replaces no machine\n";
+
+fn hashed_lines(script: &Script) -> Script {
+    let lines = script.text.split_inclusive('\n');
+    Script {
+        text: lines
+            .filter(|line| !line.ends_with(UNHASHED_LINE))
+            .collect(),
+        variables: script.variables.clone(),
+    }
 }
 
 /// Adds the members of `group` to `members`, and returns their addresses. `shared` is the machine
@@ -1161,6 +1179,21 @@ mod tests {
         assert_eq!(content("a", Some("new")), content("b", Some("new")));
         assert_ne!(content("a", Some("all")), content("b", Some("all")));
         assert_eq!(content("a", Some("all")), content("a", None), "the default");
+    }
+
+    #[test]
+    fn marked_line_of_a_service_replaces_no_machine() {
+        let content = |run: &str| {
+            let scripts = serde_json::json!({ "run": { "$script": { "text": run } } });
+            let service = ServiceSpec {
+                data: "/data".to_owned(),
+                scripts: serde_json::from_value(scripts).unwrap(),
+            };
+            with_service(ContentHash::of(&[]), Some(&service)).unwrap()
+        };
+        let before = content("exec etcd\n");
+        assert_eq!(content("A=1 # replaces no machine\nexec etcd\n"), before);
+        assert_ne!(content("A=1\nexec etcd\n"), before);
     }
 
     #[test]

@@ -49,6 +49,16 @@ pub struct SwarmView {
     pub workload: Workload,
 }
 
+/// Overlay network of the Swarm.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OverlayNetwork {
+    pub name: String,
+    /// True for the network of published ports.
+    pub is_ingress: bool,
+    /// Size of its largest packets between nodes. Containers get 50 bytes less, for VXLAN's header.
+    pub mtu: u32,
+}
+
 /// Node label that records the member or slot of a node. Only managers can change node labels.
 pub const MEMBER_LABEL: &str = "kit.member";
 

@@ -206,6 +206,11 @@ pub trait SwarmControl: Send + Sync {
     /// Returns the address pools of overlay networks. Empty if they are not known.
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, EffectError>;
 
+    /// Returns the overlay networks. A simulated Swarm has none.
+    async fn overlay_networks(&self) -> Result<Vec<crate::OverlayNetwork>, EffectError> {
+        Ok(Vec::new())
+    }
+
     /// Sends a request for which [`crate::Action::is_for_swarm`] is true.
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome;
 

@@ -1,5 +1,6 @@
 //! An operator's connection to one cluster: its provider, and the route to its Swarm.
 
+mod committed;
 mod credentials;
 mod direct;
 mod manager;

@@ -108,6 +108,8 @@ pub struct Row {
     pub machine: String,
     /// ID and size of its volume.
     pub volume: String,
+    /// Usage of Docker's disk: `42%`. For a group, that of the fullest one.
+    pub disk: String,
     /// Age of its machine: `3h`.
     pub age: String,
     /// True if all nodes of the row are ready.
@@ -486,6 +488,7 @@ fn summary(group: &str, members: &[&MemberReport]) -> Row {
             .unwrap_or(NONE)
             .to_owned(),
         status,
+        disk: disk_cell(members),
         ready: members
             .iter()
             .all(|member| member.state == MemberState::Ready),
@@ -505,6 +508,12 @@ fn cell(values: impl IntoIterator<Item: Display>) -> String {
     }
 }
 
+fn disk_cell(members: &[&MemberReport]) -> String {
+    let disks = members.iter().filter_map(|member| member.fullest_disk());
+    let fullest = disks.map(kit_model::DiskFacts::percent).max();
+    cell(fullest.map(|percent| format!("{percent}%")))
+}
+
 impl Row {
     fn empty() -> Self {
         let none = || NONE.to_owned();
@@ -517,6 +526,7 @@ impl Row {
             type_name: none(),
             machine: none(),
             volume: none(),
+            disk: none(),
             age: none(),
             ready: false,
         }
@@ -630,6 +640,7 @@ impl MemberReport {
             type_name: cell(newest.and_then(|machine| machine.type_name.as_ref())),
             machine: cell(self.machines.iter().map(|machine| &machine.id)),
             volume: cell(volumes),
+            disk: disk_cell(&[self]),
             age: cell(created.map(|created| short_duration(now - created))),
             ready: self.state == MemberState::Ready,
         }

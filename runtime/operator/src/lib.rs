@@ -16,6 +16,7 @@
 //! ```
 
 mod account;
+mod alerts;
 mod apply;
 mod audit_log;
 mod author;
@@ -33,6 +34,7 @@ mod drain;
 mod dry_run;
 mod evict;
 mod expired;
+mod facts;
 mod follow;
 mod health;
 mod history;
@@ -41,6 +43,8 @@ mod launches;
 mod local_controllers;
 mod logins;
 mod lost;
+mod mtu;
+mod notifier;
 mod operator;
 mod outage;
 mod outputs;
@@ -73,9 +77,11 @@ pub use destroyed::DestroyOutcome;
 pub use dry_run::{ChangedValue, DryRun, PlannedStep, Refusal};
 pub use evict::check_eviction;
 pub use expired::Recovery;
+pub use facts::FACT_COLUMNS;
 pub use health::{Health, MemberState, Row};
 pub use history::HistoryEntry;
 pub use local_controllers::ControllerSet;
+pub use mtu::MtuCheck;
 pub use operator::{Operator, Progress};
 pub use quorum::{Quorum, QuorumForecast};
 pub use reach::Reached;

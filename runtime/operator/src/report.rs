@@ -110,6 +110,12 @@ pub struct Report {
     /// Warnings that require no action.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Overlay networks, compared with the MTU of the nodes. A problem is also in `warnings`.
+    #[serde(skip)]
+    pub mtu: crate::MtuCheck,
+    /// Error of the last run of the script `notify`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notify_failure: Option<String>,
     /// Controllers that reported their state.
     #[serde(rename = "replicas")]
     pub controllers: Vec<ControllerReport>,
@@ -144,6 +150,9 @@ pub struct MemberReport {
     pub data_volume: Option<VolumeReport>,
     /// Its nodes in the Swarm. More than one is an error that Kit resolves.
     pub nodes: Vec<NodeReport>,
+    /// Facts that its node has reported recently. None if they are unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub facts: Option<kit_model::MachineFacts>,
     /// The difference to the revision: `machine i-1 is stopped`.
     pub drift: Option<String>,
     /// The open operation.
@@ -240,7 +249,12 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn report(&self, spec: Option<&Spec>) -> Result<Report, OperatorError> {
-        Ok(self.report_of(&self.view(spec).await?, spec))
+        let view = self.view(spec).await?;
+        let mut report = self.report_of(&view, spec);
+        report.add_facts(&self.read_monitor(&view).await);
+        self.check_mtu(&mut report).await;
+        report.health = report.health_of();
+        Ok(report)
     }
 
     fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
@@ -309,11 +323,12 @@ impl Operator {
                 .unwrap_or_default(),
             unmanaged: inventory.map(unmanaged_resources).unwrap_or_default(),
             warnings: spec.map(|spec| view.warnings(spec)).unwrap_or_default(),
+            mtu: crate::MtuCheck::Unknown,
+            notify_failure: None,
             controllers: controllers_of(view),
             observed_at: view.at.wall,
         };
         self.translate_messages(&mut report);
-        report.health = report.health_of();
         report
     }
 
@@ -517,7 +532,7 @@ const HOST_DOES_NOT_ANSWER: [&str; 4] = ["KIT7063", "KIT7064", "KIT7082", MEMBER
 
 /// Codes of conditions that last while their member is ready.
 const OUTSIDE_WINDOW: &str = "KIT7083";
-const MEMBER_PAUSED: &str = "KIT7084";
+pub(crate) const MEMBER_PAUSED: &str = "KIT7084";
 
 /// Conditions that belong to no member. In a converged cluster those of groups and resources are
 /// outdated, except the error of a hook.
@@ -902,6 +917,7 @@ impl<'a> ReportInput<'a> {
             volume: self.volumes.get(&address).cloned(),
             data_volume: self.volumes.get(&address.data_volume()).cloned(),
             nodes: self.nodes.get(&address).cloned().unwrap_or_default(),
+            facts: None,
             drift: drift.map(|drift| drift.why.clone()),
             operation,
             conditions,

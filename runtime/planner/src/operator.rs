@@ -755,6 +755,7 @@ mod tests {
             ],
             groups: BTreeMap::new(),
             members: BTreeMap::new(),
+            monitoring: kit_model::Monitoring::default(),
             overlay_pool: None,
             fingerprints: BTreeMap::new(),
         };

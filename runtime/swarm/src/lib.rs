@@ -16,6 +16,7 @@
 
 mod control;
 mod engine;
+mod engine_facts;
 pub mod failpoints;
 mod identity;
 mod local_engine;
@@ -23,6 +24,7 @@ mod manager;
 mod membership;
 mod names;
 mod on_disk;
+mod overlay;
 mod raft_log;
 mod service_change;
 mod store;
@@ -37,5 +39,6 @@ pub use manager::{ManagerEngine, SwarmError};
 pub use membership::SwarmMembership;
 pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};
 pub use on_disk::{NodeOnDisk, node_on_disk};
+pub use overlay::{DEFAULT_MTU, MTU_OPTION};
 pub use raft_log::committed_on_disk;
 pub use store::{MAX_REVISION_BYTES, RETAINED_REVISIONS};

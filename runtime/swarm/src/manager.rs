@@ -269,6 +269,13 @@ impl SwarmControl for ManagerEngine {
         self.engine.overlay_pools().await.map_err(EffectError::new)
     }
 
+    async fn overlay_networks(&self) -> Result<Vec<kit_model::OverlayNetwork>, EffectError> {
+        self.engine
+            .overlay_networks()
+            .await
+            .map_err(EffectError::new)
+    }
+
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
         control::send(&self.engine, call, admission).await
     }

@@ -22,8 +22,16 @@ pub const PROVIDED_VOLUME: &str = "/var/lib/kit-volume";
 /// member's next machine has it, too.
 pub const MANAGER_DIRECTORY: &str = "/var/lib/docker/kit";
 
+/// Name and path of a controller's file with the facts of all nodes. It is in memory, because it
+/// must show that the volume is full.
+pub const MONITOR: &str = "monitor.json";
+pub const MONITOR_FILE: &str = "/run/kit/monitor.json";
+
 /// Returns the path of the file `name` of the controller of `member`, on its own machine.
 pub fn controller_file_path(member: &Address, name: &str) -> String {
+    if name == MONITOR {
+        return MONITOR_FILE.to_owned();
+    }
     format!("{MANAGER_DIRECTORY}/members/{member}/{name}")
 }
 

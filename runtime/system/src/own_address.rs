@@ -27,6 +27,25 @@ pub fn of_manager(document: &BootDocument) -> Result<IpAddr, OperatorError> {
         })
 }
 
+/// Returns the MTU of the interface whose address this machine uses to reach `peer`. Sends nothing.
+#[must_use]
+pub fn mtu_toward(peer: IpAddr) -> Option<u32> {
+    let any = if peer.is_ipv4() {
+        "0.0.0.0:0"
+    } else {
+        "[::]:0"
+    };
+    let socket = std::net::UdpSocket::bind(any).ok()?;
+    socket.connect((peer, crate::machine::JOIN_PORT)).ok()?;
+    let own = socket.local_addr().ok()?.ip();
+    let interfaces = if_addrs::get_if_addrs().ok()?;
+    let interface = interfaces.iter().find(|interface| interface.ip() == own)?;
+    // A second address may have a label, such as `eth0:1`.
+    let name = interface.name.split(':').next()?;
+    let mtu = std::fs::read_to_string(format!("/sys/class/net/{name}/mtu")).ok()?;
+    mtu.trim().parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -362,7 +362,8 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Reports variables of a script that only the `setup` of a machine can have.
+    /// Reports variables of a script that only the `setup` of a machine can have. The managers
+    /// read the secrets of `notify` from the Swarm.
     fn check_script_variables(&mut self, field: Name, value: &Value) {
         let Data::Script(script) = &value.data else {
             return;
@@ -370,7 +371,7 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let (span, field) = (self.origin_span(value.origin), program.names.text(field));
         for (name, variable) in &script.variables {
-            let (code, problem) = if variable.has_secret(program) {
+            let (code, problem) = if variable.has_secret(program) && field != "notify" {
                 (codes::SECRET_USED, "is a secret")
             } else if variable.has_runtime_field() {
                 (codes::RUNTIME_VALUE_USED, "is known only at run time")

@@ -32,10 +32,13 @@ use crate::services::{ServiceError, Storage};
 /// have none.
 pub const HOST_RECORD: &str = "host.json";
 
-/// Shell script that installs the distribution's Docker. A new host may still run its first update.
+/// Shell script that installs the distribution's Docker, with log rotation. A new host may still run
+/// its first update.
 pub const INSTALL_DOCKER: &str = "export DEBIAN_FRONTEND=noninteractive
 command -v apt-get >/dev/null || { echo 'the host has no apt: install Docker in `setup`' >&2; exit 1; }
 apt='apt-get -qy -o DPkg::Lock::Timeout=120'
+test -e /etc/docker/daemon.json || { mkdir -p /etc/docker
+echo '{\"log-opts\": {\"max-size\": \"20m\", \"max-file\": \"5\"}}' >/etc/docker/daemon.json; }
 $apt update >/dev/null; $apt install docker.io >/dev/null";
 
 /// Timeout for Docker to read its configuration again.
@@ -259,6 +262,7 @@ impl Installation<'_> {
     /// Stops the boot and the controller for all time. Docker keeps running.
     pub async fn stop_kit(&self) -> Result<(), InstallationError> {
         services::remove(&self.paths.units, BOOT).await?;
+        services::remove(&self.paths.units, super::facts::SERVICE).await?;
         Ok(services::remove(&self.paths.units, CONTROLLER).await?)
     }
 
@@ -320,6 +324,7 @@ impl Installation<'_> {
             let _ = self.reload_labels(None).await;
         }
         self.remove_files()?;
+        atomic_file::remove(&self.paths.run.join(kit_system::machine::MONITOR))?;
         Ok(atomic_file::remove(&self.paths.state.join("kit"))?)
     }
 
@@ -329,6 +334,7 @@ impl Installation<'_> {
             setup::SCRIPT,
             setup::DONE,
             maintenance::SCRIPT,
+            super::ingress::PENDING,
             REVISION,
             secrets::OF_CLUSTER,
             secrets::IN_SWARM,

@@ -5,11 +5,14 @@ mod disk;
 mod engine_config;
 mod engine_startup;
 mod engine_storage;
+mod facts;
 mod health;
 mod host;
 mod host_keys;
+mod ingress;
 mod join;
 mod last_boot;
+mod log_rotation;
 mod maintenance;
 mod new_cluster;
 mod rebalance;
@@ -27,6 +30,7 @@ use std::time::Duration;
 
 use disk::Disk;
 use engine_config::EngineConfig;
+pub use facts::report_facts;
 pub use host::{HOST_RECORD, INSTALL_DOCKER, Installation, InstallationError};
 use host_keys::{HostKeys, HostKeysError};
 use join::{JoinAttempts, JoinOutcome};
@@ -329,6 +333,7 @@ impl Machine<'_> {
         self.force_new_cluster &= !runs || !self.has_leader().await;
         let (finding, record, entry) = self.decide_join(&mut runs).await?;
         self.claim_volume(&finding, record).await?;
+        self.plan_log_rotation();
         if let Err(error) = self.mount_data_volume().await {
             // Containers would write to the root disk.
             return Err(self.without_engine(runs, error).await);
@@ -345,7 +350,7 @@ impl Machine<'_> {
                 "boot-engine",
                 "Docker is running with the labels of this member",
             );
-        } else if let Err(error) = self.start_engine().await {
+        } else if let Err(error) = self.start_engine_with_log_rotation().await {
             // Docker reads its Swarm state at each start, and fails if that is damaged. Only a
             // person can decide to give it up.
             if let SwarmEntry::As(_) = entry {
@@ -364,11 +369,15 @@ impl Machine<'_> {
             SwarmEntry::ForceNewCluster(_) => self.force_new_cluster().await?,
             SwarmEntry::As(_) | SwarmEntry::Join | SwarmEntry::NoSwarm => {}
         }
+        self.resize_ingress().await?;
         self.share_secrets().await?;
         if self.document.manager {
             self.start_controller().await?;
         }
         let node = self.come_in(entry).await?;
+        if node.is_some() {
+            self.start_facts().await;
+        }
         self.watch_rebalance().await;
         self.report_health().await;
         Ok(Booted {
@@ -716,6 +725,7 @@ impl Machine<'_> {
             "the first revision on this machine is invalid",
         )?;
         let pool = spec.and_then(|spec| spec.overlay_pool);
+        self.plan_ingress(ip)?;
         let begun = self.engine.init_swarm(ip, pool).await;
         begun.context(codes::NOT_IN_SWARM, "cannot initialize the Swarm")?;
         let pool = pool

@@ -18,13 +18,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 pub(crate) use boot_reports::BootReports;
 use kit_graph::SecretText;
-use kit_join::{Answer, JoinHandler, PORT, Rejected, Request};
+use kit_join::{
+    Answer, JoinHandler, NodeAnswer, NodeIdentity, NodeRequest, PORT, Rejected, Request,
+};
 use kit_model::{
     Address, BootDocument, Level, NodeRole, Policy, Role, Spec, StoreError, SwarmPin, TicketKey,
 };
 use kit_swarm::{EngineError, ManagerEngine};
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
-use kit_system::machine::ENGINE_STATE;
+use kit_system::machine::{ENGINE_STATE, MONITOR_FILE};
 use kit_system::own_program::{OWN_PROGRAM, own_sha256};
 use kit_system::{OperatorError, own_address};
 use peer_events::PeerEvents;
@@ -36,6 +38,7 @@ use tokio::time::sleep;
 use worker::{JoinWorker, QueuedRequest};
 
 use crate::controller::Context;
+use crate::monitor::Monitor;
 use crate::this_machine::ThisMachine;
 
 /// Interval between attempts to listen, if the machine does not have its IP address yet.
@@ -103,6 +106,8 @@ pub struct JoinService {
     pub(crate) reporter: Arc<EventReporter>,
     /// Reports of machines that did not start Docker.
     pub(crate) findings: BootReports,
+    /// Receiver of the requests of nodes.
+    pub monitor: Arc<Monitor>,
 }
 
 impl JoinService {
@@ -121,10 +126,14 @@ impl JoinService {
     ) -> Result<Self, OperatorError> {
         let document = machine.read_boot_document()?;
         let (member, clock) = (document.address.clone(), Arc::clone(&context.clock));
+        let certificates = Path::new(ENGINE_STATE).join("swarm/certificates");
+        let monitor = Monitor::new(certificates.clone());
+        monitor.restore(MONITOR_FILE.as_ref());
         Ok(Self {
+            monitor: Arc::new(monitor),
             document,
             findings: machine.findings.clone(),
-            certificates: Path::new(ENGINE_STATE).join("swarm/certificates"),
+            certificates,
             tokens: manager,
             spec,
             policy: Policy::default(),
@@ -169,12 +178,14 @@ impl JoinService {
             refusals,
             spec: spec.clone(),
             peers: Some(Arc::clone(&peers)),
+            monitor: Arc::clone(&self.monitor),
         });
         // All end together.
         tokio::join!(
             join_worker.work(asking),
             kit_join::serve(listener, self.certificates.clone(), queue),
-            peers.copy(own, spec)
+            peers.copy(own, spec),
+            self.monitor.publish(MONITOR_FILE.as_ref())
         );
     }
 
@@ -209,6 +220,7 @@ pub(crate) struct JoinQueue {
     pub(crate) spec: watch::Receiver<Arc<Spec>>,
     /// Answers requests for events, which need no leader.
     pub(crate) peers: Option<Arc<PeerEvents>>,
+    pub(crate) monitor: Arc<Monitor>,
 }
 
 #[async_trait]
@@ -232,6 +244,13 @@ impl JoinHandler for JoinQueue {
             return busy();
         }
         answered.await.unwrap_or_else(|_| busy())
+    }
+
+    fn answer_node(&self, request: NodeRequest, sender: NodeIdentity, from: IpAddr) -> NodeAnswer {
+        let spec = Arc::clone(&self.spec.borrow());
+        let managers = spec.manager_ips();
+        self.monitor
+            .answer(request, (sender, from), (&spec.monitoring, &managers))
     }
 
     fn rejected(&self, from: IpAddr, why: Rejected) {

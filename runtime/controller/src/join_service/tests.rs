@@ -408,6 +408,7 @@ impl TestService {
             join: None,
         };
         let service = JoinService {
+            monitor: Arc::new(crate::Monitor::new(PathBuf::new())),
             document,
             certificates: directory.path().to_owned(),
             context,
@@ -425,6 +426,7 @@ impl TestService {
             listener,
             directory.path().to_owned(),
             Arc::new(JoinQueue {
+                monitor: Arc::clone(&service.monitor),
                 requests: asked,
                 refusals,
                 spec: join_worker.watch_spec(),

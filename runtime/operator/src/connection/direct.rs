@@ -119,6 +119,10 @@ impl SwarmControl for MemberMachine {
         self.manager().await?.nodes_with_tasks().await
     }
 
+    async fn overlay_networks(&self) -> Result<Vec<kit_model::OverlayNetwork>, EffectError> {
+        self.manager().await?.overlay_networks().await
+    }
+
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, EffectError> {
         self.manager().await?.overlay_pools().await
     }

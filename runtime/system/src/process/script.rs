@@ -2,11 +2,11 @@
 
 use std::process::{ExitStatus, Stdio};
 
-use kit_graph::{Script, Secrets};
+use kit_graph::{Script, SecretText, Secrets};
 use rustix::process::{Pid, Signal, kill_process_group};
 use thiserror::Error;
-use tokio::io::AsyncReadExt as _;
-use tokio::process::Command;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, Command};
 
 use super::{ErrorOutput, LastLine};
 
@@ -16,6 +16,16 @@ const MAX_BYTES: usize = 64 << 10;
 /// Processes of a command. They are killed when it ends or is cancelled, so that none outlives its
 /// run.
 struct ProcessGroup(Option<Pid>);
+
+impl ProcessGroup {
+    fn of(child: &Child) -> Self {
+        Self(
+            child
+                .id()
+                .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)),
+        )
+    }
+}
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
@@ -64,35 +74,17 @@ pub async fn run_script(
     variables: &[(&str, String)],
     output_use: Output,
 ) -> Result<String, ScriptError> {
-    let invalid = |error| ScriptError::Invalid(name, error);
     let io_error = |error| ScriptError::Io(name, error);
-    let (shell, first_line) = kit_graph::shell_of(&script.text).map_err(invalid)?;
-    let options = script.text[..first_line]
-        .split_whitespace()
-        .filter(|word| word.starts_with('-'));
-    let rendered = script.render("", &Secrets::default()).map_err(invalid)?;
-    let mut command = Command::new(shell.program());
-    command
-        .args(options)
-        .arg("-c")
-        .arg(rendered.script)
-        .current_dir("/")
-        .process_group(0);
-    command
-        .envs(variables.iter().map(|(name, value)| (name, value)))
-        .stdin(Stdio::null())
-        .stderr(Stdio::piped());
+    let (mut command, _) = command_of(script, variables, &Secrets::default())
+        .map_err(|error| ScriptError::Invalid(name, error))?;
+    command.stdin(Stdio::null()).stderr(Stdio::piped());
     command.stdout(if output_use == Output::Value {
         Stdio::piped()
     } else {
         Stdio::null()
     });
     let mut child = command.spawn().map_err(io_error)?;
-    let _group = ProcessGroup(
-        child
-            .id()
-            .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)),
-    );
+    let _group = ProcessGroup::of(&child);
     let errors = child.stderr.take().map(ErrorOutput::tail_only);
     let mut output = Vec::new();
     if let Some(stdout) = child.stdout.take() {
@@ -117,5 +109,97 @@ pub async fn run_script(
             Err(ScriptError::NoOutput(name, LastLine::read(errors).await))
         }
         _ => Ok(output.into_owned()),
+    }
+}
+
+/// Runs a script that may read secrets, and ignores its output. The shell reads the secrets from a
+/// pipe, so they are in no file, argument or environment. Its error output may have them: it goes
+/// to the log of this process, and is not part of the error.
+///
+/// # Errors
+/// As [`run_script`].
+pub async fn run_script_with_secrets(
+    script: &Script,
+    name: &'static str,
+    variables: &[(&str, String)],
+    secrets: &Secrets,
+) -> Result<(), ScriptError> {
+    let (mut command, assignments) =
+        command_of(script, variables, secrets).map_err(|it| ScriptError::Invalid(name, it))?;
+    let Some(assignments) = assignments else {
+        let output = run_script(script, name, variables, Output::Ignored).await;
+        return output.map(drop);
+    };
+    let io_error = |error| ScriptError::Io(name, error);
+    command.stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut child = command.spawn().map_err(io_error)?;
+    let _group = ProcessGroup::of(&child);
+    if let Some(mut input) = child.stdin.take() {
+        let bytes = assignments.expose().as_bytes();
+        input.write_all(bytes).await.map_err(io_error)?;
+    }
+    match child.wait().await.map_err(io_error)? {
+        status if status.success() => Ok(()),
+        status => Err(ScriptError::Failed(
+            name,
+            status,
+            LastLine::read(None).await,
+        )),
+    }
+}
+
+/// Returns the command of a script, and the assignments of secrets that it reads from its standard
+/// input.
+fn command_of(
+    script: &Script,
+    variables: &[(&str, String)],
+    secrets: &Secrets,
+) -> Result<(Command, Option<SecretText>), kit_graph::ScriptError> {
+    let (shell, first_line) = kit_graph::shell_of(&script.text)?;
+    let options = script.text[..first_line]
+        .split_whitespace()
+        .filter(|word| word.starts_with('-'));
+    let rendered = script.render("/dev/stdin", secrets)?;
+    let mut command = Command::new(shell.program());
+    command
+        .args(options)
+        .arg("-c")
+        .arg(rendered.script)
+        .current_dir("/")
+        .process_group(0)
+        .envs(variables.iter().map(|(name, value)| (name, value)));
+    Ok((command, rendered.secrets))
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_graph::Value;
+
+    use super::*;
+
+    async fn run_with_token(text: &str) -> Result<(), ScriptError> {
+        let script = Script {
+            text: text.to_owned(),
+            variables: [("TOKEN".to_owned(), Value::Secret("token".to_owned()))]
+                .into_iter()
+                .collect(),
+        };
+        let secrets = [("token".to_owned(), SecretText::new("s3'cret".to_owned()))];
+        run_script_with_secrets(&script, "it", &[], &Secrets::from_iter(secrets)).await
+    }
+
+    #[tokio::test]
+    async fn secret_reaches_the_shell_and_not_its_arguments_or_environment() {
+        let check = r#"[ ${#TOKEN} = 7 ] && ! grep -qF "$TOKEN" /proc/$$/cmdline && ! env | grep -q TOKEN=s3"#;
+        for first_line in ["", "#!/bin/bash -eu\n"] {
+            let result = run_with_token(&format!("{first_line}{check}")).await;
+            result.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn error_does_not_quote_a_script_with_secrets() {
+        let error = run_with_token("echo $TOKEN >&2; exit 3").await.unwrap_err();
+        assert_eq!(error.to_string(), "it failed (exit status: 3)");
     }
 }

@@ -257,6 +257,7 @@ pub fn spec(world: &World) -> Spec {
         revision: "sha256:1".into(),
         provider: (*instance("aws.Provider", &[("region", "us-east-1".into())])).clone(),
         leader: None,
+        monitoring: kit_model::Monitoring::default(),
         overlay_pool: None,
         resources: resources.collect(),
         groups: members

@@ -1,0 +1,248 @@
+//! Reports of a node's facts to all managers, and the removal of unused images.
+
+use std::fs;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
+use kit_model::{DiskFacts, MachineFacts, Usage};
+use kit_swarm::Engine;
+use kit_system::event_log::EventSink;
+use kit_system::{OperatorError, own_address, own_program};
+use tokio::process::Command;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{BootPaths, Machine, Steps, document_of};
+use crate::services::Service;
+
+/// Name of the service with `kitc boot --facts`.
+pub(super) const SERVICE: &str = "kit-facts";
+
+/// Interval of reports.
+const REPORT_EVERY: Duration = Duration::from_secs(20);
+
+/// Interval of the first reports, until all managers have one: their controllers may still start.
+const FIRST_REPORTS_EVERY: Duration = Duration::from_secs(3);
+const FIRST_REPORTS_FOR: Duration = Duration::from_secs(30);
+
+/// Timeout of the report to one manager.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Minimum time between two removals of images. A disk may stay full for other reasons.
+const PRUNE_EVERY: Duration = Duration::from_mins(10);
+
+/// Interval and timeout of `needs-restarting`, which loads the database of packages.
+const PACKAGES_EVERY: Duration = Duration::from_mins(30);
+const PACKAGES_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// File with which packages of Debian and Ubuntu ask for a reboot.
+const REBOOT_REQUIRED: &str = "/run/reboot-required";
+
+/// Directory of containerd. New installations of Docker 29 have their images there.
+const CONTAINERD_DATA: &str = "/var/lib/containerd";
+
+/// Timeout of `docker info`.
+const INFO_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Machine<'_> {
+    /// Starts the reports on a worker. On a manager, the process of the controller sends them, so
+    /// that they follow `kitc upgrade`. The machine also works without them.
+    pub(super) async fn start_facts(&mut self) {
+        if self.document.manager {
+            return;
+        }
+        let service = Service {
+            name: SERVICE,
+            description: "Kit reports the facts of this machine",
+            command: self.paths.boot_command(&["--facts"]),
+        };
+        match self.services.keep_running(&service).await {
+            Ok(started) => {
+                let what = format!("{SERVICE}.service reports the facts of this machine");
+                self.steps.ensured("boot-units", what, started);
+            }
+            Err(why) => {
+                let what = format!("cannot start {SERVICE}.service: {why}");
+                self.steps.warn("boot-units", what);
+            }
+        }
+    }
+}
+
+/// Reports the facts of this machine to all managers, until its `kitc` is replaced.
+///
+/// # Errors
+/// If this machine has no boot document.
+pub async fn report_facts(
+    paths: BootPaths,
+    events: Arc<dyn EventSink>,
+) -> Result<(), OperatorError> {
+    let document = document_of(&paths)?;
+    let mut steps = Steps::new(&document.address, &*events);
+    let engine = Engine::at(&paths.socket);
+    let mut managers = document.manager_ips.clone();
+    let mut directories = vec![paths.state.clone()];
+    let (mut packages_checked, mut pruned) = (None, None);
+    let (mut needs_restart, mut was_heard) = (false, true);
+    let begun = Instant::now();
+    while !own_program::is_replaced() {
+        // The last answers stay while Docker is down, which a full disk may cause.
+        if let Ok(storage) = engine.storage(INFO_TIMEOUT).await {
+            directories = vec![storage.root];
+            directories.extend(storage.has_containerd_store.then(|| CONTAINERD_DATA.into()));
+        }
+        if let Ok(known) = engine.known_managers().await
+            && !known.is_empty()
+        {
+            managers = known;
+        }
+        if is_due(&mut packages_checked, PACKAGES_EVERY) {
+            needs_restart = rpm_needs_restart().await;
+        }
+        let facts = MachineFacts {
+            disks: disks(&directories),
+            kernel: rustix::system::uname().release().to_string_lossy().into(),
+            docker: engine.version().await.ok().flatten(),
+            kitc: env!("CARGO_PKG_VERSION").to_owned(),
+            mtu: managers.iter().find_map(|ip| own_address::mtu_toward(*ip)),
+            reboot_required: needs_restart || Path::new(REBOOT_REQUIRED).exists(),
+        };
+        let used = facts.disks.iter().map(DiskFacts::percent).max();
+        let group = document.address.group().to_owned();
+        let limits = send(&paths, &managers, NodeRequest::Facts { group, facts }).await;
+        if must_prune(used, &limits) && is_due(&mut pruned, PRUNE_EVERY) {
+            match engine.prune_images().await {
+                Ok(0) => {}
+                Ok(bytes) => {
+                    let what = format!("removed unused images: {} MiB", bytes.div_ceil(1 << 20));
+                    steps.did("prune-images", what);
+                }
+                Err(why) => steps.warn("prune-images", format!("cannot remove images: {why}")),
+            }
+        }
+        if begun.elapsed() < FIRST_REPORTS_FOR && limits.len() < managers.len() {
+            sleep(FIRST_REPORTS_EVERY).await;
+            continue;
+        }
+        if was_heard && limits.is_empty() {
+            let managers = managers.iter().join(", ");
+            let what = format!("no manager accepts the facts at port {PORT}: {managers}");
+            steps.warn("facts", what);
+        }
+        was_heard = !limits.is_empty();
+        sleep(REPORT_EVERY).await;
+    }
+    Ok(())
+}
+
+/// Returns true at most once in each `interval`.
+fn is_due(last: &mut Option<Instant>, interval: Duration) -> bool {
+    let is_due = last.is_none_or(|last| last.elapsed() >= interval);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
+}
+
+/// True if the disk is above the limit of each manager that answered. One of them may still have
+/// an earlier revision.
+fn must_prune(used: Option<u32>, limits: &[Option<u32>]) -> bool {
+    let is_exceeded = |limit: &Option<u32>| limit.is_some() && used > *limit;
+    !limits.is_empty() && limits.iter().all(is_exceeded)
+}
+
+/// Sends a report to all managers at once. Returns `prune_images_above` of each that stored it.
+async fn send(paths: &BootPaths, managers: &[IpAddr], request: NodeRequest) -> Vec<Option<u32>> {
+    let reports = managers.iter().map(|ip| {
+        let (manager, request) = (SocketAddr::new(*ip, PORT), request.clone());
+        let certificates = paths.state.join("swarm/certificates");
+        timeout(REPORT_TIMEOUT, async move {
+            ask_as_node(manager, None, &certificates, &request).await
+        })
+    });
+    let answers = JoinSet::from_iter(reports).join_all().await;
+    let limit = |answer| match answer {
+        Ok(Ok(NodeAnswer::Facts { prune_images_above })) => Some(prune_images_above),
+        _ => None,
+    };
+    answers.into_iter().filter_map(limit).collect()
+}
+
+/// Returns the usage of the file systems of these directories, each once.
+fn disks(directories: &[PathBuf]) -> Vec<DiskFacts> {
+    let existing = directories
+        .iter()
+        .filter_map(|path| Some((fs::metadata(path).ok()?.dev(), path)));
+    existing
+        .unique_by(|(device, _)| *device)
+        .filter_map(|(_, path)| disk(path))
+        .collect()
+}
+
+fn disk(path: &Path) -> Option<DiskFacts> {
+    let stat = rustix::fs::statvfs(path).ok()?;
+    let used = stat.f_blocks.saturating_sub(stat.f_bfree);
+    Some(DiskFacts {
+        path: path.display().to_string(),
+        bytes: Usage {
+            total: (used + stat.f_bavail).saturating_mul(stat.f_frsize),
+            free: stat.f_bavail.saturating_mul(stat.f_frsize),
+        },
+        inodes: Usage {
+            total: stat.f_files,
+            free: stat.f_favail,
+        },
+    })
+}
+
+/// True if `needs-restarting` of dnf or yum asks for a reboot. It also exits with 1 after an error,
+/// so its text decides.
+async fn rpm_needs_restart() -> bool {
+    let mut command = Command::new("needs-restarting");
+    command.arg("-r").env("LC_ALL", "C");
+    command.stdin(Stdio::null()).kill_on_drop(true);
+    let Ok(Ok(output)) = timeout(PACKAGES_TIMEOUT, command.output()).await else {
+        return false;
+    };
+    String::from_utf8_lossy(&output.stdout).contains("Reboot is required")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_are_removed_only_above_the_limit_of_all_managers() {
+        assert!(must_prune(Some(71), &[Some(70), Some(70)]));
+        assert!(!must_prune(Some(70), &[Some(70)]));
+        assert!(!must_prune(Some(99), &[Some(70), None]));
+        assert!(!must_prune(Some(99), &[]));
+        assert!(!must_prune(None, &[Some(0)]));
+    }
+
+    #[test]
+    fn file_system_is_reported_once_with_the_size_that_df_shows() {
+        let directory = tempfile::tempdir().unwrap();
+        let (docker, containerd) = (directory.path(), directory.path().join("containerd"));
+        fs::create_dir(&containerd).unwrap();
+        let found = disks(&[docker.join("missing"), docker.to_owned(), containerd]);
+        assert_eq!(found.len(), 1);
+        assert_eq!(Path::new(&found[0].path), docker);
+
+        let mut df = std::process::Command::new("df");
+        let output = df.arg("-P").arg(docker).output().unwrap().stdout;
+        let output = String::from_utf8(output).unwrap();
+        let mut words = output.split_whitespace();
+        let percent: u32 = words
+            .find_map(|word| word.strip_suffix('%')?.parse().ok())
+            .unwrap();
+        // Other tests write at the same time.
+        assert!(found[0].bytes.percent().abs_diff(percent) <= 1, "{output}");
+    }
+}

@@ -1,0 +1,58 @@
+//! Size of the `ingress` network of a new Swarm. With Docker's default, large packets do not fit a
+//! network with a smaller MTU, such as a VPN.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use kit_swarm::DEFAULT_MTU;
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, own_address};
+use tokio::time::{Instant, sleep};
+
+use super::Machine;
+
+/// File in the directory of the boot document with the MTU. It exists from before the Swarm until
+/// the network fits, so that an interrupted boot leaves no Swarm without one.
+pub(super) const PENDING: &str = "ingress.pending";
+
+/// Maximum size of this file, in bytes.
+const MAX_BYTES: usize = 16;
+
+/// Pause before each step. Docker creates and removes the network's interfaces in the background.
+const STEP_EVERY: Duration = Duration::from_secs(2);
+
+/// Timeout of all steps. The boot then fails, and is repeated.
+const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Machine<'_> {
+    /// Notes a small MTU of the interface with the address `own`, before the Swarm is initialized.
+    pub(super) fn plan_ingress(&self, own: IpAddr) -> Result<(), OperatorError> {
+        let Some(mtu) = own_address::mtu_toward(own).filter(|mtu| *mtu < DEFAULT_MTU) else {
+            return Ok(());
+        };
+        let path = self.paths.file(PENDING);
+        atomic_file::replace(&path, mtu.to_string().as_bytes()).at_path(&path)
+    }
+
+    /// Creates the network again with the noted MTU, if there is one.
+    pub(super) async fn resize_ingress(&mut self) -> Result<(), OperatorError> {
+        let path = self.paths.file(PENDING);
+        let Some(mtu) = atomic_file::read_json(&path, MAX_BYTES).at_path(&path)? else {
+            return Ok(());
+        };
+        let what = format!("cannot give the network ingress the MTU {mtu}");
+        let begun = Instant::now();
+        loop {
+            sleep(STEP_EVERY).await;
+            match self.engine.resize_ingress(mtu).await {
+                Ok(true) => break,
+                _ if begun.elapsed() < RESIZE_TIMEOUT => {}
+                Ok(false) => return Err(OperatorError::new(codes::NOT_IN_SWARM, what)),
+                Err(error) => return Err(error).context(codes::NOT_IN_SWARM, what),
+            }
+        }
+        atomic_file::remove(&path).with_code(codes::NOT_IN_SWARM)?;
+        let what = format!("the network ingress has the MTU of this machine, {mtu}");
+        self.steps.did("boot-swarm", what);
+        Ok(())
+    }
+}

@@ -1,0 +1,129 @@
+//! Requests of nodes that have joined. A node proves its identity with its own certificate of the
+//! Swarm, so it needs no join ticket, and follows a rotation of the CA.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+
+use kit_model::{CaDigest, MachineFacts, NodeId, NotifierState, SwarmPin};
+use kit_system::tls;
+use rustls::RootCertStore;
+use rustls::crypto::ring;
+use rustls::pki_types::CertificateDer;
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate};
+
+use super::certificate::{CertificateError, KnownCas, NodeCertificate};
+use super::client::{ANSWERED_WITHIN, JoinRequestError, broken, connect, handshake};
+use super::pin::{MANAGER, PinnedManager};
+use super::wire::{MAX_REQUEST_BYTES, read, write_json};
+
+/// Maximum size of a message of a manager, in bytes. It has the record of sent notifications.
+const MAX_MANAGER_BYTES: usize = 1 << 20;
+
+/// Request of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NodeRequest {
+    /// Report of its facts. `group` only selects the settings in the answer.
+    Facts { group: String, facts: MachineFacts },
+    /// State of notifications on another manager.
+    Notifier(NotifierState),
+}
+
+/// Answer of a manager to a [`NodeRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NodeAnswer {
+    /// The facts were stored. The group removes unused images above this disk usage, in percent.
+    Facts { prune_images_above: Option<u32> },
+    /// State of notifications on this manager.
+    Notifier(NotifierState),
+    /// The node may not send this request.
+    Refused,
+}
+
+/// Subject of a node's certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeIdentity {
+    pub node: NodeId,
+    /// True if it was a manager when the certificate was issued.
+    pub is_manager: bool,
+    /// ID of its Swarm.
+    pub swarm: String,
+}
+
+impl NodeIdentity {
+    /// Reads the first certificate of a chain. Does not verify it.
+    pub(crate) fn from_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(chain.first()?).ok()?;
+        let subject = certificate.subject();
+        Some(Self {
+            node: only(subject.iter_common_name())?.into(),
+            is_manager: only(subject.iter_organizational_unit())? == MANAGER,
+            swarm: only(subject.iter_organization())?.to_owned(),
+        })
+    }
+
+    /// Returns the maximum size of its requests, in bytes.
+    pub(crate) const fn max_request_bytes(&self) -> usize {
+        if self.is_manager {
+            MAX_MANAGER_BYTES
+        } else {
+            MAX_REQUEST_BYTES
+        }
+    }
+}
+
+/// Returns the value of an attribute that occurs exactly once.
+fn only<'a>(mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> Option<&'a str> {
+    let first = values.next()?.as_str().ok()?;
+    values.next().is_none().then_some(first)
+}
+
+/// Returns the verifier of clients. It accepts certificates of the Swarm's present CA, and clients
+/// without a certificate: those send a join ticket.
+pub(crate) fn client_verifier(
+    certificates: &Path,
+) -> Result<Arc<dyn ClientCertVerifier>, CertificateError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(KnownCas::default().update(certificates)?);
+    let provider = ring::default_provider().into();
+    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+    Ok(builder.allow_unauthenticated().build()?)
+}
+
+/// Sends one request to the manager at `manager`, as the node whose certificate is in
+/// `certificates`. The manager must prove that it belongs to the same Swarm.
+pub async fn ask_as_node(
+    manager: SocketAddr,
+    from: Option<IpAddr>,
+    certificates: &Path,
+    request: &NodeRequest,
+) -> Result<NodeAnswer, JoinRequestError> {
+    let unusable = |why: &dyn ToString| JoinRequestError::NoCertificate(why.to_string());
+    let cas = KnownCas::default();
+    let NodeCertificate { chain, key } =
+        NodeCertificate::in_directory(certificates, &cas).map_err(|error| unusable(&error))?;
+    let own = NodeIdentity::from_chain(&chain).ok_or_else(|| unusable(&"it names no node"))?;
+    let roots = cas.update(certificates).map_err(|error| unusable(&error))?;
+    let pin = SwarmPin {
+        swarm: own.swarm,
+        ca: roots.iter().map(|root| CaDigest::of_der(root)).collect(),
+        managers: Vec::new(),
+        ips: Vec::new(),
+    };
+    let config = tls::client(PinnedManager { pin })
+        .and_then(|config| config.with_client_auth_cert(chain, key))
+        .map_err(|error| unusable(&error))?;
+    let stream = connect(manager, from).await?;
+    let exchange = async {
+        let mut stream = handshake(stream, config).await?;
+        write_json(&mut stream, request).await.map_err(broken)?;
+        read(&mut stream, MAX_MANAGER_BYTES).await.map_err(broken)
+    };
+    timeout(ANSWERED_WITHIN, exchange).await.map_err(broken)?
+}

@@ -1,0 +1,172 @@
+//! Facts of the machines in the report of a cluster, and the warnings that follow from them.
+
+use itertools::Itertools as _;
+use kit_controller::PublishedMonitor;
+use kit_model::{Address, DISK_WARNING_PERCENT, DiskFacts, MachineFacts, NodeId, Role};
+use kit_system::machine::{MONITOR, MONITOR_FILE};
+use tokio::time::timeout;
+
+use crate::condition::{ConditionReport, list};
+use crate::report::{MemberReport, Report};
+use crate::view::ClusterView;
+use crate::{Operator, Route};
+
+/// Code of a full disk.
+pub(crate) const DISK_FULL: &str = "KIT7100";
+
+/// Number of members that a warning names.
+const MAX_MEMBERS: usize = 5;
+
+impl Operator {
+    /// Reads the facts from the manager that answered. They are empty after an error, and with a
+    /// manager of an earlier version.
+    pub(crate) async fn read_monitor(&self, view: &ClusterView) -> PublishedMonitor {
+        let bytes = match &view.via {
+            Ok(_) if self.route() == Route::OnManager => std::fs::read(MONITOR_FILE).ok(),
+            Ok(manager) => {
+                let file = self.connection.remote_file(manager, MONITOR);
+                let file = timeout(self.time_limit(), file).await;
+                file.ok().and_then(Result::ok).flatten()
+            }
+            Err(_) => None,
+        };
+        let monitor = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        monitor.unwrap_or_default()
+    }
+}
+
+impl Report {
+    /// Adds the facts of each member, a condition for each full disk, and warnings.
+    pub(crate) fn add_facts(&mut self, monitor: &PublishedMonitor) {
+        for member in &mut self.members {
+            let mut nodes = member.nodes.iter().map(|it| NodeId::from(it.id.as_str()));
+            let facts = nodes.find_map(|node| monitor.facts_of(&node, self.observed_at));
+            member.facts = facts.cloned();
+            let full = member.fullest_disk().filter(|disk| disk.is_full());
+            let condition = full.map(|disk| disk_full(&member.address, disk));
+            member.conditions.extend(condition);
+        }
+        self.warnings.extend(fact_warnings(&self.members));
+        self.notify_failure.clone_from(&monitor.notify_failure);
+        if let Some(why) = &self.notify_failure {
+            let warning = format!("notifications are not sent, and Kit tries again: {why}");
+            self.warnings.push(warning);
+        }
+    }
+}
+
+impl MemberReport {
+    /// True if its role is one of the Swarm. Other machines report no facts.
+    #[must_use]
+    pub const fn is_in_swarm(&self) -> bool {
+        matches!(self.role, Role::Manager | Role::Worker)
+    }
+
+    /// Returns the disk that needs attention first. None if its facts are unknown.
+    #[must_use]
+    pub fn fullest_disk(&self) -> Option<&DiskFacts> {
+        self.facts.as_ref().and_then(MachineFacts::fullest_disk)
+    }
+
+    /// Returns the warning about a disk that fills up, and is not full yet.
+    pub(crate) fn disk_warning(&self) -> Option<String> {
+        let disk = self.fullest_disk()?;
+        (disk.percent() >= DISK_WARNING_PERCENT && !disk.is_full()).then(|| {
+            format!(
+                "{}: the disk of {} is filling up: {}. `kitc explain {DISK_FULL}` shows remedies",
+                self.address,
+                disk.path,
+                usage(disk)
+            )
+        })
+    }
+}
+
+pub(crate) fn disk_full(address: &Address, disk: &DiskFacts) -> ConditionReport {
+    ConditionReport {
+        address: Some(address.clone()),
+        code: DISK_FULL,
+        message: format!(
+            "the disk of {} is full, so containers may not start: {}",
+            disk.path,
+            usage(disk)
+        ),
+        action_required: true,
+        command: Some(format!("kitc ssh {address} -- sudo docker system df")),
+    }
+}
+
+fn fact_warnings(members: &[MemberReport]) -> Vec<String> {
+    let percent = |member: &&MemberReport| member.fullest_disk().map(DiskFacts::percent);
+    let fullest_first = members.iter().sorted_by_key(percent).rev();
+    let mut warnings: Vec<String> = fullest_first
+        .filter_map(MemberReport::disk_warning)
+        .collect();
+    if warnings.len() > MAX_MEMBERS {
+        let more = warnings.split_off(MAX_MEMBERS).len();
+        warnings.push(format!("more disks are filling up: {more}"));
+    }
+    let rebooting = members
+        .iter()
+        .filter(|member| member.facts.as_ref().is_some_and(|it| it.reboot_required));
+    let names = Vec::from_iter(rebooting.map(|member| member.address.as_str()));
+    if !names.is_empty() {
+        let names = list(&names, MAX_MEMBERS);
+        warnings.push(format!("{names}: updated packages require a reboot"));
+    }
+    warnings
+}
+
+/// Returns the usage of what is scarcer: `85% used, 3.0GiB free`.
+fn usage(disk: &DiskFacts) -> String {
+    let (bytes, inodes) = (disk.bytes, disk.inodes);
+    if inodes.percent() > bytes.percent() {
+        format!("{}% of inodes used, {} free", inodes.percent(), inodes.free)
+    } else {
+        format!("{}% used, {} free", bytes.percent(), size(bytes.free))
+    }
+}
+
+/// Returns a size, rounded down: `3.2GiB`, `120MiB`.
+fn size(bytes: u64) -> String {
+    match bytes >> 20 {
+        mebibytes @ ..1024 => format!("{mebibytes}MiB"),
+        mebibytes => format!("{}.{}GiB", mebibytes / 1024, mebibytes % 1024 * 10 / 1024),
+    }
+}
+
+/// Names of the columns of [`Report::fact_rows`].
+pub const FACT_COLUMNS: [&str; 7] = ["NAME", "DISK", "KERNEL", "DOCKER", "KITC", "MTU", "REBOOT"];
+
+impl MemberReport {
+    fn fact_cells(&self) -> [String; 7] {
+        let facts = self.facts.as_ref();
+        let reboot = |facts: &MachineFacts| match facts.reboot_required {
+            true => "required".to_owned(),
+            false => "no".to_owned(),
+        };
+        [
+            Some(self.address.to_string()),
+            self.fullest_disk().map(usage),
+            facts.map(|facts| facts.kernel.clone()),
+            facts.and_then(|facts| facts.docker.clone()),
+            facts.map(|facts| facts.kitc.clone()),
+            facts.and_then(|facts| Some(facts.mtu?.to_string())),
+            facts.map(reboot),
+        ]
+        .map(|cell| cell.unwrap_or_else(|| "unknown".to_owned()))
+    }
+}
+
+impl Report {
+    /// Returns the table of facts, with the columns [`FACT_COLUMNS`]. It is empty if no node has
+    /// reported.
+    #[must_use]
+    pub fn fact_rows(&self) -> Vec<[String; 7]> {
+        if self.members.iter().all(|member| member.facts.is_none()) {
+            return Vec::new();
+        }
+        let nodes = self.members.iter().filter(|member| member.is_in_swarm());
+        nodes.map(MemberReport::fact_cells).collect()
+    }
+}
