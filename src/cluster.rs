@@ -303,6 +303,21 @@ impl ClusterArgs {
         self.cluster = Some(name);
     }
 
+    /// Returns the value of `--cluster`.
+    pub(crate) fn selected(&self) -> Option<&str> {
+        self.cluster.as_deref()
+    }
+
+    /// Returns the same options, without the connections that were opened with them.
+    pub(crate) fn reopened(&self) -> Self {
+        Self {
+            cluster: self.cluster.clone(),
+            state_dir: self.state_dir.clone(),
+            via: self.via.clone(),
+            ..Self::default()
+        }
+    }
+
     /// Returns the value of `--via`.
     pub(crate) fn via(&self) -> Option<&str> {
         self.via.as_deref()
@@ -567,7 +582,7 @@ impl AnyCluster {
     }
 
     /// Returns the file with its inputs. None if no file was given.
-    fn input(&self) -> Option<Input> {
+    pub(crate) fn input(&self) -> Option<Input> {
         Some(Input::new(self.file.clone()?, self.input_args.clone()))
     }
 

@@ -55,6 +55,7 @@ pub(crate) enum Command {
     Test(Deferred<commands::test::Test>),
 
     /// Fetch and pin the remote modules that a file uses
+    #[command(hide = true)]
     Lock(Deferred<commands::lock::Lock>),
 
     /// Take over a running Swarm, or convert an InfraKit document
@@ -130,6 +131,9 @@ pub(crate) enum Command {
     /// Restore a member's volume from a snapshot
     Restore(Deferred<commands::restore::Restore>),
 
+    /// Write an encrypted backup of the Swarm: services, secrets, configs and revisions
+    Backup(Deferred<commands::backup::Backup>),
+
     /// Recover a cluster that has lost its quorum
     Recover(Deferred<commands::recover::Recover>),
 
@@ -183,13 +187,13 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Files",
         &[
-            "init", "check", "fmt", "test", "lock", "import", "compile", "metadata", "explain",
+            "init", "check", "fmt", "test", "import", "compile", "metadata", "explain",
         ],
     ),
     (
         "Clusters",
         &[
-            "plan", "apply", "commit", "scale", "rollback", "pause", "resume", "recover",
+            "plan", "apply", "commit", "scale", "rollback", "pause", "resume", "backup", "recover",
             "upgrade", "destroy", "release",
         ],
     ),
@@ -218,6 +222,7 @@ Examples:
   kitc explain KIT5001                              explain an error code
 
 Other programs run `kitc lsp` (editors), `kitc inventory` (Ansible) and `kitc completions` (shells).
+`kitc lock FILE` fetches and pins the remote modules that a file uses.
 `kitc doc FILE` writes an HTML reference from the `##` comments.
 
 Exit codes: 0 success, 1 a problem in the input or the cluster, 2 wrong usage,

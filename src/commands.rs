@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod aws;
+pub(crate) mod backup;
 pub(crate) mod boot;
 pub(crate) mod check;
 pub(crate) mod commit;
@@ -86,6 +87,7 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Logs(command) => Box::pin(command.0.run()),
         Command::Inventory(command) => Box::pin(command.0.run(console)),
         Command::Restore(command) => Box::pin(command.0.run(console)),
+        Command::Backup(command) => Box::pin(command.0.run(console)),
         Command::Recover(command) => Box::pin(command.0.run(console)),
         Command::Upgrade(command) => Box::pin(command.0.run(console)),
         Command::Destroy(command) => Box::pin(command.0.run(console)),

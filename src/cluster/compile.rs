@@ -11,7 +11,7 @@ use kit_lang::ast::{AstNode as _, Decl};
 use serde::Serialize;
 
 use crate::cluster::ClusterArgs;
-use crate::cluster::committed::{CompiledForCluster, ParameterSource, RefreshArgs};
+use crate::cluster::committed::{Committed, CompiledForCluster, ParameterSource, RefreshArgs};
 use crate::data_sources::DataSourceResolver;
 use crate::input::Input;
 use crate::input::load::{load, load_program};
@@ -40,7 +40,7 @@ impl Input {
     ) -> Result<CompiledForCluster, Failure> {
         let mut findings = Findings::default();
         let compiled = self
-            .compile_for_cluster(cluster_args, keep, &mut findings)
+            .compile_for_cluster(cluster_args, keep, None, &mut findings)
             .await;
         findings.show(console);
         compiled?.ok_or(Failure::Reported)
@@ -56,6 +56,22 @@ impl Input {
         Ok(self.for_cluster(cluster_args, &keep, console).await?.graph)
     }
 
+    /// Compiles the file with the values of `stored`, the revision in a backup. Asks no manager, so
+    /// the graph has no fingerprints of secrets.
+    pub(crate) async fn graph_after(
+        &self,
+        stored: Committed,
+        cluster_args: &ClusterArgs,
+        console: &mut Console,
+    ) -> Result<Graph, Failure> {
+        let (keep, mut findings) = (RefreshArgs::default(), Findings::default());
+        let compiled = self
+            .compile_for_cluster(cluster_args, &keep, Some(stored), &mut findings)
+            .await;
+        findings.show(console);
+        Ok(compiled?.ok_or(Failure::Reported)?.graph)
+    }
+
     /// Same as [`Self::for_cluster`], but prints nothing and returns none on errors.
     pub(crate) async fn for_cluster_quietly(
         &self,
@@ -64,6 +80,7 @@ impl Input {
         self.compile_for_cluster(
             cluster_args,
             &RefreshArgs::default(),
+            None,
             &mut Findings::default(),
         )
         .await
@@ -87,7 +104,7 @@ impl Input {
             ..keep.clone()
         };
         let Ok(Some(fresh)) = self
-            .compile_for_cluster(cluster_args, &keep, &mut Findings::default())
+            .compile_for_cluster(cluster_args, &keep, None, &mut Findings::default())
             .await
         else {
             return Vec::new();
@@ -116,6 +133,7 @@ impl Input {
         &self,
         cluster_args: &ClusterArgs,
         keep: &RefreshArgs,
+        stored: Option<Committed>,
         findings: &mut Findings,
     ) -> Result<Option<CompiledForCluster>, Failure> {
         if let Some(provider) = self.provider() {
@@ -125,14 +143,12 @@ impl Input {
             return Ok(None);
         };
         let mut resolver = DataSourceResolver::new(&self.file, cluster_args.state_directory());
-        let committed = cluster_args
-            .committed(&identify(
-                root,
-                &inputs,
-                &mut findings.sources,
-                &mut resolver,
-            ))
-            .await?;
+        let asks_cluster = stored.is_none();
+        let mut committed = stored;
+        if asks_cluster {
+            let cluster = identify(root, &inputs, &mut findings.sources, &mut resolver);
+            committed = cluster_args.committed(&cluster).await?;
+        }
         let mut committed_names = BTreeMap::new();
         if let Some(committed) = &committed {
             if !keep.refresh {
@@ -182,9 +198,11 @@ impl Input {
         let mut compiled = CompiledForCluster::new(built.graph, parameters, committed.as_ref());
         add_source_files(&mut compiled.graph, root, &findings.sources);
         compiled.check_unset_parameters(&keep.unset, committed.as_ref())?;
-        compiled.graph = cluster_args
-            .with_fingerprints(compiled.graph, &built.secrets, committed.as_ref())
-            .await?;
+        if asks_cluster {
+            compiled.graph = cluster_args
+                .with_fingerprints(compiled.graph, &built.secrets, committed.as_ref())
+                .await?;
+        }
         Ok(Some(compiled))
     }
 

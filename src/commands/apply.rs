@@ -315,12 +315,16 @@ impl Apply {
                 .clone()
                 .prune_hosts_while_leading(member.clone(), events(self.format)),
         );
+        let backups = operator.clone();
+        let backups =
+            tokio::spawn(backups.back_up_while_leading(member.clone(), events(self.format)));
         let ended = self
             .run_one_controller(&operator, member, &spec, listener)
             .await;
         join_service.abort();
         credentials.abort();
         pruning.abort();
+        backups.abort();
         ended
     }
 

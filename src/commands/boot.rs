@@ -1,7 +1,7 @@
 //! `kitc boot`: boots a machine of a cluster, as its boot document describes. `kitc host`: answers
 //! requests on a host.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -61,6 +61,14 @@ pub(crate) struct Boot {
     /// `kitc recover --force-new-cluster`
     #[arg(long, hide = true, conflicts_with = "supervise")]
     force_new_cluster: bool,
+
+    /// Print the archive of a new backup, not encrypted, for `kitc backup`
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    backup: bool,
+
+    /// Give the archive on standard input to the boot, for `kitc recover --from-backup`
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    restore: bool,
 
     /// Run the stateful service of this machine and report its health
     #[arg(long, hide = true, conflicts_with = "supervise")]
@@ -125,6 +133,18 @@ impl Boot {
                 "{}",
                 serde_json::json!(kit_agent::last_boot_error(&paths))
             )?;
+            return Ok(Exit::Success);
+        }
+        if self.backup {
+            let mut output = std::io::stdout();
+            output.write_all(&kit_agent::take_backup(&paths).await?)?;
+            output.flush()?;
+            return Ok(Exit::Success);
+        }
+        if self.restore {
+            let mut archive = Vec::new();
+            std::io::stdin().read_to_end(&mut archive)?;
+            kit_agent::receive_backup(&paths, &archive)?;
             return Ok(Exit::Success);
         }
         if self.state {

@@ -1,10 +1,13 @@
 //! `kitc recover`: recovers a cluster that has lost its quorum.
 
+mod from_backup;
+
 use std::io::Write as _;
+use std::path::PathBuf;
 
 use clap::Args;
 use kit_model::Address;
-use kit_operator::{Recovered, Recovery, Route};
+use kit_operator::{Recovered, Recovery, Route, open_backup};
 
 use crate::cluster::{AnyCluster, notices};
 use crate::output::confirm;
@@ -15,7 +18,10 @@ use crate::{Console, Exit, Failure, interrupt};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Starts or replaces the managers' machines, on their own volumes. The cluster gets the last
-committed revision that this machine knows. The file is used only if this machine knows none.")]
+committed revision that this machine knows. The file is used only if this machine knows none.
+
+If all managers have lost their disks, --from-backup restores a file of `kitc backup`. With a
+cluster file, that is committed afterwards; without one, the backup's revision stays.")]
 pub(crate) struct Recover {
     #[command(flatten)]
     cluster: AnyCluster,
@@ -25,6 +31,15 @@ pub(crate) struct Recover {
     #[arg(long, value_name = "MEMBER")]
     force_new_cluster: Option<Address>,
 
+    /// If no manager has a Swarm state any more: restore this backup
+    #[arg(long, value_name = "BACKUP", requires = "identity")]
+    #[arg(conflicts_with_all = ["force_new_cluster", "via"])]
+    from_backup: Option<PathBuf>,
+
+    /// File with the private key that decrypts the backup
+    #[arg(long, short, value_name = "FILE", requires = "from_backup")]
+    identity: Option<PathBuf>,
+
     /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
@@ -33,6 +48,10 @@ pub(crate) struct Recover {
 impl Recover {
     /// Shows the revision, prompts and recovers the managers.
     pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
+        if let Some((path, identity)) = self.from_backup.as_ref().zip(self.identity.as_ref()) {
+            let backup = open_backup(path, identity)?;
+            return from_backup::restore(&backup, self.cluster, self.yes, console).await;
+        }
         let tunnel = self.cluster.open_tunnel().await?;
         let help =
             "add the cluster's file to the command: a Swarm without a leader cannot return it";

@@ -11,7 +11,7 @@ const FIELDS_OF_FORMAT_5: &str = include_str!("fields-of-format-5.txt");
 const WITH_SERVICE_TIMEOUT: [&str; 2] = ["Manager.update", "ManagerUpdate.drain"];
 
 /// Types that occur only in a newer field.
-const NESTED_TYPES: &[&str] = &["Maintenance.", "Node."];
+const NESTED_TYPES: &[&str] = &["Backup.", "Maintenance.", "Node."];
 
 /// Returns the fields of the resources, roles and record types in a module, such as `Worker.grace`.
 fn fields_of(module: &str) -> Vec<String> {

@@ -306,6 +306,7 @@ async fn form(manager: &Manager) -> Graph {
         data_disk: None,
         spot: false,
         maintenance: None,
+        restores: false,
         health: false,
         join: None,
     };

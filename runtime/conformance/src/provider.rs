@@ -144,6 +144,7 @@ fn request_of(
         data_disk: None,
         spot: false,
         maintenance: None,
+        restores: false,
         health: false,
         join: None,
     };

@@ -30,6 +30,10 @@ pub struct BootDocument {
     /// on its volume, keeps all other data, and joins as a new node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_node: bool,
+    /// True if it waits for an operator's backup and starts the Swarm from that, unless its volume
+    /// has a Raft log.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restores: bool,
     /// True if its group has a `health` script. The machine then asks the Swarm leader for it, at
     /// the end of each boot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

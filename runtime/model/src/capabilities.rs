@@ -50,6 +50,10 @@ pub trait Hosts: Send + Sync {
     /// Returns the members that have the host of a manager. Sends no request.
     fn managers(&self) -> Vec<Address>;
 
+    /// Lets this process treat the hosts of `spec` as the cluster `uid`, if no manager knows a
+    /// cluster any more. Changes no host.
+    async fn expect_cluster(&self, spec: &Spec, uid: &ClusterUid) -> Result<(), ProviderError>;
+
     /// Returns the members that still have a host, although the last call of
     /// [`Hosts::prepare_hosts`] did not have them. Sends no request.
     fn removed_hosts(&self) -> Vec<Address>;

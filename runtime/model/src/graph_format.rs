@@ -21,6 +21,7 @@ pub const NEWER_FIELDS: &[(&str, u32)] = &[
     ("metrics_port", 9),
     ("metrics_ip", 9),
     ("prune_images_above", 9),
+    ("backup", 9),
 ];
 
 /// Returns the field of `graph` that needs the newest format, with that format. `None` if it has

@@ -14,6 +14,7 @@
 
 mod action;
 mod autoscale;
+mod backup_schedule;
 mod boot;
 mod capabilities;
 mod cluster_state;
@@ -49,6 +50,7 @@ pub use action::{
     ServiceChange,
 };
 pub use autoscale::{Autoscale, HOOK_TIMEOUT, Hook, HookRun, Scaling};
+pub use backup_schedule::BackupSchedule;
 pub use boot::{
     BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership,
     NewNodeReason, ServiceOrders, ServiceReport,

@@ -38,6 +38,8 @@ pub struct Spec {
     /// Address pool of overlay networks. `None` in revisions of earlier versions, which used
     /// [`DOCKER_POOL`].
     pub overlay_pool: Option<IpNet>,
+    /// Schedule of the Swarm's backups.
+    pub backup: Option<crate::BackupSchedule>,
     /// Fingerprints of secrets by name.
     pub fingerprints: BTreeMap<String, String>,
 }
@@ -401,8 +403,14 @@ impl Spec {
                 SpecError::new(graph.cluster.leader.as_deref().unwrap_or_default(), why)
             })
         });
+        let backup = leader.and_then(|group| {
+            let fields = group.role.properties.get("backup")?;
+            let invalid = || SpecError::new(group.name.as_str(), "`backup` is invalid");
+            Some(crate::BackupSchedule::from_value(fields).ok_or_else(invalid))
+        });
         Ok(Self {
             overlay_pool: overlay_pool.transpose()?,
+            backup: backup.transpose()?,
             cluster: graph.cluster.name.clone(),
             revision: RevisionId::new(graph.hash.as_str()),
             provider: graph.cluster.provider.clone(),
@@ -590,6 +598,7 @@ impl Spec {
             .flat_map(|machine| secrets_of_setup(&machine.properties))
             .chain(self.monitoring.notify.iter().flat_map(|it| it.secrets()))
             .chain(credentials_of(&self.provider))
+            .chain(self.backup.iter().flat_map(|it| it.upload.secrets()))
             .collect()
     }
 

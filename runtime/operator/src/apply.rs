@@ -656,7 +656,7 @@ impl Operator {
             Some((_, None)) if address.slot().is_some() => "only members have volumes",
             Some((_, None)) => "it has no volume",
             Some(_) if self.provider().snapshots().is_none() => {
-                "the provider of this cluster takes none"
+                "the provider of this cluster takes none; `kitc backup` saves the Swarm's state"
             }
             Some((_, Some(volume))) if volume.snapshots.is_none() => {
                 "add `snapshots = { every = 24h }` to its volume"
@@ -731,7 +731,10 @@ impl Operator {
     }
 
     /// Returns the specification of the committed revision.
-    async fn committed_spec(&self, spec: Option<&Spec>) -> Result<Arc<Spec>, OperatorError> {
+    pub(crate) async fn committed_spec(
+        &self,
+        spec: Option<&Spec>,
+    ) -> Result<Arc<Spec>, OperatorError> {
         let reached = self.reach_for(spec).await?;
         self.spec_at(&reached, &self.state_at(&reached)?.revision)
             .await

@@ -21,6 +21,7 @@ mod apply;
 mod audit_log;
 mod author;
 mod autoscale;
+mod backup;
 mod boots;
 mod change;
 mod changes;
@@ -32,6 +33,7 @@ mod destroy;
 mod destroyed;
 mod drain;
 mod dry_run;
+mod encryption;
 mod evict;
 mod expired;
 mod facts;
@@ -56,6 +58,7 @@ mod remote_files;
 mod removed_hosts;
 mod report;
 mod resources;
+mod restore;
 mod secrets;
 mod swarm_services;
 mod vars;
@@ -64,6 +67,7 @@ mod view;
 
 pub use apply::Bootstrapped;
 pub use autoscale::AutoscaleReport;
+pub use backup::{EncryptedBackup, backup_file_name};
 pub use change::{Change, Changed};
 pub use changes::{ChangeKind, PlannedChange};
 pub use cluster_key::{key_of, new_key, store_key};
@@ -75,6 +79,7 @@ pub use connection::{
 pub use destroy::{DestroyPlan, Destroyed};
 pub use destroyed::DestroyOutcome;
 pub use dry_run::{ChangedValue, DryRun, PlannedStep, Refusal};
+pub use encryption::open_backup;
 pub use evict::check_eviction;
 pub use expired::Recovery;
 pub use facts::FACT_COLUMNS;
@@ -92,6 +97,7 @@ pub use report::{
     ControllerReport, ControllerStatus, MachineReport, MemberReport, NodeReport, Report,
     ResourceReport, VolumeReport,
 };
+pub use restore::RestoreStage;
 pub use swarm_services::ServicesReport;
 pub use vars::{Vars, VarsSource, VarsStore};
 pub use view::ClusterView;

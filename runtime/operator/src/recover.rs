@@ -31,6 +31,10 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
 
+/// Advice for a cluster that may have no Swarm state left.
+const FROM_BACKUP: &str =
+    "if all managers have lost their Swarm state, `kitc recover --from-backup` restores a backup";
+
 /// State of the managers at the start of a recovery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Start {
@@ -345,14 +349,18 @@ impl Operator {
         spec: &Spec,
         recovery: &Recovery,
     ) -> Result<(ClusterUid, Inventory), OperatorError> {
-        let uid = self.existing_uid().await?;
+        let not_formed = || {
+            let help = format!("create it with `kitc apply FILE`; {FROM_BACKUP}");
+            self.not_formed().with_help(help)
+        };
+        let uid = self.cluster_claim().await?.ok_or_else(not_formed)?.uid;
         // The quorum needs a removed manager until its demotion is committed.
         let voting = self.revision_with_removed_voters().await;
         let spec = voting.as_deref().unwrap_or(spec);
         let inventory = self.list(&uid, Some(spec)).await?;
         // An incomplete listing proves nothing. The recovery waits for a complete one.
         if inventory.complete && !kit_planner::is_formed(&inventory) {
-            return Err(self.not_formed());
+            return Err(not_formed());
         }
         if let Some(destroyed) = self.if_destroyed(Some(spec)).await {
             return Err(destroyed);
@@ -560,6 +568,9 @@ impl Operator {
         );
         if recovery.force_new_cluster.is_some() {
             help.push_str(". --force-new-cluster was not used: it is for expired certificates and for lost hosts");
+        }
+        if !is_simulated(&spec.provider.kind) {
+            help.push_str(&format!("; {FROM_BACKUP}"));
         }
         let why = format!(
             "enough managers are running, but they elected no leader within {}",

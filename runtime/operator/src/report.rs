@@ -251,6 +251,11 @@ impl Operator {
     pub async fn report(&self, spec: Option<&Spec>) -> Result<Report, OperatorError> {
         let view = self.view(spec).await?;
         let mut report = self.report_of(&view, spec);
+        if let Some(leader) = &report.leader
+            && view.committed().is_some_and(|spec| spec.backup.is_some())
+        {
+            report.warnings.extend(self.backup_failure(leader).await);
+        }
         report.add_facts(&self.read_monitor(&view).await);
         self.check_mtu(&mut report).await;
         report.health = report.health_of();

@@ -33,6 +33,7 @@ mod rebalance;
 mod reconcile_state;
 mod reconciler;
 mod repair;
+mod restore;
 
 pub use boot::{
     BootRefusal, BootStep, DiskName, DiskStep, Found, FoundDisk, FoundRecord, FoundSwarm,
@@ -63,3 +64,7 @@ pub use rebalance::{RebalanceObstacle, UnevenService, uneven_services};
 pub use reconcile_state::{ReconcileState, RetryTracker};
 pub use reconciler::{ControllerRole, GroupStatus, MemberStatus, Reconciler, Status};
 pub use repair::machine_request;
+pub use restore::{
+    RESTORE_PAUSE, begin_restore, finish_restore, machines_outside, restore_generation,
+    restore_manager,
+};

@@ -21,7 +21,7 @@ use crate::repair::{self, LostMachine, RepairStep, machine_request};
 
 /// Next step of a resource, volume or member: a request with its reason, nothing, or the condition
 /// that it waits for.
-type NextStep = Result<Option<(Action, String)>, Condition>;
+pub(crate) type NextStep = Result<Option<(Action, String)>, Condition>;
 
 /// Next steps of a destruction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -81,7 +81,7 @@ pub fn bootstrap(
         is_ready &= add(
             &mut plan,
             &member.address,
-            volume_step(uid, inventory, member, retries, now),
+            volume_step(uid, inventory, member, Generation(0), retries, now),
         );
     }
     if is_ready {
@@ -107,7 +107,7 @@ pub fn bootstrap(
 }
 
 /// Adds a step to the plan. Returns true if nothing is left to do for `address`.
-fn add(plan: &mut Plan, address: &Address, next: NextStep) -> bool {
+pub(crate) fn add(plan: &mut Plan, address: &Address, next: NextStep) -> bool {
     match next {
         Ok(None) => return true,
         Ok(Some((action, why))) => plan.steps.push(Step {
@@ -239,7 +239,7 @@ fn create_resource(resource: &ResourceSpec, changes: bool, token: Token) -> Acti
     }
 }
 
-fn resource_step(
+pub(crate) fn resource_step(
     spec: &Spec,
     inventory: &Inventory,
     resource: &ResourceSpec,
@@ -275,10 +275,11 @@ fn resource_step(
     )))
 }
 
-fn volume_step(
+pub(crate) fn volume_step(
     uid: &ClusterUid,
     inventory: &Inventory,
     member: &MemberSpec,
+    generation: Generation,
     retries: &mut RetryTracker,
     now: Now,
 ) -> NextStep {
@@ -292,12 +293,12 @@ fn volume_step(
         None => {
             let action = Action::CreateVolume {
                 address: address.clone(),
-                generation: Generation(0),
+                generation,
                 properties: Arc::clone(properties),
                 machine: Arc::clone(&member.machine),
                 ip: member.ip,
                 snapshot: None,
-                token: retries.token(address, Token::of_volume(uid, address, Generation(0)), now),
+                token: retries.token(address, Token::of_volume(uid, address, generation), now),
             };
             Ok(Some((action, "none exists yet".to_owned())))
         }
@@ -379,7 +380,7 @@ fn first_manager_step(
 }
 
 /// Returns the step, or the time of its next attempt.
-fn unless_pending(
+pub(crate) fn unless_pending(
     address: &Address,
     action: Action,
     why: String,
@@ -757,6 +758,7 @@ mod tests {
             members: BTreeMap::new(),
             monitoring: kit_model::Monitoring::default(),
             overlay_pool: None,
+            backup: None,
             fingerprints: BTreeMap::new(),
         };
         let resources = vec![live("changed", "1"), live("same", "1"), live("former", "1")];

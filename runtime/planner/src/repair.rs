@@ -269,6 +269,7 @@ pub fn machine_request(
         data_disk: None,
         spot: false,
         maintenance: None,
+        restores: false,
         join: None,
     };
     Some(MachineRequest {

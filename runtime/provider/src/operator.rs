@@ -146,6 +146,14 @@ pub trait MachineAccess: Send + Sync {
     /// shell.
     async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError>;
 
+    /// Like [`Self::run_kitc`], with a standard input. It and the output may be as large as a backup.
+    async fn pipe_kitc(
+        &self,
+        member: &Address,
+        arguments: &[&str],
+        input: &[u8],
+    ) -> Result<Vec<u8>, AccessError>;
+
     /// Installs the `kitc` at `program`, with this SHA-256, and waits until the member's controller
     /// runs it.
     async fn install_kitc(

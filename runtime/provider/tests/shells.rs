@@ -52,6 +52,7 @@ fn document() -> BootDocument {
         data_disk: None,
         spot: false,
         maintenance: None,
+        restores: false,
         health: false,
         join: None,
     }

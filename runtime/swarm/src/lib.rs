@@ -14,6 +14,7 @@
 //! # }
 //! ```
 
+mod backup;
 mod control;
 mod engine;
 mod engine_facts;
@@ -30,6 +31,7 @@ mod service_change;
 mod store;
 mod workload;
 
+pub use backup::{Backup, BackupError, BackupOrigin};
 pub use engine::{DEFAULT_SOCKET, Engine, EngineError, SocketError, docker_client, engine_socket};
 pub use identity::{EngineStorage, Identity};
 pub use local_engine::{
@@ -40,5 +42,5 @@ pub use membership::SwarmMembership;
 pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};
 pub use on_disk::{NodeOnDisk, node_on_disk};
 pub use overlay::{DEFAULT_MTU, MTU_OPTION};
-pub use raft_log::committed_on_disk;
+pub use raft_log::{RaftError, committed_on_disk};
 pub use store::{MAX_REVISION_BYTES, RETAINED_REVISIONS};

@@ -71,7 +71,7 @@ pub enum SwarmError {
 pub struct ManagerEngine {
     engine: Engine,
     uid: ClusterUid,
-    names: Names,
+    pub(crate) names: Names,
     service: Arc<dyn EngineService>,
     own_node: Arc<OwnNode>,
     /// Locked while the cluster state is written and read back.

@@ -64,6 +64,11 @@ impl Names {
         format!("{}audit", self.prefix)
     }
 
+    /// Returns the name of the config that each backup writes.
+    pub(crate) fn backup(&self) -> String {
+        format!("{}backup", self.prefix)
+    }
+
     pub(crate) fn tickets(&self) -> String {
         format!("{}tickets", self.prefix)
     }

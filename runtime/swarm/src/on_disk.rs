@@ -7,7 +7,7 @@ use kit_model::NodeId;
 use x509_parser::pem::parse_x509_pem;
 
 /// The node's certificate, in Docker's data directory.
-const CERTIFICATE: &str = "swarm/certificates/swarm-node.crt";
+pub(crate) const CERTIFICATE: &str = "swarm/certificates/swarm-node.crt";
 
 /// Directory of a manager's Raft state.
 const RAFT: &str = "swarm/raft";
@@ -56,7 +56,7 @@ pub fn node_on_disk(directory: &Path) -> io::Result<Option<NodeOnDisk>> {
 
 /// Returns the node of the first certificate, whether it is a manager, and when the certificate
 /// expires.
-fn parse_node(pem: &[u8], has_raft: bool) -> Option<NodeOnDisk> {
+pub(crate) fn parse_node(pem: &[u8], has_raft: bool) -> Option<NodeOnDisk> {
     let (_, pem) = parse_x509_pem(pem).ok()?;
     let certificate = pem.parse_x509().ok()?;
     let subject = certificate.subject();
@@ -79,10 +79,10 @@ fn parse_node(pem: &[u8], has_raft: bool) -> Option<NodeOnDisk> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn certificate(unit: &str, node: &str) -> String {
+    pub(crate) fn certificate(unit: &str, node: &str) -> String {
         let mut parameters = rcgen::CertificateParams::default();
         parameters.distinguished_name = rcgen::DistinguishedName::new();
         parameters

@@ -1,4 +1,4 @@
-//! Reads the committed index from a manager's Raft log on disk, without a running Docker.
+//! Reads and verifies a manager's Raft log on disk, without a running Docker.
 //!
 //! Docker encrypts the contents of the entries, but not their indexes. The format is that of etcd's
 //! write-ahead log.
@@ -7,12 +7,28 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use crc32c::{crc32c, crc32c_append};
+
 /// Directory of the log in Docker's data directory.
-const LOG: &str = "swarm/raft/wal-v3-encrypted";
+pub(crate) const LOG: &str = "swarm/raft/wal-v3-encrypted";
 
 /// Record types.
 const STATE: u64 = 3;
+const CHECKSUM: u64 = 4;
 const SNAPSHOT: u64 = 5;
+
+/// Reason why Docker could not start from a copy of its Raft files, or would lose changes.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RaftError {
+    #[error("its Raft snapshot does not match its checksum")]
+    Snapshot,
+    #[error("its Raft log does not match its checksums")]
+    Checksum,
+    #[error("its Raft log does not continue its snapshot at entry {0}")]
+    Gap(u64),
+    #[error("its Raft log is committed up to entry {committed}, and must reach entry {needed}")]
+    Behind { committed: u64, needed: u64 },
+}
 
 /// Returns the index of the last committed entry in the log of Docker's data directory `directory`.
 /// None if there is no log.
@@ -53,6 +69,66 @@ fn last_committed(mut bytes: &[u8]) -> Option<u64> {
         );
     }
     last
+}
+
+/// Verifies the newest snapshot and the files of the log, the oldest first. The log must be
+/// committed up to the index `needed`.
+pub(crate) fn verify<'a>(
+    snapshot: Option<&[u8]>,
+    log: impl Iterator<Item = &'a [u8]>,
+    needed: u64,
+) -> Result<(), RaftError> {
+    let start = snapshot.map_or(Some(0), snapshot_index);
+    let start = start.ok_or(RaftError::Snapshot)?;
+    let (mut checksum, mut has_start, mut committed) = (None, false, 0);
+    for mut bytes in log {
+        while !bytes.is_empty() {
+            let (kind, data) = next_valid(&mut bytes, &mut checksum).ok_or(RaftError::Checksum)?;
+            let number = |name| field(data, name).and_then(Field::number).unwrap_or(0);
+            match kind {
+                SNAPSHOT => has_start |= number(1) == start,
+                STATE => committed = number(3),
+                _ => {}
+            }
+        }
+    }
+    let needed = needed.max(start);
+    match () {
+        () if !has_start => Err(RaftError::Gap(start)),
+        () if committed < needed => Err(RaftError::Behind { committed, needed }),
+        () => Ok(()),
+    }
+}
+
+/// Returns the index of the last entry in a snapshot file. None if its checksum is wrong.
+fn snapshot_index(file: &[u8]) -> Option<u64> {
+    let snapshot = field(file, 2)?.bytes()?;
+    let metadata = field(snapshot, 2)?.bytes()?;
+    let is_intact = field(file, 1)?.number()? == u64::from(crc32c(snapshot));
+    field(metadata, 2)?.number().filter(|_| is_intact)
+}
+
+/// Returns the length of the complete records at the start of a log file. Docker may be writing
+/// the next one.
+pub(crate) fn valid_length(file: &[u8]) -> usize {
+    let (mut rest, mut checksum) = (file, None);
+    while next_valid(&mut rest, &mut checksum).is_some() {}
+    file.len() - rest.len()
+}
+
+/// Removes the first record from `bytes` if its checksum is right, and returns its type and data.
+/// Each checksum continues that of the record before, also from one file to the next.
+fn next_valid<'a>(bytes: &mut &'a [u8], checksum: &mut Option<u32>) -> Option<(u64, &'a [u8])> {
+    let (record, rest) = next_record(bytes)?;
+    let kind = field(record, 1)?.number()?;
+    let stored = u32::try_from(field(record, 2)?.number()?).ok()?;
+    let data = field(record, 3).and_then(Field::bytes).unwrap_or_default();
+    let before = checksum.or((kind == CHECKSUM).then_some(stored))?;
+    if crc32c_append(before, data) != stored {
+        return None;
+    }
+    (*bytes, *checksum) = (rest, Some(stored));
+    Some((kind, data))
 }
 
 /// Splits off the first record. None at the end of the log, where the file contains zeros or an
@@ -133,7 +209,7 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
 
@@ -148,6 +224,59 @@ mod tests {
         GjYIABACGAIiLggBEhDA9V+r/yjHLsekAcBlw1KSGhiZwK+6NLgV2Jhxn0g8runpqGyDpU8XxIcYAAAAAAAAAAgDEIWq3JENGg4IAhD4\
         2N/p4fL/1z4YAg==";
 
+    pub(crate) fn log_of_docker() -> Vec<u8> {
+        STANDARD.decode(LOG_OF_DOCKER).unwrap()
+    }
+
+    /// Returns a snapshot file up to the entry `index`.
+    fn snapshot_at(index: u8) -> Vec<u8> {
+        let snapshot = [0x12, 2, 0x10, index];
+        let checksum = crc32c(&snapshot);
+        let digits = (0..5).map(|at| (checksum >> (7 * at)) as u8 & 0x7f | u8::from(at < 4) << 7);
+        [vec![0x08], digits.collect(), vec![0x12, 4], snapshot.into()].concat()
+    }
+
+    #[test]
+    fn log_must_be_committed_up_to_the_marker() {
+        let log = log_of_docker();
+        let verified = |needed| verify(None, [log.as_slice()].into_iter(), needed);
+        assert_eq!(verified(2), Ok(()));
+        let (committed, needed) = (2, 3);
+        assert_eq!(verified(3), Err(RaftError::Behind { committed, needed }));
+    }
+
+    #[test]
+    fn half_written_record_is_cut_off() {
+        let mut log = log_of_docker();
+        let length = log.len();
+        log.resize(4096, 0);
+        assert_eq!(valid_length(&log), length);
+        // The copy has the length of the last record, but not the end of its data.
+        log[length - 4..].fill(0);
+        assert_eq!(valid_length(&log), length - 32);
+        let torn = [&log[..length]].into_iter();
+        assert_eq!(verify(None, torn, 1), Err(RaftError::Checksum));
+    }
+
+    #[test]
+    fn log_files_must_continue_each_other() {
+        let log = log_of_docker();
+        let unrelated = [log.as_slice(), log.as_slice()].into_iter();
+        assert_eq!(verify(None, unrelated, 1), Err(RaftError::Checksum));
+        assert_eq!(verify(None, [].into_iter(), 0), Err(RaftError::Gap(0)));
+    }
+
+    #[test]
+    fn snapshot_must_be_intact_and_recorded_in_the_log() {
+        let log = log_of_docker();
+        let verified = |snapshot: &[u8]| verify(Some(snapshot), [log.as_slice()].into_iter(), 1);
+        assert_eq!(verified(&snapshot_at(0)), Ok(()));
+        let mut snapshot = snapshot_at(30);
+        assert_eq!(verified(&snapshot), Err(RaftError::Gap(30)));
+        *snapshot.last_mut().unwrap() = 0;
+        assert_eq!(verified(&snapshot), Err(RaftError::Snapshot));
+    }
+
     #[test]
     fn committed_entries_are_counted_without_a_key() {
         let directory = tempfile::tempdir().unwrap();
@@ -156,7 +285,7 @@ mod tests {
         assert_eq!(committed(), None);
         fs::create_dir_all(&log).unwrap();
         assert_eq!(committed(), None);
-        let whole = STANDARD.decode(LOG_OF_DOCKER).unwrap();
+        let whole = log_of_docker();
         // The last record is incomplete: its entry is in the log, but not known to be committed.
         fs::write(
             log.join("0000000000000000-0000000000000000.wal"),

@@ -321,8 +321,8 @@ impl<'a> Evaluator<'a> {
             let value = self.eval(def.module, *value);
             self.check_script_variables(*name, &value);
             fields[position] = self.field_value(value, &schema.fields[position]);
-            if program.names.text(*name) == "autoscale" {
-                self.check_hook(&mut fields[position]);
+            if let name @ ("autoscale" | "backup") = program.names.text(*name) {
+                self.check_hook(name, &mut fields[position]);
             }
         }
         let outer = self.enter_body();
@@ -341,9 +341,9 @@ impl<'a> Evaluator<'a> {
         self.state(def).role = fields;
     }
 
-    /// Reports secrets and runtime fields in `autoscale`. Controllers read it from the revision,
-    /// which has neither.
-    fn check_hook(&mut self, hook: &mut Value) {
+    /// Reports secrets and runtime fields in the record `name`. Controllers read it from the
+    /// revision, which has neither.
+    fn check_hook(&mut self, name: &str, hook: &mut Value) {
         let Data::Record(fields) = &hook.data else {
             return;
         };
@@ -352,7 +352,7 @@ impl<'a> Evaluator<'a> {
                 self.check_script_variables(*field, value);
             } else if value.has_runtime_field() {
                 let field = self.program.names.text(*field);
-                let message = || format!("`{field}` of `autoscale` is known only at run time");
+                let message = || format!("`{field}` of `{name}` is known only at run time");
                 self.fail_at(codes::RUNTIME_VALUE_USED, value.origin, message);
             }
         }
@@ -371,7 +371,7 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let (span, field) = (self.origin_span(value.origin), program.names.text(field));
         for (name, variable) in &script.variables {
-            let (code, problem) = if variable.has_secret(program) && field != "notify" {
+            let (code, problem) = if variable.has_secret(program) && !matches!(field, "notify" | "upload") {
                 (codes::SECRET_USED, "is a secret")
             } else if variable.has_runtime_field() {
                 (codes::RUNTIME_VALUE_USED, "is known only at run time")

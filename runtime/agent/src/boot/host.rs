@@ -338,6 +338,7 @@ impl Installation<'_> {
             REVISION,
             secrets::OF_CLUSTER,
             secrets::IN_SWARM,
+            super::restore::ARCHIVE,
             EVENTS,
         ];
         names

@@ -384,6 +384,7 @@ pub(super) mod tests {
                 data_disk: None,
                 spot: false,
                 maintenance: None,
+                restores: false,
                 health: false,
                 join: Some(Box::new(JoinCredentials { ticket, pin })),
             };

@@ -103,7 +103,7 @@ fn requires_reboot() -> bool {
 
 impl Machine<'_> {
     /// Does the maintenance of the boot document, or continues it after the reboot.
-    pub(super) async fn maintain(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn maintain(&mut self, runs: &mut bool) -> Result<(), OperatorError> {
         let Some(maintenance) = self.document.maintenance else {
             return Ok(());
         };
@@ -116,7 +116,13 @@ impl Machine<'_> {
             ),
             Some(Stage::Rebooting) if !marker.exists() => Stage::Done,
             Some(Stage::Rebooting) => self.reboot().await,
-            None => self.patch_and_reboot(maintenance, &marker).await?,
+            None => {
+                let stage = self.patch_and_reboot(maintenance, &marker).await?;
+                // A new package of Docker starts it, without Kit's labels.
+                self.stop_engine().await?;
+                *runs = false;
+                stage
+            }
         };
         match &stage {
             Stage::Failed(why) => self.steps.warn("boot-patch", why.clone()),

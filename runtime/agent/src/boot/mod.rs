@@ -16,6 +16,7 @@ mod log_rotation;
 mod maintenance;
 mod new_cluster;
 mod rebalance;
+mod restore;
 mod secrets;
 mod service;
 mod setup;
@@ -37,7 +38,7 @@ use join::{JoinAttempts, JoinOutcome};
 use kit_model::{BootDocument, BootReport, BootStage, NodeId, ServiceReport, Spec};
 use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
 use kit_provider::Registry;
-use kit_swarm::{Engine, EngineError, SwarmMembership};
+use kit_swarm::{Backup, Engine, EngineError, SwarmMembership};
 use kit_system::event_log::EventSink;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_document_at, boot_revision};
@@ -47,6 +48,7 @@ pub use last_boot::last_boot_error;
 pub use maintenance::maintenance_report;
 pub use new_cluster::manager_state;
 pub use rebalance::report_rebalance;
+pub use restore::{receive_backup, take_backup};
 pub use service::run_service;
 use state_volume::StateVolume;
 use steps::Steps;
@@ -212,6 +214,7 @@ pub async fn boot_machine(
         paths,
         providers,
         force_new_cluster,
+        backup: None,
         has_reported: false,
     };
     machine.write_to_console(console::BOOTING);
@@ -283,6 +286,8 @@ struct Machine<'a> {
     services: Box<dyn Services>,
     steps: Steps<'a>,
     force_new_cluster: bool,
+    /// The backup that this boot restores.
+    backup: Option<Backup>,
     /// True once this boot has told the managers why Docker does not run.
     has_reported: bool,
 }
@@ -339,7 +344,7 @@ impl Machine<'_> {
             return Err(self.without_engine(runs, error).await);
         }
         runs &= !self.set_up(&[]).await?;
-        self.maintain().await?;
+        self.maintain(&mut runs).await?;
         if let SwarmEntry::ForceNewCluster(_) = entry {
             self.stop_engine().await?;
             self.forget_docker_state()?;
@@ -369,6 +374,7 @@ impl Machine<'_> {
             SwarmEntry::ForceNewCluster(_) => self.force_new_cluster().await?,
             SwarmEntry::As(_) | SwarmEntry::Join | SwarmEntry::NoSwarm => {}
         }
+        self.complete_restore().await?;
         self.resize_ingress().await?;
         self.share_secrets().await?;
         if self.document.manager {
@@ -544,6 +550,10 @@ impl Machine<'_> {
                 }
             };
             mounted.report(&disk.serial, &mut self.steps);
+            found = self.state_volume.observe()?;
+        }
+        if self.document.restores {
+            self.unpack_backup(&found, runs).await?;
             found = self.state_volume.observe()?;
         }
         if self.force_new_cluster {

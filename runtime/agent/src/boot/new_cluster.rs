@@ -9,6 +9,7 @@ use kit_system::atomic_file::if_exists;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{OperatorError, ResultExt as _, codes};
 
+use super::restore::RESTORING;
 use super::{BootPaths, Machine, own_address};
 
 /// File in Docker's directory that records that its node was in a Swarm. While the node's
@@ -20,6 +21,9 @@ const DOCKER_STATE: &str = "swarm/docker-state.json";
 /// # Errors
 /// If the state cannot be read.
 pub async fn manager_state(paths: &BootPaths) -> Result<Option<ManagerState>, OperatorError> {
+    if paths.state.join(RESTORING).exists() {
+        return Ok(None);
+    }
     let Some(found) = node_on_disk(&paths.state).with_code(codes::STATE_UNREADABLE)? else {
         return Ok(None);
     };

@@ -54,6 +54,7 @@ impl Machine<'_> {
                 };
                 names.iter().filter_map(of).collect()
             }
+            None if let Some(backup) = &self.backup => backup.setup_secrets.clone(),
             None => self.request_secrets().await?,
         };
         if let Some(missing) = names.iter().find(|name| secrets.get(name).is_none()) {

@@ -680,6 +680,7 @@ mod tests {
             data_disk: None,
             spot: false,
             maintenance: None,
+            restores: false,
             health: false,
             join: Some(Box::new(JoinCredentials {
                 ticket,

@@ -356,6 +356,7 @@ fn create_machine(authority: Authority) -> Call {
         data_disk: None,
         spot: false,
         maintenance: None,
+        restores: false,
         health: false,
         join: None,
     };

@@ -404,6 +404,7 @@ impl TestService {
             data_disk: None,
             spot: false,
             maintenance: None,
+            restores: false,
             health: false,
             join: None,
         };

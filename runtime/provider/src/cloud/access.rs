@@ -9,6 +9,7 @@ use kit_model::{Address, BootId, HostState, MachineId, MachineState, Provider as
 use kit_system::machine::controller_file_path;
 use kit_system::own_program::{INSTALL, KITC};
 use kit_system::private_directory;
+use kit_system::process::MAX_BACKUP_BYTES;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncWriteExt as _};
@@ -70,10 +71,21 @@ impl CloudProvider {
         &self,
         machine: &CloudMachine,
         command: &[&str],
+        input: impl AsyncRead + Send + Unpin,
+    ) -> CloudResult<Vec<u8>> {
+        self.run_within(MAX_OUTPUT_BYTES, machine, command, input)
+            .await
+    }
+
+    async fn run_within(
+        &self,
+        limit: usize,
+        machine: &CloudMachine,
+        command: &[&str],
         mut input: impl AsyncRead + Send + Unpin,
     ) -> CloudResult<Vec<u8>> {
         // A slice does not grow, so a machine cannot fill this computer's memory.
-        let mut output = std::io::Cursor::new(vec![0; MAX_OUTPUT_BYTES].into_boxed_slice());
+        let mut output = std::io::Cursor::new(vec![0; limit].into_boxed_slice());
         self.exec()?
             .run(machine, command, &mut input, &mut output)
             .await?;
@@ -184,6 +196,20 @@ impl MachineAccess for CloudAccess {
     async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError> {
         self.run(member, &[&[KITC], arguments].concat(), tokio::io::empty())
             .await
+    }
+
+    async fn pipe_kitc(
+        &self,
+        member: &Address,
+        arguments: &[&str],
+        input: &[u8],
+    ) -> Result<Vec<u8>, AccessError> {
+        let machine = self.machines.running(member).await?;
+        let (limit, command) = (MAX_BACKUP_BYTES as usize, [&[KITC], arguments].concat());
+        let provider = &self.machines.provider;
+        Ok(provider
+            .run_within(limit, &machine, &command, input)
+            .await?)
     }
 
     async fn install_kitc(

@@ -159,6 +159,7 @@ mod tests {
             data_disk: None,
             spot: false,
             maintenance: None,
+            restores: false,
             health: false,
             join: None,
         };

@@ -119,7 +119,7 @@ async fn find_swarm(
 }
 
 /// Writes the host at `ip` into `list`, with the login and the keys of its report.
-fn update_entry(
+pub(super) fn update_entry(
     list: &mut HostList,
     spec: &Spec,
     ip: IpAddr,

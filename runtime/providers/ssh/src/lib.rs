@@ -40,6 +40,7 @@ mod protocol;
 mod provider;
 mod requirements;
 mod shared_reports;
+mod restore;
 
 pub use agent::serve_host;
 pub use inspect::{FoundNode, FoundSwarm, inspect_swarm};

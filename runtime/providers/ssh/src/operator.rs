@@ -255,6 +255,17 @@ impl MachineAccess for SshMachines {
         Ok(login.run(&line, None).await.map_err(SshError::from)?)
     }
 
+    async fn pipe_kitc(
+        &self,
+        member: &Address,
+        arguments: &[&str],
+        input: &[u8],
+    ) -> Result<Vec<u8>, AccessError> {
+        let login = self.provider.login(self.running_ip(member).await?)?;
+        let line = format!("{KITC} {}", arguments.join(" "));
+        Ok(login.pipe_as_root(&line, input).await?)
+    }
+
     async fn install_kitc(
         &self,
         member: &Address,

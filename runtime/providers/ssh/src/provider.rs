@@ -783,6 +783,10 @@ impl Hosts for SshProvider {
             .collect()
     }
 
+    async fn expect_cluster(&self, spec: &Spec, uid: &ClusterUid) -> Result<(), ProviderError> {
+        self.rebuild_list(spec, uid).await.map_err(error)
+    }
+
     fn removed_hosts(&self) -> Vec<Address> {
         let hosts = self
             .known_list()

@@ -26,6 +26,10 @@ const JUMP_ERRORS: [&str; 5] = [
     "timed out",
 ];
 
+/// Maximum size of a backup that is read from a manager, in bytes. Docker's Raft log grows in files
+/// of 64 MB.
+pub const MAX_BACKUP_BYTES: u64 = 1 << 30;
+
 /// Error of [`output_of`].
 #[derive(Debug, Error)]
 pub enum ProcessError {
@@ -42,6 +46,27 @@ pub enum ProcessError {
 /// # Errors
 /// If it cannot be run, or fails.
 pub async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, ProcessError> {
+    output_within(MAX_FILE_BYTES, command, input).await
+}
+
+/// Returns a standard input with these bytes. They are never written to a disk.
+///
+/// # Errors
+/// If the pipe cannot be created.
+pub fn input_of(bytes: &[u8]) -> io::Result<Stdio> {
+    let (reader, mut writer) = io::pipe()?;
+    let bytes = bytes.to_vec();
+    // If the program ends early, its exit code has the reason.
+    std::thread::spawn(move || io::Write::write_all(&mut writer, &bytes));
+    Ok(reader.into())
+}
+
+/// Like [`output_of`], and returns at most `limit` bytes.
+pub(crate) async fn output_within(
+    limit: u64,
+    command: Command,
+    input: Stdio,
+) -> Result<Vec<u8>, ProcessError> {
     let mut command = tokio::process::Command::from(command);
     command.kill_on_drop(true);
     command
@@ -50,7 +75,7 @@ pub async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, Proces
         .stderr(Stdio::piped());
     let mut ssh = command.spawn()?;
     let (printed, error_output) = tokio::join!(
-        all_of(ssh.stdout.take(), MAX_FILE_BYTES),
+        all_of(ssh.stdout.take(), limit),
         all_of(ssh.stderr.take(), MAX_STDERR_BYTES)
     );
     let (printed, error_output) = (printed?, error_output?);

@@ -16,7 +16,7 @@ use super::command::{
 use super::destination::{Destination, destination, split_user};
 use super::{SshError, limited_login};
 use crate::own_program::{INSTALL, KITC};
-use crate::process::{ProcessError, is_plain, output_of};
+use crate::process::{MAX_BACKUP_BYTES, ProcessError, input_of, is_plain, output_of, output_within};
 use crate::{OperatorError, PathError, codes};
 
 /// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
@@ -270,6 +270,14 @@ impl SshLogin {
             output_of(ssh, input).await
         })
         .await
+    }
+
+    /// Like [`Self::run_as_root`], with an input or an output as large as a backup.
+    pub async fn pipe_as_root(&self, line: &str, input: &[u8]) -> Result<Vec<u8>, SshError> {
+        let mut ssh = self.batch_command(&[]);
+        ssh.arg(format!("{AS_ROOT} {line}"));
+        let input = input_of(input).map_err(ProcessError::Io)?;
+        Ok(output_within(MAX_BACKUP_BYTES, ssh, input).await?)
     }
 
     /// Installs the `kitc` at `program`, with this SHA-256, on a machine. On a manager with a

@@ -22,7 +22,10 @@ use super::socket_proxy::{PROXY_DIRECTORY, PROXY_OPEN};
 use super::{SshError, SshLogin, working_login};
 use crate::clock::{Clock as _, SystemClock};
 use crate::own_program::{INSTALL, KITC};
-use crate::process::{MAX_STDERR_BYTES, ProcessError, is_plain, last_error_line, output_of};
+use crate::process::{
+    MAX_BACKUP_BYTES, MAX_STDERR_BYTES, ProcessError, is_plain, last_error_line, output_of,
+    output_within,
+};
 use crate::random::random_uid;
 use crate::{OperatorError, PathError, codes, private_directory};
 
@@ -283,6 +286,18 @@ impl SshTunnel {
             Stdio::null(),
         )
         .await
+    }
+
+    /// Runs `kitc` as root on the manager of this tunnel. Its output may be as large as a backup.
+    ///
+    /// # Errors
+    /// As [`Self::run_kitc`].
+    pub async fn pipe_kitc(&self, arguments: &[&str]) -> Result<Vec<u8>, SshError> {
+        let end = self.end();
+        let line = format!("{AS_ROOT} {KITC} {}", arguments.join(" "));
+        let mut ssh = ssh_to(&self.program, &end);
+        ssh.args(NO_FORWARDINGS).args(["--", &end.host, &line]);
+        Ok(output_within(MAX_BACKUP_BYTES, ssh, Stdio::null()).await?)
     }
 
     /// Installs the `kitc` at `program`, with this SHA-256, on the manager at `ip`, or else on the

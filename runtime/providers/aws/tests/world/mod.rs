@@ -259,6 +259,7 @@ pub fn spec(world: &World) -> Spec {
         leader: None,
         monitoring: kit_model::Monitoring::default(),
         overlay_pool: None,
+        backup: None,
         resources: resources.collect(),
         groups: members
             .iter()
@@ -536,6 +537,7 @@ impl World {
             data_disk: None,
             spot: false,
             maintenance: None,
+            restores: false,
             health: false,
             join: None,
         };

@@ -208,6 +208,7 @@ impl World {
             data_disk: None,
             spot: false,
             maintenance: None,
+            restores: false,
             health: false,
             join: None,
         };

@@ -200,6 +200,7 @@ impl TestCluster {
             data_disk: None,
             spot: false,
             maintenance: None,
+            restores: false,
             health: false,
             join: None,
         };

@@ -1,0 +1,210 @@
+//! Backups on a manager: taking one, and the boot that starts the Swarm from one.
+
+use std::fs;
+use std::path::Path;
+
+use kit_model::{BootDocument, CommitResult, NodeRole, StateStore as _, StoreError};
+use kit_planner::{BootRefusal, BootStep, Found, VolumeRecord, begin_restore, boot};
+use kit_swarm::{Backup, BackupError, Engine, ManagerEngine, committed_on_disk};
+use kit_system::atomic_file::if_exists;
+use kit_system::clock::{Clock as _, SystemClock};
+use kit_system::machine::controller_file_path;
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
+use tokio::time::{Instant, sleep};
+
+use super::{BootPaths, JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT, document_of};
+
+/// The archive that the operator has sent, in the directory of the boot document.
+pub(super) const ARCHIVE: &str = "backup.tar";
+
+/// File on the volume that exists until the restore is complete. The Swarm state next to it is a
+/// copy of the backup, and may be incomplete.
+pub(super) const RESTORING: &str = "kit/restoring";
+
+/// Returns the archive of a new backup. It is not encrypted.
+///
+/// # Errors
+/// If this machine is no manager of a Swarm with a leader, or no copy passes the verification.
+pub async fn take_backup(paths: &BootPaths) -> Result<Vec<u8>, OperatorError> {
+    let document = document_of(paths)?;
+    let manager = manager_of(Engine::at(&paths.socket), &document)?;
+    let backup = manager
+        .take_backup(&document.address, &paths.state, SystemClock.now().wall)
+        .await;
+    backup
+        .and_then(|backup| backup.to_archive())
+        .with_code(codes::BACKUP_FAILED)
+}
+
+/// Gives the archive of a backup to the boot that waits for it.
+///
+/// # Errors
+/// If the boot does not wait for one, or the backup is damaged or from another manager.
+pub fn receive_backup(paths: &BootPaths, archive: &[u8]) -> Result<(), OperatorError> {
+    let document = document_of(paths)?;
+    if !document.restores || !paths.state.join(RESTORING).exists() {
+        let why = "its boot does not wait for a backup";
+        return Err(OperatorError::new(codes::NOT_IN_SWARM, why));
+    }
+    read_backup(archive, &document)?;
+    let path = paths.file(ARCHIVE);
+    atomic_file::replace_private(&path, archive).at_path(&path)
+}
+
+fn read_backup(archive: &[u8], document: &BootDocument) -> Result<Backup, OperatorError> {
+    let backup = Backup::from_archive(archive).context(codes::BAD_BACKUP, "invalid backup")?;
+    let (uid, member) = (&backup.origin.uid, &backup.origin.member);
+    if (uid, member) != (&document.uid, &document.address) {
+        let why = format!(
+            "the backup is from {member} of cluster {uid}, but this machine is {} of cluster {}",
+            document.address, document.uid
+        );
+        return Err(OperatorError::new(codes::BAD_BACKUP, why));
+    }
+    Ok(backup)
+}
+
+fn manager_of(engine: Engine, document: &BootDocument) -> Result<ManagerEngine, OperatorError> {
+    ManagerEngine::without_service(engine, document.uid.clone()).with_code(codes::NOT_A_MANAGER)
+}
+
+/// True if Docker's data directory has a Raft log that is not that of an unfinished restore.
+fn has_own_state(state: &Path) -> Result<bool, OperatorError> {
+    let committed = committed_on_disk(state).with_code(codes::STATE_UNREADABLE)?;
+    Ok(committed.is_some_and(|index| index > 0) && !state.join(RESTORING).exists())
+}
+
+/// Makes room for a backup. The remains of a former node are renamed, and those of an unfinished
+/// restore are deleted.
+fn clear_swarm_directory(state: &Path) -> Result<(), OperatorError> {
+    let (swarm, marker) = (state.join("swarm"), state.join(RESTORING));
+    if marker.exists() {
+        return atomic_file::remove(&swarm).with_code(codes::STATE_UNREADABLE);
+    }
+    let aside = swarm.with_extension(format!("retired-{}", SystemClock.now().wall.as_millis()));
+    if_exists(fs::rename(&swarm, aside)).at_path(&swarm)?;
+    atomic_file::create_parent(&marker)
+        .and_then(|()| atomic_file::replace(&marker, b""))
+        .at_path(&marker)
+}
+
+impl Machine<'_> {
+    /// Waits for the operator's backup, and unpacks it on the volume. Does nothing if the volume
+    /// has a Raft log, or belongs to another machine.
+    pub(super) async fn unpack_backup(
+        &mut self,
+        found: &Found,
+        runs: &mut bool,
+    ) -> Result<(), OperatorError> {
+        let (state, path) = (&self.paths.state, self.paths.file(ARCHIVE));
+        let is_foreign = matches!(
+            boot(&self.document, found),
+            BootStep::Refuse(
+                BootRefusal::NoVolume | BootRefusal::Another(_) | BootRefusal::Unclaimed(_)
+            )
+        );
+        if is_foreign || has_own_state(state)? {
+            return atomic_file::remove(&path).with_code(codes::STATE_UNREADABLE);
+        }
+        if std::mem::take(runs) {
+            self.stop_engine().await?;
+        }
+        clear_swarm_directory(state)?;
+        self.state_volume.write(&VolumeRecord {
+            uid: self.document.uid.clone(),
+            address: self.document.address.clone(),
+            node: None,
+            discarded_by: None,
+        })?;
+        self.steps.is("boot-restore", "waiting for the backup");
+        let begun = Instant::now();
+        let archive = loop {
+            match if_exists(fs::read(&path)).at_path(&path)? {
+                Some(archive) => break archive,
+                None if begun.elapsed() < JOIN_TIMEOUT => sleep(POLL_INTERVAL).await,
+                None => {
+                    let why = "this machine waits for a backup";
+                    return Err(OperatorError::new(codes::NOT_IN_SWARM, why)
+                        .with_help("run `kitc recover --from-backup` again"));
+                }
+            }
+        };
+        let backup = read_backup(&archive, &self.document)?;
+        backup.unpack(state).with_code(codes::STATE_UNREADABLE)?;
+        // The controller's copy of the cluster state may be newer than the backup.
+        let cached_state = controller_file_path(&self.document.address, "head.json");
+        atomic_file::remove(cached_state.as_ref()).with_code(codes::STATE_UNREADABLE)?;
+        self.steps.did("boot-restore", "unpacked the backup");
+        self.backup = Some(backup);
+        self.force_new_cluster = true;
+        Ok(())
+    }
+
+    /// Completes the restore once the Swarm has started from the backup, before the controller
+    /// runs.
+    pub(super) async fn complete_restore(&mut self) -> Result<(), OperatorError> {
+        let Some(backup) = self.backup.take() else {
+            return Ok(());
+        };
+        let manager = manager_of(self.engine.clone(), &self.document)?;
+        let begun = Instant::now();
+        while let Err(error) = self.prepare_swarm(&manager, &backup).await {
+            if begun.elapsed() > RETURN_TIMEOUT {
+                return Err(error).context(codes::NOT_IN_SWARM, "cannot use the restored Swarm");
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        for path in [self.paths.state.join(RESTORING), self.paths.file(ARCHIVE)] {
+            atomic_file::remove(&path).with_code(codes::STATE_UNREADABLE)?;
+        }
+        let what = "restored the Swarm, and rotated its join tokens";
+        self.steps.did("boot-restore", what);
+        Ok(())
+    }
+
+    async fn prepare_swarm(
+        &self,
+        manager: &ManagerEngine,
+        backup: &Backup,
+    ) -> Result<(), BackupError> {
+        // Docker creates an empty Swarm if it finds no state.
+        let swarm = self.engine.swarm_pin().await?.swarm;
+        let state = manager.cluster_state().await?;
+        let Some(state) = state.filter(|_| swarm == backup.origin.swarm) else {
+            let why = format!("Swarm {swarm} does not have the state of the backup");
+            return Err(StoreError::Corrupt(why).into());
+        };
+        // Tokens that were rotated since the backup are valid again.
+        let roles = [NodeRole::Manager, NodeRole::Worker].into();
+        self.engine.rotate_join_tokens(&roles).await?;
+        let paused = begin_restore(&state.value, self.document.generation);
+        let why = match manager.update_state(state.version, &paused).await {
+            CommitResult::Committed(_) => return Ok(()),
+            CommitResult::Stale => "another process changed the cluster state".to_owned(),
+            CommitResult::Unknown(why) => why,
+        };
+        Err(StoreError::Unavailable(why).into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn former_state_is_renamed_and_an_unfinished_restore_is_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let state = directory.path();
+        for content in ["former node", "half a backup"] {
+            fs::create_dir(state.join("swarm")).unwrap();
+            fs::write(state.join("swarm/file"), content).unwrap();
+            clear_swarm_directory(state).unwrap();
+            assert!(!state.join("swarm").exists());
+        }
+        let entries = fs::read_dir(state).unwrap();
+        let contents: Vec<String> = entries
+            .filter_map(|entry| fs::read_to_string(entry.unwrap().path().join("file")).ok())
+            .collect();
+        assert_eq!(contents, ["former node"]);
+    }
+}

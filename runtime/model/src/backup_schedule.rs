@@ -1,0 +1,66 @@
+//! Scheduled backups of the Swarm: the field `backup` of the managers.
+
+use std::time::Duration;
+
+use kit_graph::{Script, Value, parse_duration};
+
+use crate::Timestamp;
+
+/// Settings of scheduled backups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupSchedule {
+    /// Time between two backups.
+    pub every: Duration,
+    /// Public keys of age.
+    pub recipients: Vec<String>,
+    /// Script that stores a backup outside of the cluster.
+    pub upload: Script,
+}
+
+impl BackupSchedule {
+    /// Reads the field `backup`. None if it is invalid.
+    pub(crate) fn from_value(fields: &Value) -> Option<Self> {
+        let (Value::List(recipients), Value::Script(upload)) =
+            (fields.get("recipients")?, fields.get("upload")?)
+        else {
+            return None;
+        };
+        let recipients = recipients.iter().map(|it| Some(it.as_str()?.to_owned()));
+        Some(Self {
+            every: parse_duration(fields.get("every")?.as_str()?).ok()?,
+            recipients: recipients.collect::<Option<_>>()?,
+            upload: Script::clone(upload),
+        })
+    }
+
+    /// True if the next backup is due. `last` is the time of the last uploaded one. A time far in
+    /// the future is from a wrong clock, and must not prevent backups.
+    #[must_use]
+    pub fn is_due(&self, last: Option<Timestamp>, now: Timestamp) -> bool {
+        last.is_none_or(|last| (now - last).max(last - now) >= self.every)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_is_due_at_first_after_its_interval_and_after_a_wrong_clock() {
+        let minutes = |count| Timestamp::ZERO + Duration::from_mins(count);
+        let schedule = BackupSchedule {
+            every: Duration::from_mins(60),
+            recipients: Vec::new(),
+            upload: Script {
+                text: String::new(),
+                variables: [].into(),
+            },
+        };
+        let is_due = |last| schedule.is_due(Some(minutes(last)), minutes(100));
+        assert!(schedule.is_due(None, minutes(100)));
+        assert!(is_due(40));
+        assert!(!is_due(41));
+        assert!(!is_due(101), "the clock of the former leader was ahead");
+        assert!(is_due(100_000));
+    }
+}

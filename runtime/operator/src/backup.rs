@@ -1,0 +1,80 @@
+//! Backups of the Swarm.
+
+mod schedule;
+
+use std::time::Duration;
+
+use kit_model::{Address, Timestamp};
+use kit_provider::AccessError;
+use kit_swarm::{Backup, BackupOrigin};
+use kit_system::{OperatorError, ResultExt as _, codes, file_name};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::encryption::{Recipient, encrypt};
+use crate::{Operator, Route};
+
+/// Timeout for copying an archive from or to a manager. It may have 100 MB.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_mins(15);
+
+/// A verified backup, as the content of its file.
+pub struct EncryptedBackup {
+    pub origin: BackupOrigin,
+    pub bytes: Vec<u8>,
+}
+
+/// Returns the name of a backup's file: `shop-20261124T193000Z.tar.age`.
+#[must_use]
+pub fn backup_file_name(cluster: &str, taken_at: Timestamp) -> String {
+    let time = jiff::Timestamp::UNIX_EPOCH.checked_add(taken_at.since_epoch());
+    let time = time.unwrap_or_default().strftime("%Y%m%dT%H%M%SZ");
+    format!("{}-{time}.tar.age", file_name::of(cluster))
+}
+
+impl Operator {
+    /// Takes a backup on the Swarm leader, or on the manager that this process is connected to.
+    /// Docker keeps running. `recipients` are public keys of age.
+    ///
+    /// # Errors
+    /// If the Swarm has no leader, or the backup fails its verification.
+    pub async fn take_backup(
+        &self,
+        recipients: &[String],
+    ) -> Result<EncryptedBackup, OperatorError> {
+        if self.route() == Route::Simulated {
+            let why = "a simulated cluster has no Swarm state to back up";
+            return Err(OperatorError::new(codes::BACKUP_FAILED, why));
+        }
+        let recipients: Result<Vec<Recipient>, _> =
+            recipients.iter().map(|it| it.parse()).collect();
+        let recipients = recipients.context(codes::BACKUP_FAILED, "invalid recipient")?;
+        let member = self.reach_for(None).await?.via;
+        let archive = timeout(TRANSFER_TIMEOUT, self.connection.backup_archive(&member))
+            .await
+            .unwrap_or_else(|_| Err("no answer in time".into()))
+            .map_err(|error| backup_failed(&member, &error))?;
+        // A controller runs this too, and must not be blocked for seconds.
+        let seal = move || {
+            let what = format!("the backup from {member} is not valid");
+            let backup = Backup::from_archive(&archive).context(codes::BACKUP_FAILED, what)?;
+            let bytes = encrypt(&archive, &recipients)
+                .context(codes::BACKUP_FAILED, "cannot encrypt the backup")?;
+            Ok(EncryptedBackup {
+                origin: backup.origin,
+                bytes,
+            })
+        };
+        spawn_blocking(seal).await.with_code(codes::BACKUP_FAILED)?
+    }
+}
+
+fn backup_failed(member: &Address, error: &AccessError) -> OperatorError {
+    let why = format!("{member} cannot take a backup: {}", without_code(error));
+    OperatorError::new(codes::BACKUP_FAILED, why)
+}
+
+/// Returns the error of `kitc` on another machine without its code.
+pub(crate) fn without_code(error: &AccessError) -> String {
+    let text = error.to_string();
+    text.split_once("]: ").map_or(&*text, |it| it.1).to_owned()
+}

@@ -1,0 +1,430 @@
+//! Restore of a backup, for a cluster whose managers have all lost their Swarm state. The planner's
+//! module of the same name describes the steps. An interrupted restore can be repeated.
+
+use std::time::Duration;
+
+use kit_model::{Action, Address, Generation, Inventory, ManagerState, Spec, Step, SwarmView};
+use kit_planner::{RESTORE_PAUSE, RetryTracker, identify_nodes, machines_outside};
+use kit_provider::{AccessError, Revision};
+use kit_swarm::{Backup, BackupOrigin};
+use kit_system::{OperatorError, ResultExt as _, codes};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::apply::check_not_fatal;
+use crate::backup::{TRANSFER_TIMEOUT, without_code};
+use crate::boots::BootWatch;
+use crate::condition::about_address;
+use crate::hosts::refused;
+use crate::{Operator, Progress, Route};
+
+/// Timeout for the manager to boot and start the Swarm. It grows with `start_timeout`.
+const TIME_LIMIT: Duration = Duration::from_mins(15);
+
+/// Time in which workers that the backup knows connect again. They usually need 15 s.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Progress of a restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoreStage {
+    /// No manager has a Swarm state.
+    Needed,
+    /// The Swarm runs from a backup, and the cluster is still paused.
+    SwarmStarted,
+}
+
+impl Operator {
+    /// Checks that a backup can be restored. Changes nothing. `spec` has the members that the
+    /// cluster will have.
+    ///
+    /// # Errors
+    /// If the backup is from another cluster, or a manager may still have a Swarm state.
+    pub async fn check_restore(
+        &self,
+        origin: &BackupOrigin,
+        spec: &Spec,
+    ) -> Result<RestoreStage, OperatorError> {
+        if let Some(hosts) = self.provider().hosts() {
+            let expected = hosts.expect_cluster(spec, &origin.uid).await;
+            expected.map_err(refused)?;
+        }
+        let Some(claim) = self.cluster_claim().await? else {
+            return Ok(RestoreStage::Needed);
+        };
+        if claim.uid != origin.uid {
+            let why = format!(
+                "the backup is from another cluster named {}: it has the ID {}, and this one {}",
+                self.cluster(),
+                origin.uid,
+                claim.uid
+            );
+            return Err(OperatorError::new(codes::BAD_BACKUP, why));
+        }
+        if self.is_restore_paused(spec).await {
+            return Ok(RestoreStage::SwarmStarted);
+        }
+        let mut inventory = self.list(&origin.uid, Some(spec)).await?;
+        if let Some(hosts) = self.provider().hosts() {
+            let new_hosts = hosts.check_hosts(spec).await.map_err(refused)?;
+            if let Some((member, _)) = new_hosts.iter().find(|(_, host)| host.is_adopted) {
+                let why = format!("the host of {member} is a node of a running Swarm");
+                return Err(OperatorError::new(codes::MANAGERS_RUN, why)
+                    .with_help("`kitc apply FILE` takes that Swarm over"));
+            }
+            // The listing cannot tell a host that was installed again from one that is off.
+            let is_new = |member: &Address| new_hosts.contains_key(member);
+            inventory
+                .volumes
+                .retain(|it| !is_new(&it.ownership.address));
+        }
+        self.check_states_are_lost(origin, spec, &inventory).await?;
+        Ok(RestoreStage::Needed)
+    }
+
+    /// Checks that no manager has a Swarm state. It would be newer than the backup, and could form
+    /// a second Swarm.
+    async fn check_states_are_lost(
+        &self,
+        origin: &BackupOrigin,
+        spec: &Spec,
+        inventory: &Inventory,
+    ) -> Result<(), OperatorError> {
+        if !inventory.complete {
+            let why = "cannot check all managers for a Swarm state: the listing is incomplete";
+            return Err(OperatorError::new(codes::NOT_ALL_SEEN, why));
+        }
+        let formed = inventory.volumes.iter().filter(|volume| volume.formed);
+        for member in formed.map(|volume| &volume.ownership.address) {
+            // The boot of the restored manager checks its own volume. A host that the file no
+            // longer has is stopped when it returns.
+            let is_checked_later = match inventory.live_machines_of(member).next() {
+                None => *member == origin.member,
+                Some(_) => inventory.has_unreachable_host(member) && !spec.contains(member),
+            };
+            if is_checked_later {
+                continue;
+            }
+            let why = match self.manager_state(member).await {
+                Ok(Some(state)) if state.has_leader => {
+                    let why = format!("{member} answers, so the cluster does not need a restore");
+                    return Err(OperatorError::new(codes::MANAGERS_RUN, why));
+                }
+                Ok(Some(state)) if state.committed > Some(0) => {
+                    format!("{member} still has a Swarm state, which a restore would discard")
+                }
+                Ok(_) => continue,
+                Err(error) => format!("{member} may still have a Swarm state: {error}"),
+            };
+            return Err(OperatorError::new(codes::RESTORE_REFUSED, why).with_help(
+                "`kitc recover` without a backup uses that state; `kitc explain KIT8057` says how to give it up",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn manager_state(&self, member: &Address) -> Result<Option<ManagerState>, AccessError> {
+        let answer = self.connection.run_kitc(member, &["boot", "--state"]);
+        let answer = timeout(self.time_limit(), answer).await;
+        let printed = answer.map_err(|_| "no answer in time")??;
+        serde_json::from_slice(&printed).map_err(AccessError::other)
+    }
+
+    /// True if the Swarm runs from a backup, and its restore is not finished.
+    async fn is_restore_paused(&self, spec: &Spec) -> bool {
+        let reached = match self.connect().await {
+            Ok(Some(connected)) => connected.reach_for(Some(spec)).await,
+            _ => self.reach_for(Some(spec)).await,
+        };
+        let state = reached.ok().and_then(|reached| reached.cluster_state);
+        state.is_some_and(|state| state.value.paused.as_deref() == Some(RESTORE_PAUSE))
+    }
+
+    /// Starts the Swarm from `backup`, on a new machine of its manager. The cluster is then paused
+    /// until [`Self::finish_restore`]. `spec` is that of [`Self::check_restore`].
+    ///
+    /// # Errors
+    /// Those of [`Self::check_restore`]; if the provider refuses, or the Swarm does not start in
+    /// time.
+    pub async fn restore_swarm(
+        &self,
+        backup: &Backup,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<(), OperatorError> {
+        let origin = &backup.origin;
+        // Again, because the answer to the prompt may take long.
+        if self.check_restore(origin, spec).await? == RestoreStage::SwarmStarted {
+            return Ok(());
+        }
+        let revision = Revision::of(&backup.graph)?;
+        self.prepare_restore(origin, &revision, spec, progress)
+            .await?;
+        let inventory = self.list(&origin.uid, Some(spec)).await?;
+        let age = self.connection.clock_now().wall - origin.taken_at;
+        let mut run = RestoreRun {
+            operator: self,
+            origin,
+            spec: &revision.spec,
+            progress,
+            generation: kit_planner::restore_generation(origin.epoch, age, &inventory),
+            archive: Some(backup.to_archive().with_code(codes::BAD_BACKUP)?),
+            attempts: RetryTracker::default(),
+            boots: BootWatch::default(),
+        };
+        let deadline = Instant::now() + spec.time_for_starts(TIME_LIMIT);
+        while let Some(waits_for) = run.round().await? {
+            let waits_for = self.translate(&waits_for);
+            if Instant::now() >= deadline {
+                let why = format!("the Swarm did not start in time; waiting for {waits_for}");
+                return Err(
+                    OperatorError::new(codes::NOT_CONVERGED, why).with_help(format!(
+                        "`kitc logs {}` shows its boot; run the same command again to start over",
+                        origin.member
+                    )),
+                );
+            }
+            progress.waits_for(&waits_for);
+            sleep(self.connection.poll_interval()).await;
+        }
+        Ok(())
+    }
+
+    /// Sets up the hosts, or claims the cluster's name again, with the ID of the backup.
+    async fn prepare_restore(
+        &self,
+        origin: &BackupOrigin,
+        revision: &Revision,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<(), OperatorError> {
+        let bootstrap = self.connection.bootstrap();
+        if let Some(bootstrap) = bootstrap {
+            let step = |line: &str| progress.step(line);
+            bootstrap.prepare(revision, &step).await?;
+        }
+        if let Some(hosts) = self.provider().hosts() {
+            self.prepare_hosts(spec, progress).await?;
+            let removed = hosts.removed_hosts();
+            let inventory = self.list(&origin.uid, None).await?;
+            let lost = Vec::from_iter(removed.into_iter().filter(|it| inventory.has_joined(it)));
+            return hosts.fence_managers(&lost).await.map_err(refused);
+        }
+        let claim = self
+            .provider()
+            .claim_cluster(self.cluster(), origin.uid.clone());
+        self.call_provider(claim).await?;
+        match bootstrap {
+            Some(bootstrap) => bootstrap.finish_claim(revision).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Ends the pause of a restore. Returns the members and slots that now join as new nodes,
+    /// because the Swarm of the backup does not know their machines.
+    ///
+    /// # Errors
+    /// If no manager answers, or the controller would remove machines that the committed revision
+    /// does not have. The cluster then stays paused.
+    pub async fn finish_restore(
+        &self,
+        origin: &BackupOrigin,
+        progress: &dyn Progress,
+    ) -> Result<Vec<Address>, OperatorError> {
+        let spec = self.committed_spec(None).await?;
+        let begun = Instant::now();
+        let (inventory, swarm) = loop {
+            let (inventory, swarm) = self.machines_and_nodes(origin, &spec).await?;
+            let mut outside = machines_outside(&spec, &inventory, &swarm).into_iter();
+            let worker = outside.find(|it| !spec.managers().contains(&it.ownership.address));
+            match worker.filter(|_| begun.elapsed() < RECONNECT_TIMEOUT) {
+                Some(worker) => {
+                    progress.waits_for(&format!("{} to connect again", worker.ownership.address));
+                }
+                None => break (inventory, swarm),
+            }
+            sleep(self.connection.poll_interval()).await;
+        };
+        self.check_no_later_members(&spec.at_maximum(), &inventory)?;
+        let (paused, now) = (origin.paused.as_deref(), self.connection.clock_now().wall);
+        self.change_state(Some(&spec), None, &|state| {
+            Ok(kit_planner::finish_restore(
+                state, &spec, &inventory, &swarm, paused, now,
+            ))
+        })
+        .await?;
+        let outside = machines_outside(&spec, &inventory, &swarm).into_iter();
+        Ok(outside.map(|it| it.ownership.address.clone()).collect())
+    }
+
+    async fn machines_and_nodes(
+        &self,
+        origin: &BackupOrigin,
+        spec: &Spec,
+    ) -> Result<(Inventory, SwarmView), OperatorError> {
+        let inventory = self.list(&origin.uid, Some(spec)).await?;
+        if !inventory.complete {
+            let why = "the provider's listing is incomplete; run the same command again";
+            return Err(OperatorError::new(codes::NOT_ALL_SEEN, why));
+        }
+        let nodes = self
+            .reach_for(Some(spec))
+            .await?
+            .context
+            .swarm
+            .nodes()
+            .await;
+        let swarm = identify_nodes(&nodes.with_code(codes::NO_MANAGER_ANSWERS)?, &inventory);
+        Ok((inventory, swarm))
+    }
+
+    /// Checks that `spec` has each running machine. An old revision must not remove any.
+    fn check_no_later_members(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+    ) -> Result<(), OperatorError> {
+        let addresses = inventory.live_machines().map(|it| &it.ownership.address);
+        let later = Vec::from_iter(
+            addresses
+                .filter(|it| !spec.contains(it))
+                .map(Address::as_str),
+        );
+        if later.is_empty() {
+            return Ok(());
+        }
+        let why = format!(
+            "the Swarm is restored, but {} stays paused: its revision does not have {}, which Kit would remove",
+            self.cluster(),
+            later.join(", ")
+        );
+        Err(OperatorError::new(codes::RESTORE_REFUSED, why)
+            .with_help("run the same command again with a cluster file that has them"))
+    }
+}
+
+/// State of [`Operator::restore_swarm`] between its rounds.
+struct RestoreRun<'a> {
+    operator: &'a Operator,
+    origin: &'a BackupOrigin,
+    /// The revision of the backup.
+    spec: &'a Spec,
+    progress: &'a dyn Progress,
+    generation: Generation,
+    /// None once the manager has it.
+    archive: Option<Vec<u8>>,
+    attempts: RetryTracker,
+    boots: BootWatch,
+}
+
+impl RestoreRun<'_> {
+    /// Takes the next step. Returns what the restore waits for, or none if the Swarm runs.
+    async fn round(&mut self) -> Result<Option<String>, OperatorError> {
+        let Self {
+            operator,
+            origin,
+            spec,
+            progress,
+            ..
+        } = *self;
+        let inventory = match operator.list(&origin.uid, Some(spec)).await {
+            Ok(inventory) => inventory,
+            Err(error) => return Ok(Some(error.in_one_line())),
+        };
+        let plan = kit_planner::restore_manager(
+            spec,
+            &origin.uid,
+            (&spec.members[&origin.member], self.generation),
+            &inventory,
+            &mut self.attempts,
+            operator.connection.clock_now(),
+        );
+        for step in &plan.steps {
+            self.send(step).await?;
+        }
+        if let Some(step) = plan.steps.first() {
+            return Ok(Some(format!("{}: {}", step.address, step.action.verb())));
+        }
+        if let Some(blocked) = plan.blocked.first() {
+            let condition = about_address(blocked.address.as_ref(), &blocked.reason);
+            return Ok(Some(condition));
+        }
+        // The boots of the other managers fail, because they have no state.
+        let mut own = inventory.clone();
+        own.machines
+            .retain(|machine| machine.ownership.generation == self.generation);
+        let boots = operator.watch_boots(spec, &own, &mut self.boots, progress);
+        if let Some(problem) = boots.await? {
+            return Ok(Some(problem));
+        }
+        if let Some(problem) = operator.supply_managers(spec, &own, progress).await {
+            return Ok(Some(problem));
+        }
+        self.start_swarm(&inventory).await
+    }
+
+    /// Sends the backup to the running machine, and waits for its Swarm.
+    async fn start_swarm(
+        &mut self,
+        inventory: &Inventory,
+    ) -> Result<Option<String>, OperatorError> {
+        let (operator, member) = (self.operator, &self.origin.member);
+        if let Some(archive) = &self.archive {
+            let sent = operator
+                .connection
+                .pipe_kitc(member, &["boot", "--restore"], archive);
+            let sent = timeout(TRANSFER_TIMEOUT, sent).await;
+            if let Err(error) = sent.unwrap_or_else(|_| Err("no answer in time".into())) {
+                if let Ok(Some(state)) = operator.manager_state(member).await
+                    && state.committed > Some(0)
+                {
+                    let why = format!(
+                        "the volume of {member} has a Swarm state, so its new machine uses that"
+                    );
+                    return Err(OperatorError::new(codes::RESTORE_REFUSED, why)
+                        .with_help("`kitc recover` without a backup continues"));
+                }
+                let why = without_code(&error);
+                return Ok(Some(format!("{member} to accept the backup: {why}")));
+            }
+            self.archive = None;
+            self.progress
+                .step(&format!("{member}: start the Swarm from the backup"));
+        }
+        // A paused controller does not tag it.
+        if let Some(volume) = inventory.volume_of(member).filter(|it| !it.formed) {
+            let step = Step {
+                address: member.clone(),
+                action: Action::MarkFormed {
+                    volume: volume.id.clone(),
+                },
+                why: "it has the backup".to_owned(),
+            };
+            self.send(&step).await?;
+            return Ok(Some(format!("the tag of the volume of {member}")));
+        }
+        if operator.is_restore_paused(self.spec).await {
+            return Ok(None);
+        }
+        let boot_error = self.boot_error().await.map(|why| format!(": {why}"));
+        let boot_error = boot_error.unwrap_or_default();
+        Ok(Some(format!("{member} to start the Swarm{boot_error}")))
+    }
+
+    async fn boot_error(&self) -> Option<String> {
+        let connection = &self.operator.connection;
+        // There, `watch_boots` reads the console.
+        if connection.route() == Route::ProviderOnly {
+            return None;
+        }
+        let answer = connection.run_kitc(&self.origin.member, &["boot", "--last-error"]);
+        let answer = timeout(self.operator.time_limit(), answer).await;
+        serde_json::from_slice(&answer.ok()?.ok()?).ok()?
+    }
+
+    async fn send(&mut self, step: &Step) -> Result<(), OperatorError> {
+        let outcome = self
+            .operator
+            .send(&self.origin.uid, step, &mut self.attempts, self.progress)
+            .await;
+        check_not_fatal(step, outcome.as_ref())
+    }
+}

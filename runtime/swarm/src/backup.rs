@@ -1,0 +1,297 @@
+//! Backup of a Swarm: the Raft state and the certificates of one manager, as a tar archive.
+//!
+//! It contains all secrets of the Swarm and their key. The caller encrypts it.
+
+mod copy;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use kit_graph::{Graph, Secrets, sha256_hex};
+use kit_model::{Address, ClusterUid, Epoch, NodeId, Spec, StoreError, Timestamp};
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::engine::EngineError;
+use crate::on_disk::{CERTIFICATE, parse_node};
+use crate::raft_log::{self, LOG, RaftError};
+
+/// Format of the archive.
+const FORMAT: u32 = 1;
+
+const MANIFEST: &str = "manifest.json";
+
+/// The committed revision.
+const REVISION: &str = "revision.json";
+
+/// The secrets of the manager's `setup` script, which runs before Docker.
+const SETUP_SECRETS: &str = "setup-secrets.json";
+
+/// The node's private key. Its headers have the key of the Raft log.
+const NODE_KEY: &str = "swarm/certificates/swarm-node.key";
+
+/// Files of Docker's data directory that each backup has.
+const NODE_FILES: [&str; 5] = [
+    CERTIFICATE,
+    NODE_KEY,
+    "swarm/certificates/swarm-root-ca.crt",
+    "swarm/docker-state.json",
+    "swarm/state.json",
+];
+
+/// Directory of the Raft snapshots.
+const SNAPSHOTS: &str = "swarm/raft/snap-v3-encrypted";
+
+/// Contents of files by their path in the archive.
+type Files = BTreeMap<String, Vec<u8>>;
+
+/// Reason why a backup cannot be taken, read or unpacked.
+#[derive(Debug, Error)]
+pub enum BackupError {
+    /// A file of Docker cannot be read or written.
+    #[error("{}: {source}", path.display())]
+    File { path: PathBuf, source: io::Error },
+    /// A request to Docker failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The cluster's configs cannot be read or written.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// Docker replaced a file during the copy.
+    #[error("Docker changed its Raft files during each attempt to copy them")]
+    Changed,
+    /// The node's key is encrypted.
+    #[error(
+        "the Swarm has autolock, so Kit could not restore it; `docker swarm update --autolock=false` turns that off"
+    )]
+    Autolock,
+    /// The bytes are not a tar archive.
+    #[error("cannot read its archive: {0}")]
+    Archive(#[source] io::Error),
+    /// A newer version wrote the archive.
+    #[error("it has format {0}, and this kitc reads only format {FORMAT}: upgrade kitc")]
+    TooNew(u32),
+    /// The archive lacks this file.
+    #[error("it lacks the file {0}")]
+    Missing(String),
+    /// The archive has a file that no backup has.
+    #[error("it has the unexpected file {0:?}")]
+    Unexpected(String),
+    /// This file does not match its checksum or the manifest.
+    #[error("its file {0} is damaged")]
+    Damaged(String),
+    /// Docker could not start from the Raft state, or would lose changes.
+    #[error(transparent)]
+    Raft(#[from] RaftError),
+}
+
+impl BackupError {
+    fn at(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::File {
+            path: path.to_owned(),
+            source,
+        }
+    }
+}
+
+/// Origin of a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupOrigin {
+    pub uid: ClusterUid,
+    /// Docker's ID of the Swarm.
+    pub swarm: String,
+    /// The manager that it was copied from. Only this member can restore it.
+    pub member: Address,
+    pub node: NodeId,
+    /// Start of the backup by that manager's clock. It has each change that was confirmed before.
+    #[serde(rename = "taken_wall_ms")]
+    pub taken_at: Timestamp,
+    /// Index up to which its Raft log must be committed.
+    pub raft_index: u64,
+    /// Epoch of the cluster state.
+    pub epoch: Epoch,
+    /// Reason of a pause, if the cluster was paused.
+    pub paused: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Manifest {
+    format: u32,
+    origin: BackupOrigin,
+    /// SHA-256 of each other file.
+    files: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+struct ManifestFormat {
+    format: u32,
+}
+
+/// A verified backup. It has no `Debug`, because it contains secrets.
+pub struct Backup {
+    pub origin: BackupOrigin,
+    /// The revision that was committed.
+    pub graph: Graph,
+    /// Secrets of the manager's `setup` script, by name.
+    pub setup_secrets: Secrets,
+    files: Files,
+}
+
+impl Backup {
+    /// Verifies `files`: the checksums and the completeness of the Raft state, the node's
+    /// certificate and the revision.
+    fn new(origin: BackupOrigin, files: Files) -> Result<Self, BackupError> {
+        if let Some(name) = files.keys().find(|name| !is_expected(name)) {
+            return Err(BackupError::Unexpected(name.clone()));
+        }
+        let file = |name: &str| {
+            files
+                .get(name)
+                .ok_or_else(|| BackupError::Missing(name.to_owned()))
+        };
+        let damaged = |name: &str| BackupError::Damaged(name.to_owned());
+        for name in NODE_FILES {
+            file(name)?;
+        }
+        if String::from_utf8_lossy(file(NODE_KEY)?).contains("ENCRYPTED") {
+            return Err(BackupError::Autolock);
+        }
+        parse_node(file(CERTIFICATE)?, true)
+            .filter(|found| found.is_manager && found.node == origin.node)
+            .ok_or_else(|| damaged(CERTIFICATE))?;
+        let in_directory = |directory: &'static str| {
+            let found = files.iter().filter(move |it| it.0.starts_with(directory));
+            found.map(|(_, bytes)| bytes.as_slice())
+        };
+        raft_log::verify(
+            in_directory(SNAPSHOTS).next_back(),
+            in_directory(LOG),
+            origin.raft_index,
+        )?;
+        let has_manager = |spec: Spec| spec.managers().contains(&origin.member);
+        let graph = Graph::from_bytes(file(REVISION)?)
+            .ok()
+            .filter(|graph| Spec::from_graph(graph).is_ok_and(has_manager))
+            .ok_or_else(|| damaged(REVISION))?;
+        let setup_secrets =
+            Secrets::from_json(file(SETUP_SECRETS)?).map_err(|_| damaged(SETUP_SECRETS))?;
+        Ok(Self {
+            origin,
+            graph,
+            setup_secrets,
+            files,
+        })
+    }
+
+    /// Reads and verifies the result of [`Self::to_archive`].
+    ///
+    /// # Errors
+    /// If it is damaged or incomplete, or has a newer format.
+    pub fn from_archive(archive: &[u8]) -> Result<Self, BackupError> {
+        let mut files = read_tar(archive).map_err(BackupError::Archive)?;
+        let manifest = files
+            .remove(MANIFEST)
+            .ok_or_else(|| BackupError::Missing(MANIFEST.to_owned()))?;
+        let damaged = |_| BackupError::Damaged(MANIFEST.to_owned());
+        let ManifestFormat { format } = serde_json::from_slice(&manifest).map_err(damaged)?;
+        if format > FORMAT {
+            return Err(BackupError::TooNew(format));
+        }
+        let manifest: Manifest = serde_json::from_slice(&manifest).map_err(damaged)?;
+        if let Some(name) = files.keys().find(|it| !manifest.files.contains_key(*it)) {
+            return Err(BackupError::Unexpected(name.clone()));
+        }
+        for (name, sha256) in manifest.files {
+            match files.get(&name) {
+                None => return Err(BackupError::Missing(name)),
+                Some(bytes) if sha256_hex(bytes) != sha256 => {
+                    return Err(BackupError::Damaged(name));
+                }
+                Some(_) => {}
+            }
+        }
+        Self::new(manifest.origin, files)
+    }
+
+    /// Returns the tar archive. It is not compressed, because Docker encrypts the Raft state.
+    ///
+    /// # Errors
+    /// If a name does not fit into the archive.
+    pub fn to_archive(&self) -> Result<Vec<u8>, BackupError> {
+        self.write_tar().map_err(BackupError::Archive)
+    }
+
+    fn write_tar(&self) -> io::Result<Vec<u8>> {
+        let hash = |(name, bytes): (&String, &Vec<u8>)| (name.clone(), sha256_hex(bytes));
+        let manifest = serde_json::to_vec_pretty(&Manifest {
+            format: FORMAT,
+            origin: self.origin.clone(),
+            files: self.files.iter().map(hash).collect(),
+        })?;
+        let files = self.files.iter().map(|(name, it)| (name.as_str(), it));
+        let mut archive = tar::Builder::new(Vec::new());
+        for (name, bytes) in [(MANIFEST, &manifest)].into_iter().chain(files) {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(bytes.len() as u64);
+            header.set_mode(0o600);
+            header.set_mtime(self.origin.taken_at.since_epoch().as_secs());
+            archive.append_data(&mut header, name, bytes.as_slice())?;
+        }
+        archive.into_inner()
+    }
+
+    /// Writes the directory `swarm` into Docker's data directory, which must not have one.
+    ///
+    /// # Errors
+    /// If a file exists, or cannot be written.
+    pub fn unpack(&self, data_directory: &Path) -> Result<(), BackupError> {
+        let create_directory = |path: &Path| {
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
+            created.map_err(BackupError::at(path))
+        };
+        create_directory(&data_directory.join(SNAPSHOTS))?;
+        for (name, bytes) in self.files.iter().filter(|it| it.0.starts_with("swarm/")) {
+            let path = data_directory.join(name);
+            path.parent().map_or(Ok(()), create_directory)?;
+            let mut options = File::options();
+            options.write(true).create_new(true).mode(0o600);
+            options
+                .open(&path)
+                .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
+                .map_err(BackupError::at(&path))?;
+        }
+        Ok(())
+    }
+}
+
+fn read_tar(archive: &[u8]) -> io::Result<Files> {
+    let mut files = Files::new();
+    for entry in tar::Archive::new(archive).entries()?.raw(true) {
+        let mut entry = entry?;
+        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        entry.read_to_end(files.entry(name).or_default())?;
+    }
+    Ok(files)
+}
+
+/// True for the name of a file in a backup. Root unpacks them, so no other path is accepted.
+fn is_expected(name: &str) -> bool {
+    [REVISION, SETUP_SECRETS].contains(&name)
+        || NODE_FILES.contains(&name)
+        || is_raft_file(name, LOG, ".wal")
+        || is_raft_file(name, SNAPSHOTS, ".snap")
+}
+
+/// True for a name such as `DIRECTORY/0000000000000002-0000000000002710.snap`.
+fn is_raft_file(name: &str, directory: &str, extension: &str) -> bool {
+    let numbers = name
+        .strip_prefix(directory)
+        .and_then(|name| name.strip_prefix('/')?.strip_suffix(extension));
+    let is_digit = |byte: u8| byte.is_ascii_hexdigit() || byte == b'-';
+    numbers.is_some_and(|numbers| numbers.len() == 33 && numbers.bytes().all(is_digit))
+}

@@ -1,0 +1,108 @@
+//! `kitc backup`: writes an encrypted backup of the Swarm, or verifies one.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use kit_model::RevisionId;
+use kit_operator::{backup_file_name, open_backup};
+use kit_provider::Revision;
+use kit_swarm::Backup as SwarmBackup;
+use kit_system::{ResultExt as _, atomic_file, codes};
+
+use crate::cluster::AnyCluster;
+use crate::output::printable::printable;
+use crate::output::timestamp;
+use crate::{Console, Exit, Failure, files};
+
+/// Write an encrypted backup of the Swarm: services, secrets, configs and revisions
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Docker keeps running. The backup has each change that the Swarm confirmed before the command
+started. It does not have images or the data in Docker's volumes.
+
+Examples:
+  age-keygen -o backup.key                             create a key, and print its public key
+  kitc backup --recipient age1... --output shop.age    write a backup
+  kitc backup --verify shop.age --identity backup.key  check a stored one
+  kitc recover --from-backup shop.age --identity backup.key")]
+pub(crate) struct Backup {
+    #[command(flatten)]
+    cluster: AnyCluster,
+
+    /// Encrypt to this public key of age; may be repeated [default: the `recipients` in the
+    /// cluster's file]
+    #[arg(long, short, value_name = "KEY")]
+    recipient: Vec<String>,
+
+    /// File to create [default: CLUSTER-TIME.tar.age]
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
+
+    /// Decrypt and check this backup instead; needs no cluster
+    #[arg(long, value_name = "BACKUP", requires = "identity")]
+    #[arg(conflicts_with_all = ["recipient", "output"])]
+    verify: Option<PathBuf>,
+
+    /// File with the private key, for --verify
+    #[arg(long, short, value_name = "FILE", requires = "verify")]
+    identity: Option<PathBuf>,
+}
+
+impl Backup {
+    /// Writes or verifies a backup.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        if let Some((path, identity)) = self.verify.as_ref().zip(self.identity.as_ref()) {
+            let backup = open_backup(path, identity)?;
+            let name = files::display_path(path);
+            writeln!(console.out(), "{name} is intact: {}", describe(&backup))?;
+            return Ok(Exit::Success);
+        }
+        let operator = self.cluster.operator(console).await?;
+        let mut recipients = self.recipient;
+        if recipients.is_empty() {
+            let (_, graph) = operator.committed_graph().await?;
+            let schedule = Revision::of(&graph)?.spec.backup.clone();
+            recipients = schedule.ok_or_else(no_recipient)?.recipients;
+        }
+        let backup = operator.take_backup(&recipients).await?;
+        let default_name = || backup_file_name(operator.cluster(), backup.origin.taken_at).into();
+        let path = self.output.unwrap_or_else(default_name);
+        create(&path, &backup.bytes)?;
+        writeln!(
+            console.out(),
+            "wrote {} ({} KiB): a verified backup of {}, from {}",
+            files::display_path(&path),
+            backup.bytes.len().div_ceil(1024),
+            operator.cluster(),
+            backup.origin.member
+        )?;
+        Ok(Exit::Success)
+    }
+}
+
+fn no_recipient() -> Failure {
+    Failure::new(codes::BACKUP_FAILED, "a backup needs a key")
+        .with_help("add --recipient with the public key that `age-keygen -o backup.key` prints")
+}
+
+/// Creates the file. An earlier backup is never replaced.
+fn create(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
+    if atomic_file::create_private(path, bytes).at_path(path)? {
+        return Ok(());
+    }
+    let why = format!("{} exists already", files::display_path(path));
+    Err(Failure::new(codes::BACKUP_FAILED, why).with_help("choose another name with --output"))
+}
+
+/// Returns the cluster, the time and the origin of a backup.
+pub(crate) fn describe(backup: &SwarmBackup) -> String {
+    let text = format!(
+        "cluster {} at {}, revision {}, from {}",
+        backup.graph.cluster.name,
+        timestamp::date_and_second(backup.origin.taken_at),
+        RevisionId::new(backup.graph.hash.as_str()).short(),
+        backup.origin.member
+    );
+    printable(&text).to_string()
+}
