@@ -53,7 +53,7 @@ mod tests {
             recipients: Vec::new(),
             upload: Script {
                 text: String::new(),
-                variables: [].into(),
+                variables: kit_graph::Properties::new(),
             },
         };
         let is_due = |last| schedule.is_due(Some(minutes(last)), minutes(100));

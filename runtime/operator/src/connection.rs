@@ -1,7 +1,7 @@
 //! An operator's connection to one cluster: its provider, and the route to its Swarm.
 
-mod committed;
 mod backup;
+mod committed;
 mod credentials;
 mod direct;
 mod manager;

@@ -157,7 +157,7 @@ struct Machine {
 }
 
 /// Programs of a minimal image.
-const TOOLS: [&str; 15] = [
+const TOOLS: [&str; 16] = [
     "cat",
     "mv",
     "mkdir",

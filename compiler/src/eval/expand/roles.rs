@@ -371,13 +371,14 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let (span, field) = (self.origin_span(value.origin), program.names.text(field));
         for (name, variable) in &script.variables {
-            let (code, problem) = if variable.has_secret(program) && !matches!(field, "notify" | "upload") {
-                (codes::SECRET_USED, "is a secret")
-            } else if variable.has_runtime_field() {
-                (codes::RUNTIME_VALUE_USED, "is known only at run time")
-            } else {
-                continue;
-            };
+            let (code, problem) =
+                if variable.has_secret(program) && !matches!(field, "notify" | "upload") {
+                    (codes::SECRET_USED, "is a secret")
+                } else if variable.has_runtime_field() {
+                    (codes::RUNTIME_VALUE_USED, "is known only at run time")
+                } else {
+                    continue;
+                };
             let message = format!("the variable {name} of the script `{field}` {problem}");
             let help = "only `setup` can use it: write it to a file there, and read that file";
             self.report

@@ -337,6 +337,7 @@ mod tests {
                 left_out: &[],
             },
             force_new_cluster: false,
+            backup: None,
             has_reported: false,
         }
     }

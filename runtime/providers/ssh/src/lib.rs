@@ -39,8 +39,8 @@ mod preflight;
 mod protocol;
 mod provider;
 mod requirements;
-mod shared_reports;
 mod restore;
+mod shared_reports;
 
 pub use agent::serve_host;
 pub use inspect::{FoundNode, FoundSwarm, inspect_swarm};

@@ -16,7 +16,9 @@ use super::command::{
 use super::destination::{Destination, destination, split_user};
 use super::{SshError, limited_login};
 use crate::own_program::{INSTALL, KITC};
-use crate::process::{MAX_BACKUP_BYTES, ProcessError, input_of, is_plain, output_of, output_within};
+use crate::process::{
+    MAX_BACKUP_BYTES, ProcessError, input_of, is_plain, output_of, output_within,
+};
 use crate::{OperatorError, PathError, codes};
 
 /// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
