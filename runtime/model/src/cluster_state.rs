@@ -105,7 +105,8 @@ pub struct ClusterState {
     /// Members that Kit leaves alone, each with the operator's reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub paused_members: BTreeMap<Address, String>,
-    /// Orders to patch or reboot hosts, by member or by the name of a group.
+    /// Orders to patch or reboot hosts, by member, by the name of a group, or by
+    /// [`MaintenanceOrder::window_key`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub maintenance: BTreeMap<Address, MaintenanceOrder>,
     /// True after the start of a destruction. Nothing is repaired any more.

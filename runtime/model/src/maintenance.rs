@@ -122,6 +122,14 @@ pub struct MaintenanceOrder {
     pub cause: MaintenanceCause,
 }
 
+impl MaintenanceOrder {
+    /// Returns the key of the order of a group's window, which is independent of an operator's.
+    #[must_use]
+    pub fn window_key(group: &str) -> Address {
+        Address::new(format!("{group}.*"))
+    }
+}
+
 /// Origin of a [`MaintenanceOrder`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -182,7 +190,12 @@ impl Maintenance {
                 },
             },
         };
-        let orders = [address.clone(), Address::from(address.group())];
+        let group = address.group();
+        let orders = [
+            address.clone(),
+            group.into(),
+            MaintenanceOrder::window_key(group),
+        ];
         let orders = orders.iter().filter_map(|key| state.maintenance.get(key));
         let work = orders.filter(|order| applies(order)).map(work);
         let work = work.reduce(|one, other| Self {

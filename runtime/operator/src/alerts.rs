@@ -24,6 +24,7 @@ use crate::report::{MEMBER_PAUSED, MemberReport, Report};
 const NOT_READY: &str = "not-ready";
 const REPAIR: &str = "repair";
 const DISK_FILLING: &str = "disk-filling";
+const HOST_BUSY: &str = "host-busy";
 const MTU: &str = "mtu";
 const NO_LEADER: &str = "no-leader";
 const NO_CONTROLLER: &str = "no-controller";
@@ -35,6 +36,11 @@ const RESTARTS: [&str; 2] = ["KIT7028", "KIT7063"];
 
 /// Time for which a failure must last. Docker restarts in less.
 const FAILURE_DELAY: Duration = Duration::from_secs(25);
+
+/// Code of a host with a script or a package manager, for which Kit waits without a limit, and the
+/// time after which that is an alert.
+const BUSY: &str = "KIT7082";
+const BUSY_DELAY: Duration = Duration::from_hours(1);
 
 /// The same for a missing leader. An election takes up to half a minute.
 const LEADER_DELAY: Duration = Duration::from_secs(45);
@@ -276,6 +282,10 @@ fn alerts_of_report(report: Findings<'_>) -> Vec<Alert> {
                 format!("Kit repairs {address}{step}"),
                 Duration::ZERO,
             );
+        }
+        if let Some(busy) = member.conditions.iter().find(|it| it.code == BUSY) {
+            let message = format!("{address} is busy for an hour: {}", busy.message);
+            add(HOST_BUSY, message, BUSY_DELAY);
         }
         if let Some(warning) = member.disk_warning() {
             add(DISK_FILLING, warning, Duration::ZERO);

@@ -254,7 +254,16 @@ impl Operator {
         if let Some(leader) = &report.leader
             && view.committed().is_some_and(|spec| spec.backup.is_some())
         {
-            report.warnings.extend(self.backup_failure(leader).await);
+            let failure = self.backup_failure(leader).await;
+            report
+                .conditions
+                .extend(failure.map(|message| ConditionReport {
+                    address: None,
+                    code: kit_system::codes::BACKUP_FAILED.as_str(),
+                    message,
+                    action_required: true,
+                    command: None,
+                }));
         }
         report.add_facts(&self.read_monitor(&view).await);
         self.check_mtu(&mut report).await;

@@ -7,8 +7,8 @@ use std::fmt;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Address, Approval, ClusterState, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
-    Maintenance, MaintenanceCause, MaintenanceOrder, MemberSpec, RevisionId, Role, Scaling, Spec,
-    VolumeSource, can_change, overlap,
+    Maintenance, MaintenanceCause, MaintenanceOrder, MemberSpec, Operation, OperationKind,
+    RevisionId, Role, Scaling, Spec, VolumeSource, can_change, overlap,
 };
 
 use crate::plan::order_limit;
@@ -334,6 +334,10 @@ pub fn pause_member(
     next.paused_members
         .insert(address.clone(), pause_reason(why));
     next.format = next.needed_format();
+    let is_manager = |address: &Address| spec.leader.as_deref() == Some(address.group());
+    let stops_manager = |(address, operation): (&Address, &Operation)| {
+        is_manager(address) && operation.kind == OperationKind::Update
+    };
     let why = match () {
         () if !spec.contains(address) => {
             return Err(ChangeRefused::NoSuchAddress {
@@ -346,6 +350,9 @@ pub fn pause_member(
         // Other members would wait for the operation until the pause ends.
         () if state.intent(address).is_some() => {
             "Kit is creating, updating or repairing it; `kitc pause` stops that with all other work"
+        }
+        () if is_manager(address) && state.operations.iter().any(stops_manager) => {
+            "Kit is updating another manager, and the Swarm may need this one; try again when that is Ready"
         }
         () if next.size() > order_limit(spec, address) => "too many members are paused",
         () => return Ok(next),

@@ -123,6 +123,7 @@ pub fn begin_restore(state: &ClusterState, generation: Generation) -> ClusterSta
     next.batches.retain(|batch| batch.stage.is_some());
     next.approvals.clear();
     next.maintenance.clear();
+    next.paused_members.clear();
     next.failures.clear();
     next.redeemed.clear();
     next.tokens_used.clear();

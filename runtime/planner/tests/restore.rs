@@ -95,6 +95,14 @@ fn manager_gets_a_new_machine_that_never_initializes_a_swarm() {
 }
 
 #[test]
+fn restored_cluster_has_no_paused_member() {
+    let mut cluster = TestCluster::new();
+    cluster.apply("pause managers.m2");
+    let state = begin_restore(&cluster.state, Generation(100));
+    assert!(state.paused_members.is_empty());
+}
+
+#[test]
 fn restored_cluster_is_paused_and_repeats_no_approval() {
     let mut state = TestCluster::new().state;
     state

@@ -367,6 +367,9 @@ impl Machine<'_> {
         self.check_storage(&entry).await?;
         self.add_user_to_docker().await;
         if let SwarmEntry::Init | SwarmEntry::Join = entry {
+            // After an interrupted restore, the marker would hide the new node's state.
+            let marker = self.paths.state.join(restore::RESTORING);
+            kit_system::atomic_file::remove(&marker).with_code(codes::STATE_UNREADABLE)?;
             self.check_firewall().await?;
         }
         match entry {

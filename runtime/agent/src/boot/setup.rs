@@ -186,6 +186,8 @@ pub(super) async fn run(
     command.env("HOME", home_directory());
     // Debian's packages must not prompt, because the script has no terminal.
     command.env("DEBIAN_FRONTEND", "noninteractive");
+    // After apt, Ubuntu's needrestart would restart the service that runs the script.
+    command.env("NEEDRESTART_SUSPEND", "1");
     // Standard output may be a log of events.
     let output = io::stderr()
         .as_fd()

@@ -100,6 +100,17 @@ fn worker_with_disk(percent: u64) -> MemberReport {
 }
 
 #[test]
+fn script_that_runs_for_an_hour_is_reported() {
+    let (mut sender, mut member) = (Sender::new(), worker(MemberState::Replacing));
+    let work = kit_model::HostWork::Patch;
+    let busy = ConditionReport::new(None, &kit_model::Condition::HostBusy { work });
+    member.conditions.push(busy);
+    let members = [member];
+    assert_eq!(sender.sees(&members, 3500), NOTHING);
+    assert_eq!(sender.sees(&members, 3600).len(), 1);
+}
+
+#[test]
 fn short_failure_and_planned_replacement_send_nothing() {
     let mut sender = Sender::new();
     for _ in 0..3 {

@@ -259,6 +259,7 @@ impl<'s> Planner<'s> {
             .other_open(it)
             .or_else(|| self.other_demoted(it))
             .or_else(|| self.other_joining(it))
+            .or_else(|| self.other_paused(it))
         {
             return Err(Condition::AnotherDisrupted {
                 address: address.clone(),
@@ -343,6 +344,12 @@ impl<'s> Planner<'s> {
         planned
             .chain(pending.filter_map(|node| node.address.as_ref()))
             .find(|address| **address != it.address)
+    }
+
+    /// Another manager that is paused. Its operator may stop it at any time.
+    fn other_paused(&self, it: &MemberContext<'s>) -> Option<&Address> {
+        let mut paused = self.input.state.paused_members.keys();
+        paused.find(|address| **address != it.address && self.is_manager(address))
     }
 
     /// Another manager that the revision removes before it has joined. It may get a vote at any

@@ -3,12 +3,15 @@
 //! A host with a due [`Maintenance`] counts as outdated, so that its reboot follows all rules of an
 //! update. Repairs neither wait for a window nor patch a host.
 
+use std::sync::Arc;
+
 use kit_model::{
-    Address, Condition, Generation, GroupSpec, HostWork, Machine, Maintenance, MaintenanceCause,
-    MaintenanceOrder, Operation, OperationKind, WindowState,
+    Address, Condition, Generation, GroupSpec, HostWork, Machine, MachineRequest, Maintenance,
+    MaintenanceCause, MaintenanceOrder, Operation, OperationKind, WindowState,
 };
 
 use super::{MemberContext, PlanInput, Planner, StepResult};
+use crate::repair::with_boot;
 
 impl PlanInput<'_> {
     /// Returns the state of the group's window, and records the timer of its next change.
@@ -18,16 +21,14 @@ impl PlanInput<'_> {
         self.timer(left, std::time::Duration::ZERO);
         Some(state)
     }
+}
 
-    /// True if `order` may start the maintenance of another host of `group` now.
-    fn is_in_force(&self, group: &GroupSpec, order: &MaintenanceOrder) -> bool {
-        match (order.cause, self.window_of(group)) {
-            (MaintenanceCause::Operator(_), _) => true,
-            (MaintenanceCause::Window(start), Some(WindowState::Open { since, .. })) => {
-                start == since
-            }
-            (MaintenanceCause::Window(_), _) => false,
-        }
+/// True if `order` may start the maintenance of a host while the group's window is in this state.
+fn is_in_force(order: &MaintenanceOrder, window: Option<WindowState>) -> bool {
+    match (order.cause, window) {
+        (MaintenanceCause::Operator(_), _) => true,
+        (MaintenanceCause::Window(start), Some(WindowState::Open { since, .. })) => start == since,
+        (MaintenanceCause::Window(_), _) => false,
     }
 }
 
@@ -55,13 +56,16 @@ impl<'s> Planner<'s> {
         let input = self.input;
         // The name of a group in a component has a dot, too.
         let named = input.spec.groups.get(target.as_str());
-        let Some(group) = named.or_else(|| input.spec.group_of(target)) else {
+        let is_member = input.spec.contains(target);
+        let has_group = is_member || matches!(order.cause, MaintenanceCause::Window(_));
+        let Some(group) = named.or_else(|| input.spec.group_of(target).filter(|_| has_group))
+        else {
             return false;
         };
         let mut members = group
             .members
             .iter()
-            .filter(|address| *address == target || target.as_str() == group.name);
+            .filter(|address| *address == target || !is_member);
         let is_updated = |address: &Address| {
             let intent = input.state.intent(address);
             intent.is_some_and(|it| it.kind == OperationKind::Update)
@@ -78,7 +82,7 @@ impl<'s> Planner<'s> {
         };
         match order.cause {
             MaintenanceCause::Window(_) => {
-                input.is_in_force(group, order) || members.any(is_updated)
+                is_in_force(order, input.window_of(group)) || members.any(is_updated)
             }
             MaintenanceCause::Operator(_) => members.any(|it| is_updated(it) || is_due(it)),
         }
@@ -87,9 +91,9 @@ impl<'s> Planner<'s> {
     /// True if the member's host must be patched or rebooted now.
     pub(super) fn needs_maintenance(&self, it: &MemberContext<'s>) -> bool {
         let (input, state) = (self.input, self.next_state.state());
-        let is_in_force = |order: &MaintenanceOrder| input.is_in_force(it.group, order);
+        let applies = |order: &MaintenanceOrder| is_in_force(order, input.window_of(it.group));
         it.observed.live().any(|machine| {
-            Maintenance::is_due(state, input.spec, input.inventory, machine, is_in_force)
+            Maintenance::is_due(state, input.spec, input.inventory, machine, applies)
         })
     }
 
@@ -102,8 +106,8 @@ impl<'s> Planner<'s> {
             .max()
     }
 
-    /// Returns the work for the boot that `operation` starts. Each update that began after an order
-    /// carries it out, unless the host has done so before.
+    /// Returns the work for the boot that `operation` starts. Each update that began while an order
+    /// was in force carries it out, unless the host has done so before.
     pub(super) fn maintenance_of(
         &self,
         it: &MemberContext<'s>,
@@ -114,9 +118,41 @@ impl<'s> Planner<'s> {
             return None;
         }
         let done = self.last_maintenance(it);
+        let window = it.group.window.as_ref();
+        let window = window.map(|window| window.at(operation.begun_at));
         Maintenance::ordered(state, input.spec, &it.address, |order| {
-            done < Some(order.after) && order.after <= operation.generation
+            done < Some(order.after)
+                && order.after <= operation.generation
+                && is_in_force(order, window)
         })
+    }
+
+    /// Adds the maintenance of `operation` to the request for its machine. A host that only needs
+    /// that does not run its `setup` again.
+    pub(super) fn with_maintenance(
+        &self,
+        it: &MemberContext<'s>,
+        operation: &Operation,
+        mut request: MachineRequest,
+    ) -> MachineRequest {
+        let Some(maintenance) = self.maintenance_of(it, operation) else {
+            return request;
+        };
+        // A second termination follows a failed boot, whose `setup` may not have ended.
+        let is_first_attempt = operation.pending_termination.len() == 1;
+        let is_current = |dead: &Machine| dead.ownership.content == request.content;
+        let wants_setup = self
+            .input
+            .state
+            .approvals
+            .iter()
+            .any(|order| order.asks_for_repair_of(&it.address));
+        if is_first_attempt && !wants_setup && it.observed.dead().is_some_and(is_current) {
+            Arc::make_mut(&mut request.machine)
+                .properties
+                .remove("setup");
+        }
+        with_boot(request, |boot| boot.maintenance = Some(maintenance))
     }
 
     /// Checks that the host has ended its maintenance, before its node gets tasks again. A patch

@@ -311,9 +311,7 @@ impl<'s> Planner<'s> {
         if self.joins_as_new_node(it) {
             request = with_boot(request, |boot| boot.new_node = true);
         }
-        if let Some(maintenance) = self.maintenance_of(it, operation) {
-            request = with_boot(request, |boot| boot.maintenance = Some(maintenance));
-        }
+        let request = self.with_maintenance(it, operation, request);
         let is_recorded = match &operation.request_hash {
             Some(recorded) => *recorded == request.hash,
             None => self.reproduces_batch(address, spec),

@@ -473,13 +473,14 @@ impl<'a> StateUpdate<'a> {
         self.state.approvals.remove(approval);
     }
 
-    /// Orders the maintenance of a window that opened at `since`, unless the group has an order.
+    /// Orders the maintenance of a window that opened at `since`, unless it has done so before.
     pub(crate) fn order_maintenance(&mut self, group: &str, since: Timestamp) {
         let order = MaintenanceOrder {
             after: self.generation(),
             cause: MaintenanceCause::Window(since),
         };
-        self.state.maintenance.entry(group.into()).or_insert(order);
+        let key = MaintenanceOrder::window_key(group);
+        self.state.maintenance.entry(key).or_insert(order);
     }
 
     pub(crate) fn end_maintenance(&mut self, target: &Address) {

@@ -51,6 +51,10 @@ impl TestCluster {
                     true => MaintenanceCause::Window(WINDOW_START),
                     false => MaintenanceCause::Operator(work),
                 };
+                let address = match cause {
+                    MaintenanceCause::Window(_) => MaintenanceOrder::window_key(address.as_str()),
+                    MaintenanceCause::Operator(_) => address,
+                };
                 let after = Generation(4);
                 self.state
                     .maintenance
