@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine,
-    MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT,
+    MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT, ServiceStage,
 };
 
 use super::{MemberContext, PlanInput, Planner, StepResult, outcome_unknown};
@@ -359,6 +359,9 @@ impl<'s> Planner<'s> {
     /// member can remove it. The members that stay may need it for their quorum. A terminated
     /// machine is not replaced.
     fn keep_in_service(&mut self, it: &MemberContext<'s>, condition: Condition) -> StepResult {
+        if condition == (Condition::LeavingService { by: None }) && self.create_first_member(it)? {
+            return Ok(());
+        }
         let is_needed = condition == Condition::LeavingService { by: None }
             && it.observed.live().next().is_some();
         let has_volume = it.observed.volume().is_some();
@@ -374,6 +377,35 @@ impl<'s> Planner<'s> {
             }
             _ => Err(condition),
         }
+    }
+
+    /// Continues the creation of a first member that the revision has removed, while no member has
+    /// ever been healthy. The others have started with its vote in their list. Returns false for any
+    /// other member.
+    fn create_first_member(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
+        let input = self.input;
+        let members = self.next_state.state().services.get(&it.group.name);
+        let is_new =
+            members.is_some_and(|all| all.values().all(|it| it.stage == ServiceStage::First));
+        let operation = input.state.operations.get(&it.address).filter(|operation| {
+            is_new && operation.kind == OperationKind::Create && it.observed.machines.is_empty()
+        });
+        let former = operation.and_then(|operation| input.specs.get(&operation.revision));
+        let member = former.and_then(|spec| spec.members.get(&it.address));
+        let Some(operation) = operation.filter(|_| member.is_some()) else {
+            return Ok(false);
+        };
+        input.check_machine_absence(&it.address)?;
+        let address = it.address.clone();
+        self.create_machine(
+            &MemberContext {
+                address,
+                member,
+                ..*it
+            },
+            operation,
+        )?;
+        Ok(true)
     }
 
     /// Checks that the listing shows all machines of a member with their states.
