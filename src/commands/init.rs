@@ -194,11 +194,7 @@ fn named(template: &str, name: Option<&str>) -> String {
 
 /// Returns a string literal.
 pub(super) fn quoted(text: &str) -> String {
-    let escaped = text
-        .replace('\\', "\\\\")
-        .replace('"', "\\\"")
-        .replace("${", "\\${");
-    format!("\"{escaped}\"")
+    format!("\"{}\"", kit_lang::string_escape::escape(text))
 }
 
 fn prompt_for_template(

@@ -46,7 +46,8 @@ mod tests {
             .filter(|(kind, _)| kind.ends_with(".Machine"));
         let fields = Vec::from_iter(fields.map(|(kind, field)| format!("{kind}.{field}")));
         let expected = "aws.Machine.load_balancers aws.Machine.tags ssh.Machine.host \
-                        ssh.Machine.user ssh.Machine.port ssh.Machine.power";
+                        ssh.Machine.user ssh.Machine.port ssh.Machine.power \
+                        ssh.Machine.patch ssh.Machine.reboot";
         assert_eq!(fields.join(" "), expected);
     }
 }

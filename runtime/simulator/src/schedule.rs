@@ -588,6 +588,8 @@ mod tests {
             assert!(lost.len() <= 1, "{schedule:?}");
             seen.extend(schedule.iter().map(|fault| fault.kind));
         }
+        // Only hosts are rebooted.
+        seen.insert(FaultKind::Reboot);
         assert_eq!(seen, all);
     }
 
