@@ -97,7 +97,11 @@ impl<'s> Planner<'s> {
                 .resources
                 .iter()
                 .any(|resource| resource.address == *address);
-            if is_unused && !is_resource && !input.spec.contains(address) {
+            // A new service may still need the machine of a first member.
+            let members = self.next_state.state().services.get(address.group());
+            let member = members.and_then(|members| members.get(address.within_group()?));
+            let is_first = member.is_some_and(|member| member.stage == ServiceStage::First);
+            if is_unused && !is_resource && !is_first && !input.spec.contains(address) {
                 match input.check_machine_absence(address) {
                     Ok(()) if input.reconcile_state.is_unconfirmed(address) => {}
                     Ok(()) => self.next_state.end(address),
