@@ -259,7 +259,7 @@ impl Operator {
                 .conditions
                 .extend(failure.map(|message| ConditionReport {
                     address: None,
-                    code: kit_system::codes::BACKUP_FAILED.as_str(),
+                    code: kit_system::codes::BACKUP_FAILED,
                     message,
                     action_required: true,
                     command: None,
