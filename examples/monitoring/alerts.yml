@@ -69,6 +69,12 @@ groups:
         annotations:
           summary: A disk of {{ $labels.job }} is full. Run `kitc status`.
 
+      - alert: KitPortClosed
+        expr: max by (job) (kit_conditions{code="KIT7101"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: A port between the nodes of {{ $labels.job }} is closed. Run `kitc status`.
+
       - alert: KitRebootRequired
         expr: max by (job, member) (kit_node_reboot_required) == 1
         for: 7d

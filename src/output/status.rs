@@ -167,13 +167,13 @@ fn table(rows: &[Row], color: bool, out: &mut impl Write) -> Result<(), Failure>
     Ok(())
 }
 
-fn fact_table(mut rows: Vec<[String; 7]>, out: &mut impl Write) -> Result<(), Failure> {
+fn fact_table(mut rows: Vec<[String; 8]>, out: &mut impl Write) -> Result<(), Failure> {
     if rows.is_empty() {
         return Ok(());
     }
     rows.insert(0, kit_operator::FACT_COLUMNS.map(str::to_owned));
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let widths: [usize; 7] = std::array::from_fn(width);
+    let widths: [usize; 8] = std::array::from_fn(width);
     writeln!(out)?;
     for row in &rows {
         let cells = row.iter().zip(widths);

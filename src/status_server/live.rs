@@ -55,7 +55,7 @@ struct State<'a> {
     warnings: &'a [String],
     rows: Vec<Row>,
     /// The table of facts, with its header. Empty if no node has reported.
-    facts: Vec<[String; 7]>,
+    facts: Vec<[String; 8]>,
     /// Nodes without a row.
     left_out: usize,
 }

@@ -249,6 +249,13 @@ fn facts_of(report: &Report, out: &mut Exposition) {
             out.sample(&[("member", member)], mtu);
         }
     }
+    let help = "Largest packet that arrives at all nodes that a node probes.";
+    out.family("kit_node_path_mtu_bytes", GAUGE, help);
+    for (member, facts) in &nodes {
+        if let Some(path) = facts.network.as_ref().and_then(|it| it.narrowest.as_ref()) {
+            out.sample(&[("member", member)], path.mtu);
+        }
+    }
     let mut of_disks = |name, help, value: fn(&DiskFacts) -> u64| {
         out.family(name, GAUGE, help);
         for (member, facts) in &nodes {

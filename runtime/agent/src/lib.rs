@@ -16,6 +16,7 @@ mod boot;
 #[cfg(test)]
 #[path = "../../join/tests/support/certificates.rs"]
 mod certificates;
+mod probe;
 mod services;
 
 pub use boot::{

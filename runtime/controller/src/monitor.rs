@@ -1,13 +1,16 @@
 //! Data of a manager that is not in the Swarm: the facts that nodes report, and the state of
 //! notifications. Both work without a quorum, and with a full disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeIdentity, NodeRequest, PORT, ask_as_node};
-use kit_model::{MachineFacts, Monitoring, NodeId, NotifierState, Timestamp};
+use kit_model::{
+    MachineFacts, Monitoring, NodeId, NotifierState, ProbeTarget, ProbeTargets, Timestamp,
+};
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{atomic_file, private_directory};
 use parking_lot::{Mutex, MutexGuard};
@@ -17,6 +20,12 @@ use tokio::time::{sleep, timeout};
 
 /// Age from which the facts of a node are unknown. A node reports every 20 s.
 const FACTS_LIFETIME: Duration = Duration::from_secs(90);
+
+/// Age from which a node is not probed: it has missed a report.
+const PROBED_FOR: Duration = Duration::from_secs(45);
+
+/// Number of nodes that each one probes, in addition to the managers.
+const MAX_PEERS: usize = 24;
 
 /// Interval between writes of the file, if its content has changed.
 const PUBLISH_EVERY: Duration = Duration::from_secs(2);
@@ -30,11 +39,25 @@ struct ReceivedFacts {
     /// Time by the manager's clock.
     at: Timestamp,
     facts: MachineFacts,
+    /// Address from which it came. None in the file of an earlier version.
+    #[serde(default)]
+    from: Option<IpAddr>,
 }
 
 impl ReceivedFacts {
     fn is_recent(&self, now: Timestamp) -> bool {
         now - self.at < FACTS_LIFETIME
+    }
+
+    fn probe_target(&self, node: &NodeId, now: Timestamp) -> Option<ProbeTarget> {
+        let (network, ip, age) = (self.facts.network.as_ref()?, self.from?, now - self.at);
+        (age < PROBED_FOR && !network.listens.is_empty()).then(|| ProbeTarget {
+            node: node.clone(),
+            ip,
+            data_path_ip: network.data_path_ip.unwrap_or(ip),
+            ports: network.listens.clone(),
+            age,
+        })
     }
 }
 
@@ -53,6 +76,14 @@ impl PublishedMonitor {
         let received = self.nodes.get(node)?;
         received.is_recent(now).then_some(&received.facts)
     }
+
+    /// Adds the nodes that have reported only to another manager.
+    pub fn fill_from(&mut self, other: Self, now: Timestamp) {
+        self.nodes.retain(|_, received| received.is_recent(now));
+        for (node, received) in other.nodes {
+            self.nodes.entry(node).or_insert(received);
+        }
+    }
 }
 
 /// Facts and the state of notifications, in the memory of a manager's controller.
@@ -61,6 +92,8 @@ pub struct Monitor {
     /// Directory with the certificate of this node.
     certificates: PathBuf,
     nodes: Mutex<BTreeMap<NodeId, ReceivedFacts>>,
+    /// Nodes that have reported as managers.
+    managers: Mutex<BTreeSet<NodeId>>,
     notifier: Mutex<NotifierState>,
 }
 
@@ -69,6 +102,7 @@ impl Monitor {
         Self {
             certificates,
             nodes: Mutex::default(),
+            managers: Mutex::default(),
             notifier: Mutex::default(),
         }
     }
@@ -89,10 +123,19 @@ impl Monitor {
         match request {
             NodeRequest::Facts { group, facts } => {
                 let facts = facts.sanitized();
-                let received = ReceivedFacts { at: now, facts };
-                self.nodes.lock().insert(sender.node, received);
-                let prune_images_above = settings.prune_images_above.get(&group).copied();
-                NodeAnswer::Facts { prune_images_above }
+                let received = ReceivedFacts {
+                    at: now,
+                    facts,
+                    from: Some(from),
+                };
+                self.nodes.lock().insert(sender.node.clone(), received);
+                if sender.is_manager && managers.contains(&from) {
+                    self.managers.lock().insert(sender.node.clone());
+                }
+                NodeAnswer::Facts {
+                    prune_images_above: settings.prune_images_above.get(&group).copied(),
+                    probes: self.probes_of(&sender.node, now),
+                }
             }
             // The certificate of a removed manager stays valid for up to 90 days.
             NodeRequest::Notifier(theirs) if sender.is_manager && managers.contains(&from) => {
@@ -102,6 +145,28 @@ impl Monitor {
             }
             NodeRequest::Notifier(_) => NodeAnswer::Refused,
         }
+    }
+
+    /// Returns the nodes that `sender` probes: the managers, and those that follow it in a ring.
+    /// None until a manager has reported the Swarm's port for overlay networks.
+    fn probes_of(&self, sender: &NodeId, now: Timestamp) -> Option<ProbeTargets> {
+        let (nodes, mut managers) = (self.nodes.lock(), self.managers.lock());
+        managers.retain(|manager| nodes.contains_key(manager));
+        let of_managers = || managers.iter().filter_map(|it| nodes.get_key_value(it));
+        let data_path_port =
+            of_managers().find_map(|(_, it)| it.facts.network.as_ref()?.data_path_port)?;
+        let later = nodes.range::<NodeId, _>((Excluded(sender), Unbounded));
+        let ring = later.chain(nodes.range::<NodeId, _>(..sender));
+        let workers = ring.filter(|(node, _)| !managers.contains(*node));
+        let peers = of_managers()
+            .chain(workers.take(MAX_PEERS))
+            .filter(|(node, _)| *node != sender)
+            .filter_map(|(node, received)| received.probe_target(node, now));
+        Some(ProbeTargets {
+            data_path_port,
+            nodes: u32::try_from(nodes.len()).unwrap_or(u32::MAX),
+            peers: peers.collect(),
+        })
     }
 
     /// Exchanges the record of sent notifications with the other managers. Returns the state of
@@ -197,6 +262,53 @@ mod tests {
         assert_eq!(Vec::from_iter(published.nodes.keys()), [&node]);
         assert!(published.facts_of(&node, now).is_some());
         assert!(published.facts_of(&node, now + FACTS_LIFETIME).is_none());
+    }
+
+    /// Sends the report of a node that listens, and returns what it must probe.
+    fn report(monitor: &Monitor, node: &str, data_path_port: u16) -> Option<ProbeTargets> {
+        let sender = NodeIdentity {
+            node: node.into(),
+            is_manager: node == "manager",
+            swarm: "swarm".to_owned(),
+        };
+        let facts = MachineFacts {
+            network: Some(kit_model::NetworkFacts {
+                listens: kit_model::SwarmPort::ALL.into(),
+                data_path_port: Some(data_path_port),
+                ..kit_model::NetworkFacts::default()
+            }),
+            ..MachineFacts::default()
+        };
+        let request = NodeRequest::Facts {
+            group: String::new(),
+            facts,
+        };
+        let revision = (&Monitoring::default(), &[MANAGER.into()][..]);
+        match monitor.answer(request, (sender, MANAGER.into()), revision) {
+            NodeAnswer::Facts { probes, .. } => probes,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn only_a_manager_chooses_the_port_that_nodes_probe() {
+        let monitor = Monitor::new(PathBuf::new());
+        assert_eq!(report(&monitor, "a", 53), None);
+        report(&monitor, "manager", 4790);
+        assert_eq!(report(&monitor, "a", 53).unwrap().data_path_port, 4790);
+    }
+
+    #[test]
+    fn node_of_a_large_swarm_probes_the_managers_and_its_successors() {
+        let monitor = Monitor::new(PathBuf::new());
+        report(&monitor, "manager", 4789);
+        for n in 100..200 {
+            report(&monitor, &format!("w{n}"), 4789);
+        }
+        let peers = report(&monitor, "w198", 4789).unwrap().peers;
+        let nodes = Vec::from_iter(peers.iter().map(|peer| peer.node.as_str()));
+        assert_eq!(nodes[..3], ["manager", "w199", "w100"]);
+        assert_eq!(nodes.len(), 1 + MAX_PEERS);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
-use kit_model::{CaDigest, MachineFacts, NodeId, NotifierState, SwarmPin};
+use kit_model::{CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, SwarmPin};
 use kit_system::tls;
 use rustls::RootCertStore;
 use rustls::crypto::ring;
@@ -38,8 +38,14 @@ pub enum NodeRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeAnswer {
-    /// The facts were stored. The group removes unused images above this disk usage, in percent.
-    Facts { prune_images_above: Option<u32> },
+    /// The facts were stored.
+    Facts {
+        /// Disk usage above which the group removes unused images, in percent.
+        prune_images_above: Option<u32>,
+        /// Nodes to probe. None from earlier versions, and until the Swarm's ports are known.
+        #[serde(default)]
+        probes: Option<ProbeTargets>,
+    },
     /// State of notifications on this manager.
     Notifier(NotifierState),
     /// The node may not send this request.

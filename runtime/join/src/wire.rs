@@ -148,6 +148,8 @@ pub struct JoinGrant {
     pub managers: Vec<IpAddr>,
     /// The IP address that the machine advertises.
     pub ip: IpAddr,
+    /// Its address for overlay networks, if the file sets one.
+    pub data_path_ip: Option<IpAddr>,
 }
 
 /// An answer as it is sent. Only here are tokens and secrets in plain text, inside TLS.
@@ -159,6 +161,8 @@ enum Message {
         token: String,
         managers: Vec<IpAddr>,
         ip: IpAddr,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        data_path_ip: Option<IpAddr>,
     },
     #[serde(rename = "not-here")]
     NotLeader {
@@ -224,10 +228,12 @@ pub(crate) async fn read_answer(
             token,
             managers,
             ip,
+            data_path_ip,
         } => Answer::Granted(JoinGrant {
             token: SecretText::new(token),
             managers,
             ip,
+            data_path_ip,
         }),
         Message::NotLeader { leader } => Answer::NotLeader { leader },
         Message::Secrets { secrets } => Answer::Secrets(
@@ -264,10 +270,12 @@ pub(crate) async fn write_answer(
             token,
             managers,
             ip,
+            data_path_ip,
         }) => Message::Granted {
             token: token.expose().to_owned(),
             managers,
             ip,
+            data_path_ip,
         },
         Answer::NotLeader { leader } => Message::NotLeader { leader },
         Answer::Secrets(secrets) => {
@@ -362,6 +370,7 @@ mod tests {
         write_request(&mut wire, &request()).await.unwrap();
         assert_eq!(read_request(&mut wire.as_slice()).await.unwrap(), request());
         let grant = JoinGrant {
+            data_path_ip: None,
             token: SecretText::new("SWMTKN-1-x".to_owned()),
             managers: vec![[10, 0, 0, 1].into()],
             ip: [10, 0, 0, 2].into(),

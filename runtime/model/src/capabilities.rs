@@ -20,6 +20,15 @@ pub struct NewHost {
     pub what: String,
 }
 
+/// Result of checking the hosts of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HostPlan {
+    /// Hosts that are not part of the cluster yet, by member.
+    pub new: BTreeMap<Address, NewHost>,
+    /// Findings about the network between the hosts that do not stop the change.
+    pub warnings: Vec<String>,
+}
+
 /// Console output of machines.
 #[async_trait]
 pub trait Console: Send + Sync {
@@ -32,7 +41,7 @@ pub trait Console: Send + Sync {
 #[async_trait]
 pub trait Hosts: Send + Sync {
     /// Checks the hosts of `spec`, and describes what Kit does to each new one. Changes nothing.
-    async fn check_hosts(&self, spec: &Spec) -> Result<BTreeMap<Address, NewHost>, ProviderError>;
+    async fn check_hosts(&self, spec: &Spec) -> Result<HostPlan, ProviderError>;
 
     /// Prepares the hosts of `spec` before it is committed, so that the managers can reach them.
     /// Only operators call it. `step` gets a line for each change. Returns the members with a host

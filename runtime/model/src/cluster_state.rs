@@ -14,7 +14,7 @@ use crate::{
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the
 /// state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 9;
+pub const STATE_FORMAT: u32 = 10;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every
 /// write to each manager.

@@ -103,6 +103,7 @@ pages! {
     "KIT7094": "an update waits for the health script",
     "KIT7095": "no capacity for additional machines",
     "KIT7100": "the disk with Docker's data is full",
+    "KIT7101": "a port of the Swarm is closed",
 }
 
 #[cfg(test)]

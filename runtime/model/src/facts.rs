@@ -3,6 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::NetworkFacts;
+
 /// Share of a disk's space or inodes from which Kit warns, in percent.
 pub const DISK_WARNING_PERCENT: u32 = 80;
 
@@ -35,6 +37,9 @@ pub struct MachineFacts {
     pub mtu: Option<u32>,
     /// True if the package manager asks for a reboot.
     pub reboot_required: bool,
+    /// Results of its probes. None from earlier versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub network: Option<NetworkFacts>,
 }
 
 /// Usage of one file system.
@@ -102,6 +107,7 @@ impl MachineFacts {
             text.truncate(MAX_TEXT_CHARS);
         }
         self.disks.dedup_by(|one, other| one.path == other.path);
+        self.network = self.network.map(NetworkFacts::sanitized);
         self
     }
 }

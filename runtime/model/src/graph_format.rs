@@ -22,6 +22,10 @@ pub const NEWER_FIELDS: &[(&str, u32)] = &[
     ("metrics_ip", 9),
     ("prune_images_above", 9),
     ("backup", 9),
+    ("data_path_ip", 10),
+    ("data_path_port", 10),
+    ("overlay_prefix", 10),
+    ("ingress_mtu", 10),
 ];
 
 /// Returns the field of `graph` that needs the newest format, with that format. `None` if it has

@@ -32,6 +32,7 @@ mod last_good;
 mod maintenance;
 mod metadata;
 mod monitoring;
+mod network;
 mod plan;
 mod policy;
 mod service_guard;
@@ -55,7 +56,9 @@ pub use boot::{
     BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership,
     NewNodeReason, ServiceOrders, ServiceReport,
 };
-pub use capabilities::{Console, Hosts, NewHost, Permissions, SecretStore, Snapshots, StepLog};
+pub use capabilities::{
+    Console, HostPlan, Hosts, NewHost, Permissions, SecretStore, Snapshots, StepLog,
+};
 pub use cluster_state::{
     Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState,
     MAX_STATE_BYTES, Operation, OperationKind, STATE_FORMAT, ServiceMember, ServiceStage,
@@ -86,6 +89,10 @@ pub use maintenance::{
 };
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 pub use monitoring::{MAX_OPEN_ALERTS, Monitoring, NotifierRank, NotifierState, SentAlerts};
+pub use network::{
+    DOCKER_DATA_PATH_PORT, DOCKER_OVERLAY_PREFIX, NetworkFacts, PathMtu, ProbeTarget, ProbeTargets,
+    SettingDifference, SwarmPort, SwarmSettings, describe_closed_port,
+};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
 pub use service_guard::{ServiceGuard, ServiceHarm, ServiceShortage};

@@ -38,6 +38,8 @@ pub struct Spec {
     /// Address pool of overlay networks. `None` in revisions of earlier versions, which used
     /// [`DOCKER_POOL`].
     pub overlay_pool: Option<IpNet>,
+    /// The other settings of `docker swarm init`.
+    pub swarm: crate::SwarmSettings,
     /// Schedule of the Swarm's backups.
     pub backup: Option<crate::BackupSchedule>,
     /// Fingerprints of secrets by name.
@@ -149,6 +151,8 @@ pub struct NodeSettings {
     pub labels: BTreeMap<String, String>,
     /// `None` for that of its group.
     pub availability: Option<Availability>,
+    /// Address for the traffic of overlay networks. `None` for the member's own.
+    pub data_path_ip: Option<IpAddr>,
 }
 
 /// Stateful service of a group. Its members know each other, and each keeps its data on its own
@@ -408,8 +412,13 @@ impl Spec {
             let invalid = || SpecError::new(group.name.as_str(), "`backup` is invalid");
             Some(crate::BackupSchedule::from_value(fields).ok_or_else(invalid))
         });
+        let swarm = leader.map(|group| {
+            crate::SwarmSettings::from_fields(&group.role.properties)
+                .map_err(|field| SpecError::new(&group.name, format!("`{field}` is invalid")))
+        });
         Ok(Self {
             overlay_pool: overlay_pool.transpose()?,
+            swarm: swarm.transpose()?.unwrap_or_default(),
             backup: backup.transpose()?,
             cluster: graph.cluster.name.clone(),
             revision: RevisionId::new(graph.hash.as_str()),
@@ -517,6 +526,13 @@ impl Spec {
             .filter_map(|text| text.parse::<IpNet>().ok())
             .filter(|range| range.contains(&ip));
         around.min_by_key(IpNet::prefix_len)
+    }
+
+    /// Returns the member's address for overlay networks, if the file sets one.
+    #[must_use]
+    pub fn data_path_ip(&self, address: &Address) -> Option<IpAddr> {
+        let group = self.groups.get(address.group())?;
+        group.nodes.get(address)?.data_path_ip
     }
 
     /// Returns the first manager, which initializes the Swarm.
@@ -1046,12 +1062,15 @@ fn nodes_of(
             Some("drain") => Some(Availability::Drain),
             Some(_) => return Err(GroupError::Invalid("availability")),
         };
+        let data_path_ip = fields.get("data_path_ip").and_then(Value::as_str);
+        let data_path_ip = data_path_ip.map(str::parse).transpose();
         let address = Address::new(format!("{}.{id}", group.name));
         Ok((
             address,
             NodeSettings {
                 labels,
                 availability,
+                data_path_ip: data_path_ip.map_err(|_| GroupError::Invalid("data_path_ip"))?,
             },
         ))
     };

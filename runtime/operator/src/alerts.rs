@@ -18,6 +18,7 @@ use crate::condition::{ConditionReport, about_address};
 use crate::facts::DISK_FULL;
 use crate::health::MemberState;
 use crate::mtu::MtuCheck;
+use crate::network::{PORT_CLOSED, PortCheck};
 use crate::report::{MEMBER_PAUSED, MemberReport, Report};
 
 // Kinds of alerts. A condition that requires action has its code as its kind.
@@ -86,6 +87,7 @@ pub(crate) struct Findings<'a> {
     /// True if the plan of the controller is known.
     has_plan: bool,
     mtu: &'a MtuCheck,
+    ports: &'a PortCheck,
 }
 
 impl<'a> From<&'a Report> for Findings<'a> {
@@ -95,6 +97,7 @@ impl<'a> From<&'a Report> for Findings<'a> {
             conditions: &report.conditions,
             has_plan: report.next != Next::Unknown,
             mtu: &report.mtu,
+            ports: &report.ports,
         }
     }
 }
@@ -252,8 +255,15 @@ fn alerts_of(manager: &Address, observation: Observation<'_>) -> Vec<Alert> {
 fn alerts_of_report(report: Findings<'_>) -> Vec<Alert> {
     let of_members = report.members.iter().flat_map(|member| &member.conditions);
     let conditions = report.conditions.iter().chain(of_members);
-    let urgent = conditions.filter(|condition| condition.action_required);
+    let urgent = conditions.filter(|it| it.action_required && it.code != PORT_CLOSED);
     let mut alerts: Vec<Alert> = urgent.map(alert_of_condition).collect();
+    for (port, finding) in &report.ports.closed {
+        let (kind, message) = (
+            format!("{PORT_CLOSED}:{port}"),
+            format!("{finding} [{PORT_CLOSED}]"),
+        );
+        alerts.push(Alert::new(&kind, None, &message, Duration::ZERO));
+    }
     if let MtuCheck::TooLarge(warning) = report.mtu {
         alerts.push(Alert::new(MTU, None, warning, Duration::ZERO));
     }
@@ -319,6 +329,7 @@ fn is_over(key: &str, report: Findings<'_>, knows_conditions: bool) -> bool {
         NO_LEADER | NO_CONTROLLER | NOT_OBSERVED | NEW_SCRIPT => true,
         NOT_READY | REPAIR => is_ready,
         MTU => *report.mtu == MtuCheck::Fits,
+        _ if kind.starts_with(PORT_CLOSED) => report.ports.is_complete,
         DISK_FILLING => disk_is(has_room),
         DISK_FULL => disk_is(|disk| has_room(disk) || disk.bytes.free >= RECOVERED_BYTES),
         _ => is_ready && knows_conditions && report.has_plan,

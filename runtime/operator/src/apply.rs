@@ -835,6 +835,7 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
         | ChangeRefused::OrderImpossible { .. }
         | ChangeRefused::NotPossible { .. }
         | ChangeRefused::OverlayPool { .. }
+        | ChangeRefused::SwarmSetting(_)
         | ChangeRefused::Resource { .. } => {
             return OperatorError::new(codes::CHANGE_REFUSED, message);
         }

@@ -181,10 +181,11 @@ impl Operator {
         }
         let checked = match self.check_machines(spec, &planned.changes).await {
             Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
-            refused => refused,
+            Err(error) => Err(error),
         };
-        if let Err(error) = checked {
-            planned.refused = Some(error.into());
+        match checked {
+            Ok(warnings) => planned.warnings.extend(warnings),
+            Err(error) => planned.refused = Some(error.into()),
         }
         planned
     }
@@ -248,6 +249,8 @@ impl Operator {
         plan.warnings
             .extend(view.warnings(&new.spec.scaled(cluster_state)));
         plan.warnings.extend(repair);
+        plan.warnings
+            .extend(self.network_warnings(&view, &new.spec).await);
         if let Some(committed) = view.committed() {
             plan.warnings
                 .extend(self.provider().warnings(&new.spec, Some(committed)).await);

@@ -1,12 +1,14 @@
 //! Facts of the machines in the report of a cluster, and the warnings that follow from them.
 
+use futures_util::future::join_all;
 use itertools::Itertools as _;
 use kit_controller::PublishedMonitor;
-use kit_model::{Address, DISK_WARNING_PERCENT, DiskFacts, MachineFacts, NodeId, Role};
+use kit_model::{Address, DISK_WARNING_PERCENT, DiskFacts, MachineFacts, NodeId, Role, Timestamp};
 use kit_system::machine::{MONITOR, MONITOR_FILE};
 use tokio::time::timeout;
 
 use crate::condition::{ConditionReport, list};
+use crate::health::MemberState;
 use crate::report::{MemberReport, Report};
 use crate::view::ClusterView;
 use crate::{Operator, Route};
@@ -18,30 +20,50 @@ pub(crate) const DISK_FULL: &str = "KIT7100";
 const MAX_MEMBERS: usize = 5;
 
 impl Operator {
-    /// Reads the facts from the manager that answered. They are empty after an error, and with a
-    /// manager of an earlier version.
-    pub(crate) async fn read_monitor(&self, view: &ClusterView) -> PublishedMonitor {
-        let bytes = match &view.via {
-            Ok(_) if self.route() == Route::OnManager => std::fs::read(MONITOR_FILE).ok(),
-            Ok(manager) => {
-                let file = self.connection.remote_file(manager, MONITOR);
-                let file = timeout(self.time_limit(), file).await;
-                file.ok().and_then(Result::ok).flatten()
-            }
-            Err(_) => None,
+    /// Reads the facts from the manager that answered. If it lacks those of a ready member, which
+    /// may not reach it, the other managers fill in.
+    pub(crate) async fn read_monitor(
+        &self,
+        view: &ClusterView,
+        members: &[MemberReport],
+    ) -> PublishedMonitor {
+        let Ok(via) = &view.via else {
+            return PublishedMonitor::default();
         };
-        let monitor = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        monitor.unwrap_or_default()
+        if self.route() == Route::OnManager {
+            return parse_monitor(std::fs::read(MONITOR_FILE).ok()).unwrap_or_default();
+        }
+        let Some(mut monitor) = self.monitor_of(via).await else {
+            return PublishedMonitor::default();
+        };
+        let now = self.connection.clock_now().wall;
+        let ready = || members.iter().filter(|it| it.state == MemberState::Ready);
+        if ready().any(|it| it.is_in_swarm() && it.facts_in(&monitor, now).is_none()) {
+            let others = ready().filter(|it| it.role == Role::Manager && it.address != *via);
+            let others = join_all(others.map(|it| self.monitor_of(&it.address))).await;
+            for other in others.into_iter().flatten() {
+                monitor.fill_from(other, now);
+            }
+        }
+        monitor
     }
+
+    /// None after an error, and from a manager of an earlier version.
+    async fn monitor_of(&self, manager: &Address) -> Option<PublishedMonitor> {
+        let file = self.connection.remote_file(manager, MONITOR);
+        parse_monitor(timeout(self.time_limit(), file).await.ok()?.ok()?)
+    }
+}
+
+fn parse_monitor(bytes: Option<Vec<u8>>) -> Option<PublishedMonitor> {
+    serde_json::from_slice(&bytes?).ok()
 }
 
 impl Report {
     /// Adds the facts of each member, a condition for each full disk, and warnings.
     pub(crate) fn add_facts(&mut self, monitor: &PublishedMonitor) {
         for member in &mut self.members {
-            let mut nodes = member.nodes.iter().map(|it| NodeId::from(it.id.as_str()));
-            let facts = nodes.find_map(|node| monitor.facts_of(&node, self.observed_at));
-            member.facts = facts.cloned();
+            member.facts = member.facts_in(monitor, self.observed_at).cloned();
             let full = member.fullest_disk().filter(|disk| disk.is_full());
             let condition = full.map(|disk| disk_full(&member.address, disk));
             member.conditions.extend(condition);
@@ -60,6 +82,15 @@ impl MemberReport {
     #[must_use]
     pub const fn is_in_swarm(&self) -> bool {
         matches!(self.role, Role::Manager | Role::Worker)
+    }
+
+    fn facts_in<'a>(
+        &self,
+        monitor: &'a PublishedMonitor,
+        now: Timestamp,
+    ) -> Option<&'a MachineFacts> {
+        let mut nodes = self.nodes.iter().map(|it| NodeId::from(it.id.as_str()));
+        nodes.find_map(|node| monitor.facts_of(&node, now))
     }
 
     /// Returns the disk that needs attention first. None if its facts are unknown.
@@ -136,10 +167,12 @@ fn size(bytes: u64) -> String {
 }
 
 /// Names of the columns of [`Report::fact_rows`].
-pub const FACT_COLUMNS: [&str; 7] = ["NAME", "DISK", "KERNEL", "DOCKER", "KITC", "MTU", "REBOOT"];
+pub const FACT_COLUMNS: [&str; 8] = [
+    "NAME", "DISK", "KERNEL", "DOCKER", "KITC", "MTU", "PORTS", "REBOOT",
+];
 
 impl MemberReport {
-    fn fact_cells(&self) -> [String; 7] {
+    fn fact_cells(&self) -> [String; 8] {
         let facts = self.facts.as_ref();
         let reboot = |facts: &MachineFacts| match facts.reboot_required {
             true => "required".to_owned(),
@@ -151,7 +184,8 @@ impl MemberReport {
             facts.map(|facts| facts.kernel.clone()),
             facts.and_then(|facts| facts.docker.clone()),
             facts.map(|facts| facts.kitc.clone()),
-            facts.and_then(|facts| Some(facts.mtu?.to_string())),
+            self.mtu_cell(),
+            self.ports_cell(),
             facts.map(reboot),
         ]
         .map(|cell| cell.unwrap_or_else(|| "unknown".to_owned()))
@@ -162,7 +196,7 @@ impl Report {
     /// Returns the table of facts, with the columns [`FACT_COLUMNS`]. It is empty if no node has
     /// reported.
     #[must_use]
-    pub fn fact_rows(&self) -> Vec<[String; 7]> {
+    pub fn fact_rows(&self) -> Vec<[String; 8]> {
         if self.members.iter().all(|member| member.facts.is_none()) {
             return Vec::new();
         }

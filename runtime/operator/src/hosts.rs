@@ -48,16 +48,18 @@ fn lost_managers_help(newest: Option<&Address>) -> String {
 }
 
 impl Operator {
-    /// Checks the new hosts of `spec`, and describes in `changes` what happens to them.
+    /// Checks the new hosts of `spec`, and describes in `changes` what happens to them. Returns
+    /// warnings about their network.
     pub(crate) async fn plan_hosts(
         &self,
         spec: &Spec,
         changes: &mut Vec<PlannedChange>,
-    ) -> Result<(), OperatorError> {
+    ) -> Result<Vec<String>, OperatorError> {
         let Some(hosts) = self.provider().hosts() else {
-            return Ok(());
+            return Ok(Vec::new());
         };
-        for (address, host) in hosts.check_hosts(spec).await.map_err(refused)? {
+        let plan = hosts.check_hosts(spec).await.map_err(refused)?;
+        for (address, host) in plan.new {
             let change = if host.is_adopted {
                 ChangeKind::Adopt
             } else {
@@ -75,7 +77,7 @@ impl Operator {
                 },
             );
         }
-        Ok(())
+        Ok(plan.warnings)
     }
 
     /// Installs Kit on the new hosts of `spec`.

@@ -113,6 +113,9 @@ pub struct Report {
     /// Overlay networks, compared with the MTU of the nodes. A problem is also in `warnings`.
     #[serde(skip)]
     pub mtu: crate::MtuCheck,
+    /// Ports between the nodes. A closed one is also in `conditions`.
+    #[serde(skip)]
+    pub ports: crate::PortCheck,
     /// Error of the last run of the script `notify`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notify_failure: Option<String>,
@@ -265,13 +268,14 @@ impl Operator {
                     command: None,
                 }));
         }
-        report.add_facts(&self.read_monitor(&view).await);
+        report.add_facts(&self.read_monitor(&view, &report.members).await);
+        report.add_probes(view.committed().map(AsRef::as_ref));
         self.check_mtu(&mut report).await;
         report.health = report.health_of();
         Ok(report)
     }
 
-    fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
+    pub(crate) fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
         let last_seen = view.cached.as_ref().map(|(state, _)| &state.value);
         let cluster_state = view.state().or(last_seen);
         let cached = view.cached.as_ref().map(|(_, spec)| &**spec);
@@ -338,6 +342,7 @@ impl Operator {
             unmanaged: inventory.map(unmanaged_resources).unwrap_or_default(),
             warnings: spec.map(|spec| view.warnings(spec)).unwrap_or_default(),
             mtu: crate::MtuCheck::Unknown,
+            ports: crate::PortCheck::default(),
             notify_failure: None,
             controllers: controllers_of(view),
             observed_at: view.at.wall,

@@ -64,7 +64,7 @@ impl Operator {
         }
         let mut inventory = self.list(&origin.uid, Some(spec)).await?;
         if let Some(hosts) = self.provider().hosts() {
-            let new_hosts = hosts.check_hosts(spec).await.map_err(refused)?;
+            let new_hosts = hosts.check_hosts(spec).await.map_err(refused)?.new;
             if let Some((member, _)) = new_hosts.iter().find(|(_, host)| host.is_adopted) {
                 let why = format!("the host of {member} is a node of a running Swarm");
                 return Err(OperatorError::new(codes::MANAGERS_RUN, why)

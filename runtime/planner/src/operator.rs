@@ -758,6 +758,7 @@ mod tests {
             members: BTreeMap::new(),
             monitoring: kit_model::Monitoring::default(),
             overlay_pool: None,
+            swarm: kit_model::SwarmSettings::default(),
             backup: None,
             fingerprints: BTreeMap::new(),
         };

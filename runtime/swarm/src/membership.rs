@@ -7,7 +7,7 @@ use std::time::Duration;
 use bollard::models::{LocalNodeState, Swarm, SwarmInitRequest, SwarmJoinRequest};
 use bollard::query_parameters::UpdateSwarmOptions;
 use kit_graph::SecretText;
-use kit_model::{IpNet, NodeId, NodeRole};
+use kit_model::{IpNet, NodeId, NodeRole, SwarmSettings};
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, words_of};
 
@@ -17,11 +17,17 @@ const SWARM_PORT: u16 = 2377;
 /// Address at which Docker listens for the Swarm: all interfaces. It advertises one IP address.
 const LISTEN: &str = "0.0.0.0:2377";
 
-/// Prefix length of overlay networks: Docker's default.
-const OVERLAY_PREFIX: u32 = 24;
-
 /// Timeout for joining. Docker returns after 20 s, and continues to try.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Addresses of a node. Docker fixes them when the node joins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeAddresses {
+    /// Address that it advertises.
+    pub ip: IpAddr,
+    /// Address for the traffic of overlay networks. `None` for `ip`.
+    pub data_path_ip: Option<IpAddr>,
+}
 
 /// State of a machine in a Swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,22 +87,24 @@ impl Engine {
         )
     }
 
-    /// Initializes a Swarm with this machine as the first manager, at the IP address `ip`. Its
-    /// overlay networks use `overlay_pool`, or Docker's default. The pool cannot be changed later.
+    /// Initializes a Swarm with this machine as the first manager. Its overlay networks use
+    /// `overlay_pool`, or Docker's default. The pool and the settings cannot be changed later.
     ///
     /// # Errors
     /// If Docker does not answer, or is in a Swarm already.
     pub async fn init_swarm(
         &self,
-        ip: IpAddr,
+        addresses: NodeAddresses,
         overlay_pool: Option<IpNet>,
+        settings: SwarmSettings,
     ) -> Result<(), EngineError> {
         let request = SwarmInitRequest {
             default_addr_pool: overlay_pool.map(|pool| vec![pool.to_string()]),
-            subnet_size: overlay_pool.map(|_| OVERLAY_PREFIX),
+            subnet_size: overlay_pool.map(|_| settings.overlay_prefix.into()),
+            data_path_port: Some(settings.data_path_port.into()),
             ..SwarmInitRequest::default()
         };
-        self.init(ip, request).await
+        self.init(addresses, request).await
     }
 
     /// Returns the address pools of the Swarm's overlay networks.
@@ -108,23 +116,28 @@ impl Engine {
         Ok(pools.iter().filter_map(|pool| pool.parse().ok()).collect())
     }
 
-    /// Starts the Swarm again from the Raft state on this machine, as its only manager at the IP
-    /// address `ip`. Services, secrets and configs stay. An expired certificate is replaced.
+    /// Starts the Swarm again from the Raft state on this machine, as its only manager. Services,
+    /// secrets and configs stay. An expired certificate is replaced.
     ///
     /// # Errors
     /// If Docker does not answer in time, or returns an error.
-    pub async fn force_new_cluster(&self, ip: IpAddr) -> Result<(), EngineError> {
+    pub async fn force_new_cluster(&self, addresses: NodeAddresses) -> Result<(), EngineError> {
         let request = SwarmInitRequest {
             force_new_cluster: Some(true),
             ..SwarmInitRequest::default()
         };
-        self.init(ip, request).await
+        self.init(addresses, request).await
     }
 
-    /// Sends `docker swarm init` for a manager at `ip`.
-    async fn init(&self, ip: IpAddr, mut request: SwarmInitRequest) -> Result<(), EngineError> {
+    /// Sends `docker swarm init`.
+    async fn init(
+        &self,
+        addresses: NodeAddresses,
+        mut request: SwarmInitRequest,
+    ) -> Result<(), EngineError> {
         request.listen_addr = Some(LISTEN.to_owned());
-        request.advertise_addr = Some(ip.to_string());
+        request.advertise_addr = Some(addresses.ip.to_string());
+        request.data_path_addr = addresses.data_path_ip.map(|ip| ip.to_string());
         self.send_request(JOIN_TIMEOUT, async |docker| {
             docker.init_swarm(request).await
         })
@@ -182,7 +195,7 @@ impl Engine {
             .await
     }
 
-    /// Joins the Swarm of one of `managers` at the IP address `ip`.
+    /// Joins the Swarm of one of `managers`.
     ///
     /// # Errors
     /// If Docker does not answer or is in a Swarm already, or the managers refuse.
@@ -190,17 +203,17 @@ impl Engine {
         &self,
         token: &SecretText,
         managers: &[IpAddr],
-        ip: IpAddr,
+        addresses: NodeAddresses,
     ) -> Result<(), EngineError> {
         let managers = managers
             .iter()
             .map(|manager| SocketAddr::new(*manager, SWARM_PORT).to_string());
         let request = SwarmJoinRequest {
             listen_addr: Some(LISTEN.to_owned()),
-            advertise_addr: Some(ip.to_string()),
+            advertise_addr: Some(addresses.ip.to_string()),
+            data_path_addr: addresses.data_path_ip.map(|ip| ip.to_string()),
             remote_addrs: Some(managers.collect()),
             join_token: Some(token.expose().to_owned()),
-            ..SwarmJoinRequest::default()
         };
         self.send_request(JOIN_TIMEOUT, async |docker| {
             docker.join_swarm(request).await
@@ -213,6 +226,11 @@ impl Engine {
 mod tests {
     use super::*;
     use crate::engine::tests::{FakeEngine, reply};
+
+    const ADDRESSES: NodeAddresses = NodeAddresses {
+        ip: IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 3)),
+        data_path_ip: Some(IpAddr::V4(std::net::Ipv4Addr::new(10, 1, 0, 3))),
+    };
 
     #[tokio::test]
     async fn node_state_from_docker_info() {
@@ -251,11 +269,11 @@ mod tests {
         ]);
         let pool: IpNet = "10.128.0.0/9".parse().unwrap();
         fake.engine
-            .init_swarm([10, 0, 0, 1].into(), Some(pool))
+            .init_swarm(ADDRESSES, Some(pool), SwarmSettings::default())
             .await
             .unwrap();
         fake.engine
-            .init_swarm([10, 0, 0, 1].into(), None)
+            .init_swarm(ADDRESSES, None, SwarmSettings::default())
             .await
             .unwrap();
         assert_eq!(fake.engine.overlay_pools().await.unwrap(), [pool]);
@@ -325,7 +343,7 @@ mod tests {
         let managers = [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()];
         let token = SecretText::new("SWMTKN-m".to_owned());
         fake.engine
-            .join_swarm(&token, &managers, [10, 0, 0, 3].into())
+            .join_swarm(&token, &managers, ADDRESSES)
             .await
             .unwrap();
         let asked = fake.asked();
@@ -334,6 +352,7 @@ mod tests {
             "10.0.0.1:2377",
             "10.0.0.2:2377",
             r#""AdvertiseAddr":"10.0.0.3""#,
+            r#""DataPathAddr":"10.1.0.3""#,
             "SWMTKN-m",
         ] {
             assert!(asked[0].contains(part), "{}", asked[0]);

@@ -78,6 +78,13 @@ pub(crate) fn parse_node(pem: &[u8], has_raft: bool) -> Option<NodeOnDisk> {
     })
 }
 
+/// Returns the `--data-path-addr` in `docker-state.json` at `path`. Docker's API does not show it.
+#[must_use]
+pub fn data_path_on_disk(path: &Path) -> Option<std::net::IpAddr> {
+    let state: serde_json::Value = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
+    state["DataPathAddr"].as_str()?.parse().ok()
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;

@@ -43,7 +43,7 @@ pub const MAX_REVISION_BYTES: usize = 16 << 20;
 pub const CONTROLLER_LISTENS: &str = "127.0.0.1:24864";
 
 /// Port of the managers for join requests. Docker does not use it.
-pub const JOIN_PORT: u16 = 24865;
+pub const JOIN_PORT: u16 = kit_model::SwarmPort::Join.number(0);
 
 /// Path at which managers serve a `kitc` program on [`JOIN_PORT`]; its SHA-256 follows in
 /// hexadecimal digits.

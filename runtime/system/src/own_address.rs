@@ -27,9 +27,9 @@ pub fn of_manager(document: &BootDocument) -> Result<IpAddr, OperatorError> {
         })
 }
 
-/// Returns the MTU of the interface whose address this machine uses to reach `peer`. Sends nothing.
+/// Returns the address that this machine uses to reach `peer`. Sends nothing.
 #[must_use]
-pub fn mtu_toward(peer: IpAddr) -> Option<u32> {
+pub fn toward(peer: IpAddr) -> Option<IpAddr> {
     let any = if peer.is_ipv4() {
         "0.0.0.0:0"
     } else {
@@ -37,7 +37,13 @@ pub fn mtu_toward(peer: IpAddr) -> Option<u32> {
     };
     let socket = std::net::UdpSocket::bind(any).ok()?;
     socket.connect((peer, crate::machine::JOIN_PORT)).ok()?;
-    let own = socket.local_addr().ok()?.ip();
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// Returns the MTU of the interface with the address [`toward`] `peer`.
+#[must_use]
+pub fn mtu_toward(peer: IpAddr) -> Option<u32> {
+    let own = toward(peer)?;
     let interfaces = if_addrs::get_if_addrs().ok()?;
     let interface = interfaces.iter().find(|interface| interface.ip() == own)?;
     // A second address may have a label, such as `eth0:1`.

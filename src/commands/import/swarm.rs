@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_model::{Availability, DOCKER_POOL, IpNet};
+use kit_model::{Availability, DOCKER_POOL, IpNet, SwarmSettings};
 use kit_ssh::{FoundNode, FoundSwarm};
 use kit_system::codes;
 use kit_system::ssh::SshLogin;
@@ -195,7 +195,7 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
         }
         if !members.is_empty() {
             let pool = if is_manager {
-                overlay_pool(swarm)
+                overlay_pool(swarm) + &swarm_settings(swarm.settings)
             } else {
                 String::new()
             };
@@ -228,6 +228,27 @@ fn node_settings(node: &FoundNode) -> Option<String> {
     Some(labels.into_iter().chain(availability).join(", ")).filter(|fields| !fields.is_empty())
 }
 
+/// Returns the lines of the settings that differ from Docker's defaults.
+fn swarm_settings(settings: SwarmSettings) -> String {
+    let defaults = SwarmSettings::default();
+    let fields = [
+        (
+            "data_path_port",
+            settings.data_path_port,
+            defaults.data_path_port,
+        ),
+        (
+            "overlay_prefix",
+            settings.overlay_prefix,
+            defaults.overlay_prefix,
+        ),
+    ];
+    let changed = fields.iter().filter(|(_, value, default)| value != default);
+    changed
+        .map(|(name, value, _)| format!("{name} = {value}\n"))
+        .join("")
+}
+
 /// Returns the line about the addresses of overlay networks, unless they are as Kit would choose
 /// them.
 fn overlay_pool(swarm: &FoundSwarm) -> String {
@@ -247,7 +268,10 @@ fn overlay_pool(swarm: &FoundSwarm) -> String {
                 "# Overlay networks use {pool}, as the hosts do. Create each with a `--subnet` that has no host.\n"
             )
         }
-        (None, [pool]) if *pool != DOCKER_POOL && pool.prefix_len() <= 23 => {
+        (None, [pool])
+            if *pool != DOCKER_POOL
+                && u16::from(pool.prefix_len()) < swarm.settings.overlay_prefix =>
+        {
             format!("overlay_pool = {pool}\n")
         }
         (None, _) => String::new(),
@@ -282,6 +306,7 @@ mod tests {
             manager: "n1".into(),
             nodes,
             overlay_pools: vec![DOCKER_POOL],
+            settings: SwarmSettings::default(),
             is_autolocked: false,
         }
     }

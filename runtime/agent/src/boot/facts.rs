@@ -1,4 +1,4 @@
-//! Reports of a node's facts to all managers, and the removal of unused images.
+//! Reports of a node's facts to all managers, the probes that they order, and the removal of unused images.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -10,15 +10,17 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
-use kit_model::{DiskFacts, MachineFacts, Usage};
-use kit_swarm::Engine;
+use kit_model::{DiskFacts, MachineFacts, ProbeTargets, Usage};
+use kit_swarm::{Engine, data_path_on_disk};
 use kit_system::event_log::EventSink;
 use kit_system::{OperatorError, own_address, own_program};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::new_cluster::DOCKER_STATE;
 use super::{BootPaths, Machine, Steps, document_of};
+use crate::probe::Prober;
 use crate::services::Service;
 
 /// Name of the service with `kitc boot --facts`.
@@ -90,6 +92,11 @@ pub async fn report_facts(
     let mut directories = vec![paths.state.clone()];
     let (mut packages_checked, mut pruned) = (None, None);
     let (mut needs_restart, mut was_heard) = (false, true);
+    let (mut prober, refusal) = Prober::start();
+    if let Some(why) = refusal {
+        let what = format!("UDP ports are not probed, because a raw socket is refused: {why}");
+        steps.warn("facts", what);
+    }
     let begun = Instant::now();
     while !own_program::is_replaced() {
         // The last answers stay while Docker is down, which a full disk may cause.
@@ -105,26 +112,35 @@ pub async fn report_facts(
         if is_due(&mut packages_checked, PACKAGES_EVERY) {
             needs_restart = rpm_needs_restart().await;
         }
-        let facts = MachineFacts {
+        if document.manager
+            && let Ok(Some(port)) = engine.data_path_port().await
+        {
+            prober.set_data_path_port(port);
+        }
+        let data_path_ip = data_path_on_disk(&paths.state.join(DOCKER_STATE));
+        let mut facts = MachineFacts {
             disks: disks(&directories),
             kernel: rustix::system::uname().release().to_string_lossy().into(),
             docker: engine.version().await.ok().flatten(),
             kitc: env!("CARGO_PKG_VERSION").to_owned(),
-            mtu: managers.iter().find_map(|ip| own_address::mtu_toward(*ip)),
+            mtu: data_path_ip
+                .iter()
+                .chain(&managers)
+                .find_map(|ip| own_address::mtu_toward(*ip)),
             reboot_required: needs_restart || Path::new(REBOOT_REQUIRED).exists(),
+            network: Some(prober.facts(data_path_ip)),
         };
         let used = facts.disks.iter().map(DiskFacts::percent).max();
-        let group = document.address.group().to_owned();
-        let limits = send(&paths, &managers, NodeRequest::Facts { group, facts }).await;
+        let (group, sent_at) = (document.address.group(), Instant::now());
+        let Answers { limits, probes } = send(&paths, &managers, group, &facts).await;
+        prober.round(&probes, sent_at).await;
+        // A new finding does not wait for the next report.
+        let network = Some(prober.facts(data_path_ip));
+        if std::mem::replace(&mut facts.network, network) != facts.network {
+            send(&paths, &managers, group, &facts).await;
+        }
         if must_prune(used, &limits) && is_due(&mut pruned, PRUNE_EVERY) {
-            match engine.prune_images().await {
-                Ok(0) => {}
-                Ok(bytes) => {
-                    let what = format!("removed unused images: {} MiB", bytes.div_ceil(1 << 20));
-                    steps.did("prune-images", what);
-                }
-                Err(why) => steps.warn("prune-images", format!("cannot remove images: {why}")),
-            }
+            prune_images(&engine, &mut steps).await;
         }
         if begun.elapsed() < FIRST_REPORTS_FOR && limits.len() < managers.len() {
             sleep(FIRST_REPORTS_EVERY).await;
@@ -136,9 +152,25 @@ pub async fn report_facts(
             steps.warn("facts", what);
         }
         was_heard = !limits.is_empty();
-        sleep(REPORT_EVERY).await;
+        sleep(
+            REPORT_EVERY
+                .saturating_sub(sent_at.elapsed())
+                .max(FIRST_REPORTS_EVERY),
+        )
+        .await;
     }
     Ok(())
+}
+
+async fn prune_images(engine: &Engine, steps: &mut Steps<'_>) {
+    match engine.prune_images().await {
+        Ok(0) => {}
+        Ok(bytes) => {
+            let what = format!("removed unused images: {} MiB", bytes.div_ceil(1 << 20));
+            steps.did("prune-images", what);
+        }
+        Err(why) => steps.warn("prune-images", format!("cannot remove images: {why}")),
+    }
 }
 
 /// Returns true at most once in each `interval`.
@@ -157,21 +189,42 @@ fn must_prune(used: Option<u32>, limits: &[Option<u32>]) -> bool {
     !limits.is_empty() && limits.iter().all(is_exceeded)
 }
 
-/// Sends a report to all managers at once. Returns `prune_images_above` of each that stored it.
-async fn send(paths: &BootPaths, managers: &[IpAddr], request: NodeRequest) -> Vec<Option<u32>> {
-    let reports = managers.iter().map(|ip| {
-        let (manager, request) = (SocketAddr::new(*ip, PORT), request.clone());
+/// Answers of the managers that have stored a report.
+#[derive(Default)]
+struct Answers {
+    /// `prune_images_above` of each.
+    limits: Vec<Option<u32>>,
+    probes: Vec<(IpAddr, ProbeTargets)>,
+}
+
+/// Sends a report to all managers at once.
+async fn send(
+    paths: &BootPaths,
+    managers: &[IpAddr],
+    group: &str,
+    facts: &MachineFacts,
+) -> Answers {
+    let reports = managers.iter().map(|&ip| {
+        let (group, facts) = (group.to_owned(), facts.clone());
         let certificates = paths.state.join("swarm/certificates");
-        timeout(REPORT_TIMEOUT, async move {
-            ask_as_node(manager, None, &certificates, &request).await
-        })
+        async move {
+            let request = NodeRequest::Facts { group, facts };
+            let answer = ask_as_node(SocketAddr::new(ip, PORT), None, &certificates, &request);
+            (ip, timeout(REPORT_TIMEOUT, answer).await)
+        }
     });
-    let answers = JoinSet::from_iter(reports).join_all().await;
-    let limit = |answer| match answer {
-        Ok(Ok(NodeAnswer::Facts { prune_images_above })) => Some(prune_images_above),
-        _ => None,
-    };
-    answers.into_iter().filter_map(limit).collect()
+    let mut answers = Answers::default();
+    for (ip, answer) in JoinSet::from_iter(reports).join_all().await {
+        if let Ok(Ok(NodeAnswer::Facts {
+            prune_images_above,
+            probes,
+        })) = answer
+        {
+            answers.limits.push(prune_images_above);
+            answers.probes.extend(probes.map(|probes| (ip, probes)));
+        }
+    }
+    answers
 }
 
 /// Returns the usage of the file systems of these directories, each once.

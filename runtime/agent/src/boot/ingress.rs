@@ -24,9 +24,17 @@ const STEP_EVERY: Duration = Duration::from_secs(2);
 const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Machine<'_> {
-    /// Notes a small MTU of the interface with the address `own`, before the Swarm is initialized.
-    pub(super) fn plan_ingress(&self, own: IpAddr) -> Result<(), OperatorError> {
-        let Some(mtu) = own_address::mtu_toward(own).filter(|mtu| *mtu < DEFAULT_MTU) else {
+    /// Notes a small MTU before the Swarm is initialized: that of the file, or that of the interface
+    /// with the address `own`.
+    pub(super) fn plan_ingress(
+        &self,
+        own: IpAddr,
+        of_file: Option<u16>,
+    ) -> Result<(), OperatorError> {
+        let mtu = of_file
+            .map(u32::from)
+            .or_else(|| own_address::mtu_toward(own));
+        let Some(mtu) = mtu.filter(|mtu| *mtu < DEFAULT_MTU) else {
             return Ok(());
         };
         let path = self.paths.file(PENDING);
@@ -51,7 +59,7 @@ impl Machine<'_> {
             }
         }
         atomic_file::remove(&path).with_code(codes::NOT_IN_SWARM)?;
-        let what = format!("the network ingress has the MTU of this machine, {mtu}");
+        let what = format!("the network ingress has the MTU {mtu}");
         self.steps.did("boot-swarm", what);
         Ok(())
     }

@@ -421,6 +421,7 @@ pub(super) mod tests {
     fn welcome() -> Option<Answer> {
         let token = SecretText::new("SWMTKN-1-x".to_owned());
         Some(Answer::Granted(JoinGrant {
+            data_path_ip: None,
             token,
             managers: vec![ip(4)],
             ip: ip(9),

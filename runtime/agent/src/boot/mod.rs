@@ -737,9 +737,13 @@ impl Machine<'_> {
             codes::NOT_IN_SWARM,
             "the first revision on this machine is invalid",
         )?;
+        let spec = spec.as_ref();
         let pool = spec.and_then(|spec| spec.overlay_pool);
-        self.plan_ingress(ip)?;
-        let begun = self.engine.init_swarm(ip, pool).await;
+        let settings = spec.map(|spec| spec.swarm).unwrap_or_default();
+        let data_path_ip = spec.and_then(|spec| spec.data_path_ip(&self.document.address));
+        self.plan_ingress(data_path_ip.unwrap_or(ip), settings.ingress_mtu)?;
+        let addresses = kit_swarm::NodeAddresses { ip, data_path_ip };
+        let begun = self.engine.init_swarm(addresses, pool, settings).await;
         begun.context(codes::NOT_IN_SWARM, "cannot initialize the Swarm")?;
         let pool = pool
             .map(|pool| format!("; overlay networks use addresses of {pool}"))
@@ -861,11 +865,15 @@ impl Machine<'_> {
                 .with_help("run `kitc status` on a manager to see if the machine is replaced"));
             }
         };
+        let addresses = kit_swarm::NodeAddresses {
+            ip: welcome.ip,
+            data_path_ip: welcome.data_path_ip,
+        };
         // Docker continues to join, even after a timeout of this request.
         Ok(
             match self
                 .engine
-                .join_swarm(&welcome.token, &welcome.managers, welcome.ip)
+                .join_swarm(&welcome.token, &welcome.managers, addresses)
                 .await
             {
                 Ok(()) => {

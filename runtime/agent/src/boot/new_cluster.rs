@@ -14,7 +14,7 @@ use super::{BootPaths, Machine, own_address};
 
 /// File in Docker's directory that records that its node was in a Swarm. While the node's
 /// certificate is expired, Docker refuses `--force-new-cluster` as long as this file is there.
-const DOCKER_STATE: &str = "swarm/docker-state.json";
+pub(super) const DOCKER_STATE: &str = "swarm/docker-state.json";
 
 /// Reads the Swarm state on this machine's volume. None if there is none. Changes nothing.
 ///
@@ -75,8 +75,11 @@ impl Machine<'_> {
     /// Starts the Swarm again, with this machine as its only manager.
     pub(super) async fn force_new_cluster(&mut self) -> Result<(), OperatorError> {
         let ip = own_address::of_manager(&self.document)?;
+        let state = self.paths.state.join(DOCKER_STATE);
+        let data_path_ip = kit_swarm::data_path_on_disk(&state)
+            .or_else(|| kit_swarm::data_path_on_disk(&state.with_extension("json.before")));
         self.engine
-            .force_new_cluster(ip)
+            .force_new_cluster(kit_swarm::NodeAddresses { ip, data_path_ip })
             .await
             .context(codes::NOT_IN_SWARM, "Docker cannot start the Swarm again")?;
         self.steps.did(

@@ -593,6 +593,7 @@ impl JoinWorker {
                     token,
                     managers,
                     ip: queued.from,
+                    data_path_ip: self.spec.data_path_ip(address),
                 })
             }
             Err(error) => not_known(error),

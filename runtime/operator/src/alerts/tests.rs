@@ -48,6 +48,11 @@ impl Sender {
     }
 }
 
+static NO_PROBES: PortCheck = PortCheck {
+    closed: BTreeMap::new(),
+    is_complete: false,
+};
+
 const NOTHING: [&str; 0] = [];
 
 fn cluster<'a>(members: &'a [MemberReport], conditions: &'a [ConditionReport]) -> Observation<'a> {
@@ -56,6 +61,7 @@ fn cluster<'a>(members: &'a [MemberReport], conditions: &'a [ConditionReport]) -
         conditions,
         has_plan: true,
         mtu: &MtuCheck::Unknown,
+        ports: &NO_PROBES,
     })
 }
 
@@ -213,4 +219,19 @@ fn mass_failure_is_limited_and_hides_no_lost_quorum() {
     sender.sees(&Vec::from_iter((1..=1000).map(member)), 60);
     assert_eq!(sender.sent.open().count(), MAX_OPEN_ALERTS);
     assert_eq!(sender.observes(Observation::NoController, 120).len(), 1);
+}
+
+#[test]
+fn closed_port_is_sent_once_and_ends_only_with_complete_probes() {
+    let mut sender = Sender::new();
+    let mut sees = |closed: &[&str], is_complete| {
+        let finding = |port: &&str| ((*port).to_owned(), format!("port {port} is closed. Open it"));
+        let ports = PortCheck { closed: closed.iter().map(finding).collect(), is_complete };
+        let Observation::Cluster(findings) = cluster(&[], &[]) else { unreachable!() };
+        sender.observes(Observation::Cluster(Findings { ports: &ports, ..findings }), 120)
+    };
+    assert_eq!(sees(&["4789/udp"], true), ["port 4789/udp is closed. Open it [KIT7101]"]);
+    assert_eq!(sees(&[], false), NOTHING);
+    assert_eq!(sees(&["4789/udp", "7946/tcp"], true).len(), 1);
+    assert_eq!(sees(&["7946/tcp"], true), ["Resolved: port 4789/udp is closed"]);
 }

@@ -81,6 +81,7 @@ impl TestCluster {
                     _ => Availability::Active,
                 };
                 let settings = NodeSettings {
+                    data_path_ip: None,
                     labels: [("data".to_owned(), "primary".to_owned())].into(),
                     availability: Some(availability),
                 };

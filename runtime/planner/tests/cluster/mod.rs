@@ -119,6 +119,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         leader: Some("managers".to_owned()),
         monitoring: kit_model::Monitoring::default(),
         overlay_pool: None,
+        swarm: kit_model::SwarmSettings::default(),
         backup: None,
         resources: Vec::new(),
         groups: BTreeMap::from([

@@ -39,6 +39,13 @@ pub(super) struct HostComparison {
     takeover: Option<FoundSwarm>,
 }
 
+impl HostComparison {
+    /// True if Kit runs on the host at `ip`, and has answered.
+    pub(super) fn answers(&self, ip: IpAddr) -> bool {
+        matches!(self.reports.get(&ip), Some(Ok(Some(_))))
+    }
+}
+
 /// Runs `work` for all `items` at once, and returns all errors.
 async fn on_all<T, Work>(
     items: impl IntoIterator<Item = T>,
@@ -208,6 +215,7 @@ impl SshProvider {
                         Candidate {
                             ip,
                             has_setup: has_setup(spec, &target.address),
+                            data_path_port: spec.swarm.data_path_port,
                             target,
                             facts,
                             is_listed: listed(&ip).is_some(),
@@ -241,6 +249,9 @@ impl SshProvider {
             swarm.filter(|_| list.as_ref().is_none_or(|list| !is_formed(list, &reports)));
         if let (Some(swarm), true) = (&takeover, errors.is_empty()) {
             check_takeover(swarm, &targets, &new)?;
+            if let Some(difference) = swarm.settings.difference(&spec.swarm) {
+                return Err(HostError::Check(difference.to_string()));
+            }
         }
         all_errors(errors)?;
         Ok(HostComparison {

@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use kit_model::{Availability, IpNet, NodeId};
+use kit_model::{Availability, IpNet, NodeId, SwarmSettings};
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::process::ProcessError;
 use kit_system::ssh::SshLogin;
@@ -66,6 +66,8 @@ pub struct FoundSwarm {
     pub nodes: Vec<FoundNode>,
     /// Address pools of its overlay networks.
     pub overlay_pools: Vec<IpNet>,
+    /// Its port and prefix length for overlay networks.
+    pub settings: SwarmSettings,
     /// True if a manager needs a key after each start of Docker.
     pub is_autolocked: bool,
 }
@@ -174,7 +176,15 @@ impl Facts {
         nodes.sort_by(|one, other| (&one.hostname, one.ip).cmp(&(&other.hostname, other.ip)));
         let cluster = &self.swarm_info()["Cluster"];
         let pools = cluster["DefaultAddrPool"].as_array().into_iter().flatten();
+        // A Swarm from before Docker 19.03 has 0 in these fields.
+        let number = |name| u16::try_from(cluster[name].as_u64().filter(|it| *it != 0)?).ok();
+        let defaults = SwarmSettings::default();
         Some(FoundSwarm {
+            settings: SwarmSettings {
+                data_path_port: number("DataPathPort").unwrap_or(defaults.data_path_port),
+                overlay_prefix: number("SubnetSize").unwrap_or(defaults.overlay_prefix),
+                ..defaults
+            },
             manager: self.node().filter(|_| !nodes.is_empty())?,
             nodes,
             overlay_pools: pools

@@ -34,6 +34,7 @@ mod error;
 mod evict;
 mod host_list;
 mod inspect;
+mod network;
 mod operator;
 mod preflight;
 mod protocol;

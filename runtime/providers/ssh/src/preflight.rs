@@ -21,6 +21,8 @@ pub(super) struct Candidate {
     pub(super) facts: Facts,
     /// True if its member has a `setup` script, which may install Docker.
     pub(super) has_setup: bool,
+    /// UDP port of the Swarm's overlay networks.
+    pub(super) data_path_port: u16,
     /// True if the cluster has its member already.
     pub(super) is_listed: bool,
     /// True if the cluster exists, and has no member at its IP address.
@@ -267,6 +269,7 @@ mod tests {
             target: targets().remove(&ip(1)).unwrap(),
             facts,
             has_setup: false,
+            data_path_port: kit_model::DOCKER_DATA_PATH_PORT,
             is_listed: false,
             is_outside: false,
         }

@@ -12,9 +12,9 @@ use kit_agent::HOST_RECORD;
 use kit_graph::{Secrets, Value};
 use kit_model::{
     Action, Address, Admission, Attachment, Call, CallError, ClusterClaim, ClusterUid, ContentHash,
-    ErrorClass, Generation, HostProblem, Hosts, Inventory, Machine, MachineId, MachineRequest,
-    MachineState, NewHost, Outcome, OwnershipTags, Provider, ProviderError, Spec, StepLog, Token,
-    Volume, VolumeId, VolumeState, Wording,
+    ErrorClass, Generation, HostPlan, HostProblem, Hosts, Inventory, Machine, MachineId,
+    MachineRequest, MachineState, Outcome, OwnershipTags, Provider, ProviderError, Spec, StepLog,
+    Token, Volume, VolumeId, VolumeState, Wording,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::{InvalidLogin, SshLogin};
@@ -750,13 +750,15 @@ impl Provider for SshProvider {
 
 #[async_trait]
 impl Hosts for SshProvider {
-    async fn check_hosts(&self, spec: &Spec) -> Result<BTreeMap<Address, NewHost>, ProviderError> {
+    async fn check_hosts(&self, spec: &Spec) -> Result<HostPlan, ProviderError> {
         let hosts = self.compare_hosts(spec).await.map_err(error)?;
-        Ok(hosts
-            .new
-            .values()
-            .map(|host| (host.target.address.clone(), host.describe()))
-            .collect())
+        let new = hosts.new.values();
+        Ok(HostPlan {
+            new: new
+                .map(|host| (host.target.address.clone(), host.describe()))
+                .collect(),
+            warnings: self.probe_network(spec, &hosts).await.map_err(error)?,
+        })
     }
 
     async fn prepare_hosts(

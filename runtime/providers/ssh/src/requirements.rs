@@ -1,7 +1,8 @@
 //! Requirements for the operating system and the Docker Engine of a new host. Each finding says
 //! what would fail later, and how to correct it.
 
-use kit_system::machine::{ENGINE_STATE, JOIN_PORT};
+use kit_model::SwarmPort;
+use kit_system::machine::ENGINE_STATE;
 use serde_json::{Map, Value};
 
 use super::inspect::Facts;
@@ -13,12 +14,6 @@ const CONFIG: &str = "/etc/docker/daemon.json";
 /// certificates of a Swarm are valid from an hour before their creation (`CertBackdate` in
 /// swarmkit).
 const MAX_CLOCK_DIFFERENCE_S: u64 = 3600;
-
-/// Ports of every node: for its gossip, and for overlay networks.
-const NODE_PORTS: [(&str, u16); 3] = [("tcp", 7946), ("udp", 7946), ("udp", 4789)];
-
-/// Ports of a manager: for Raft, and for join requests.
-const MANAGER_PORTS: [(&str, u16); 2] = [("tcp", 2377), ("tcp", JOIN_PORT)];
 
 /// Returns the finding for a host with a Docker that is not `docker.service`. Kit would install a
 /// second one.
@@ -158,13 +153,18 @@ impl Candidate {
         if self.facts.record().is_some() || state.as_str().is_some_and(|it| it != "inactive") {
             return None;
         }
-        let of_manager = MANAGER_PORTS.iter().filter(|_| self.target.is_manager);
-        NODE_PORTS.iter().chain(of_manager).find_map(|(protocol, port)| {
-            let start = format!("{protocol} {port} ");
-            let owner = self.facts.all("listener").find_map(|it| it.strip_prefix(&start))?;
+        let is_needed = |port: &SwarmPort| self.target.is_manager || !port.is_only_on_managers();
+        let mut ports = SwarmPort::ALL.into_iter().filter(is_needed);
+        ports.find_map(|port| {
+            let start = format!("{} {} ", port.protocol(), port.number(self.data_path_port));
+            let mut listeners = self.facts.all("listener");
+            let owner = listeners.find_map(|it| it.strip_prefix(&start))?;
             // Interfaces of the kernel have no program, and share the port of VXLAN.
- let owner = Some(owner).filter(|program| !program.is_empty())?;
-            Some(format!("{owner} uses port {port}/{protocol}, which the Swarm needs: move it to another port"))
+            let owner = Some(owner).filter(|program| !program.is_empty())?;
+            let port = port.name(self.data_path_port);
+            Some(format!(
+                "{owner} uses port {port}, which the Swarm needs: move it to another port"
+            ))
         })
     }
 }

@@ -259,6 +259,7 @@ pub fn spec(world: &World) -> Spec {
         leader: None,
         monitoring: kit_model::Monitoring::default(),
         overlay_pool: None,
+        swarm: kit_model::SwarmSettings::default(),
         backup: None,
         resources: resources.collect(),
         groups: members

@@ -1,0 +1,269 @@
+//! Probes of the network between the nodes of a Swarm: each port, and the largest packet that
+//! arrives. The managers name the nodes to probe, and get the results with the node's facts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::net::{IpAddr, SocketAddrV4};
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use kit_model::{NetworkFacts, NodeId, ProbeTarget, ProbeTargets, SwarmPort};
+use kit_system::own_address;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use self::echo::{Echo, Responder, SMALLEST};
+use self::history::{History, Round};
+
+mod echo;
+mod history;
+
+/// Timeout of a TCP connection. Linux repeats the first packet after one second.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time to wait for the reply to one UDP packet, and its minimum once the round trip is known.
+const PATIENCE: Duration = Duration::from_secs(1);
+const MIN_PATIENCE: Duration = Duration::from_millis(100);
+
+/// Largest IP packet, in bytes.
+const MAX_PACKET: u32 = 65_535;
+
+/// Time for which a successful probe replaces the gossip of a node. Docker logs an error for each
+/// such probe, so they are sent only while real gossip is missing.
+const GOSSIP_PROBE_LASTS: Duration = Duration::from_mins(10);
+
+/// Prober of this node, and the responder to other nodes.
+pub(crate) struct Prober {
+    /// Empty if this machine allows no raw socket. It then probes only TCP ports.
+    responder: JoinSet<()>,
+    data_path_port: watch::Sender<Option<u16>>,
+    history: History,
+    /// Number of nodes in the last round. None before the first one.
+    probed: Option<u32>,
+    gossip_probed_at: BTreeMap<NodeId, Instant>,
+}
+
+impl Prober {
+    /// Starts to answer other nodes, until it is dropped. Also returns why it cannot answer.
+    pub(crate) fn start() -> (Self, Option<io::Error>) {
+        let (data_path_port, port) = watch::channel(None);
+        let mut responder = JoinSet::new();
+        let started = Responder::open().map(|opened| responder.spawn(opened.serve(port)));
+        let prober = Self {
+            responder,
+            data_path_port,
+            history: History::default(),
+            probed: None,
+            gossip_probed_at: BTreeMap::new(),
+        };
+        (prober, started.err())
+    }
+
+    pub(crate) fn set_data_path_port(&self, port: u16) {
+        self.data_path_port.send_replace(Some(port));
+    }
+
+    /// Returns the results so far, and the ports that other nodes may probe.
+    pub(crate) fn facts(&self, data_path_ip: Option<IpAddr>) -> NetworkFacts {
+        let data_path_port = *self.data_path_port.borrow();
+        let tcp = ["/proc/net/tcp", "/proc/net/tcp6"]
+            .into_iter()
+            .filter_map(|path| File::open(path).ok())
+            .flat_map(|file| listening_ports(BufReader::new(file)));
+        let tcp = BTreeSet::from_iter(tcp);
+        let has_tcp = |port: SwarmPort| tcp.contains(&port.number(0));
+        let answers_udp = !self.responder.is_empty() && data_path_port.is_some();
+        let listens = |port: &SwarmPort| match port {
+            SwarmPort::GossipUdp | SwarmPort::DataPath => {
+                answers_udp && has_tcp(SwarmPort::GossipTcp)
+            }
+            _ => has_tcp(*port),
+        };
+        let findings = self.history.facts();
+        let facts = NetworkFacts {
+            listens: SwarmPort::ALL.into_iter().filter(listens).collect(),
+            data_path_ip,
+            data_path_port,
+            probed: self.probed.unwrap_or(0),
+            is_settled: self.probed.is_some() && findings.is_settled,
+            ..findings
+        };
+        facts.sanitized()
+    }
+
+    /// Probes the nodes that the managers have named. `orders` has the answer of each manager that
+    /// has taken the report which was sent at `asked_at`.
+    pub(crate) async fn round(&mut self, orders: &[(IpAddr, ProbeTargets)], asked_at: Instant) {
+        let Some((_, largest)) = orders.iter().max_by_key(|(_, order)| order.nodes) else {
+            return;
+        };
+        self.set_data_path_port(largest.data_path_port);
+        let peers = orders.iter().flat_map(|(_, order)| &order.peers);
+        let newest_first = peers.sorted_by_key(|peer| peer.age);
+        self.gossip_probed_at
+            .retain(|_, at| at.elapsed() < GOSSIP_PROBE_LASTS);
+        let probes = newest_first.unique_by(|peer| &peer.node).map(|peer| {
+            let probe = Probe {
+                peer: peer.clone(),
+                data_path_port: largest.data_path_port,
+                // Each node pings one other node a second, in a new order for each pass.
+                max_gossip_silence: Duration::from_secs(10 + 2 * u64::from(largest.nodes)),
+                is_gossip_probed: self.gossip_probed_at.contains_key(&peer.node),
+                has_taken_report: orders.iter().any(|(manager, _)| *manager == peer.ip),
+            };
+            probe.run()
+        });
+        let results = JoinSet::from_iter(probes).join_all().await;
+        let now = Instant::now();
+        self.probed = u32::try_from(results.len()).ok();
+        for (peer, round, gossip) in results {
+            match gossip {
+                Gossip::Arrives => drop(self.gossip_probed_at.remove(&peer.node)),
+                Gossip::ProbeArrives => drop(self.gossip_probed_at.insert(peer.node.clone(), now)),
+                Gossip::Missing => {}
+            }
+            if let Some(reported_at) = asked_at.checked_sub(peer.age) {
+                self.history.add(peer.node, &round, reported_at, now);
+            }
+        }
+        self.history.end_round(now);
+    }
+}
+
+/// Evidence about the UDP port of gossip.
+enum Gossip {
+    Arrives,
+    ProbeArrives,
+    Missing,
+}
+
+/// One round for one node.
+struct Probe {
+    peer: ProbeTarget,
+    data_path_port: u16,
+    max_gossip_silence: Duration,
+    /// True if a recent probe has reached its UDP port of gossip.
+    is_gossip_probed: bool,
+    /// True if its join service has just answered. That logs a connection without a request.
+    has_taken_report: bool,
+}
+
+impl Probe {
+    async fn run(self) -> (ProbeTarget, Round, Gossip) {
+        let (management, join, gossip_tcp, (mut round, gossip)) = tokio::join!(
+            self.connect(SwarmPort::Management),
+            self.connect(SwarmPort::Join),
+            self.connect(SwarmPort::GossipTcp),
+            self.probe_udp(),
+        );
+        round
+            .ports
+            .extend([management, join, gossip_tcp].into_iter().flatten());
+        (self.peer, round, gossip)
+    }
+
+    /// Returns the result for a TCP port. None if the node does not listen there.
+    async fn connect(&self, port: SwarmPort) -> Option<(SwarmPort, bool)> {
+        self.peer.ports.get(&port)?;
+        if port == SwarmPort::Join && self.has_taken_report {
+            return Some((port, true));
+        }
+        let connection = TcpStream::connect((self.peer.ip, port.number(self.data_path_port)));
+        let result = timeout(CONNECT_TIMEOUT, connection).await;
+        Some((port, matches!(result, Ok(Ok(_)))))
+    }
+
+    /// Returns an echo for a UDP port. None if it cannot be probed, as with IPv6.
+    async fn echo(&self, port: SwarmPort, ip: IpAddr) -> Option<Echo> {
+        self.peer.ports.get(&port)?;
+        let (IpAddr::V4(ip), IpAddr::V4(own)) = (ip, own_address::toward(self.peer.ip)?) else {
+            return None;
+        };
+        let to = SocketAddrV4::new(ip, port.number(self.data_path_port));
+        Echo::open(to, own).await.ok()
+    }
+
+    async fn probe_udp(&self) -> (Round, Gossip) {
+        let (mut round, mut gossip) = (Round::default(), Gossip::Missing);
+        let data_path_ip = self.peer.data_path_ip;
+        if let Some(echo) = self.echo(SwarmPort::DataPath, data_path_ip).await {
+            let reply = echo.send(SMALLEST, PATIENCE).await;
+            round.ports.insert(SwarmPort::DataPath, reply.is_some());
+            if let Some((reply, limit)) = reply.zip(own_address::mtu_toward(data_path_ip)) {
+                let patience = (reply.round_trip * 4).clamp(MIN_PATIENCE, PATIENCE);
+                let arrives = async |size| echo.send(size, patience).await.is_some();
+                round.mtu = Some(largest_packet(limit.min(MAX_PACKET), arrives).await);
+                if reply.gossip_silence <= self.max_gossip_silence {
+                    gossip = Gossip::Arrives;
+                }
+            }
+        }
+        if matches!(gossip, Gossip::Arrives) || self.is_gossip_probed {
+            round.ports.insert(SwarmPort::GossipUdp, true);
+        } else if let Some(echo) = self.echo(SwarmPort::GossipUdp, self.peer.ip).await {
+            let is_open = echo.send(SMALLEST, PATIENCE).await.is_some();
+            round.ports.insert(SwarmPort::GossipUdp, is_open);
+            if is_open {
+                gossip = Gossip::ProbeArrives;
+            }
+        }
+        (round, gossip)
+    }
+}
+
+/// Returns the largest size up to `limit` that arrives. The smallest one is known to arrive.
+async fn largest_packet<Sent>(limit: u32, arrives: impl Fn(u32) -> Sent) -> u32
+where
+    Sent: Future<Output = bool>,
+{
+    let (mut good, mut lost, mut size) = (SMALLEST, limit + 1, limit);
+    while good + 1 < lost {
+        if arrives(size).await {
+            good = size;
+        } else {
+            lost = size;
+        }
+        size = good.midpoint(lost);
+    }
+    good
+}
+
+/// Returns the listening ports of a table such as `/proc/net/tcp`. Linux lists them first, so the
+/// connections of a busy machine are not read.
+fn listening_ports(table: impl BufRead) -> impl Iterator<Item = u16> {
+    const LISTEN: &str = "0A";
+    let rows = table.lines().map_while(Result::ok).skip(1);
+    rows.map_while(|row| {
+        let (_, local, _, state) = row.split_whitespace().next_tuple()?;
+        let port = u16::from_str_radix(local.rsplit(':').next()?, 16).ok()?;
+        (state == LISTEN).then_some(port)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn largest_packet_is_exact() {
+        for (limit, path) in [(1500, 1500), (1500, 1499), (9001, 1280), (1500, SMALLEST)] {
+            let found = largest_packet(limit, async |size| size <= path).await;
+            assert_eq!(found, path);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn listening_port_is_found_and_a_client_is_not() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = server.local_addr().unwrap();
+        let client = std::net::TcpStream::connect(address).unwrap();
+        let table = BufReader::new(File::open("/proc/net/tcp").unwrap());
+        let ports = Vec::from_iter(listening_ports(table));
+        assert!(ports.contains(&address.port()));
+        assert!(!ports.contains(&client.local_addr().unwrap().port()));
+    }
+}

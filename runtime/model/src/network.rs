@@ -1,0 +1,305 @@
+//! Network between the nodes of a Swarm: the settings that Docker fixes at `swarm init`, its ports,
+//! and the results of probes. The planner does not use the results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use kit_graph::{Properties, Value};
+use serde::{Deserialize, Serialize};
+
+use crate::{Address, NodeId};
+
+/// Docker's default UDP port for the traffic of overlay networks.
+pub const DOCKER_DATA_PATH_PORT: u16 = 4789;
+
+/// Docker's default prefix length of an overlay network.
+pub const DOCKER_OVERLAY_PREFIX: u16 = 24;
+
+/// Maximum number of nodes that a report names for one port. A report has at most 4 KiB.
+const MAX_NODES_PER_PORT: usize = 8;
+
+/// Maximum length of a node's ID in a report. Docker's have 25 characters.
+const MAX_NODE_ID_CHARS: usize = 32;
+
+/// Number of members that a message names at each end of the paths.
+const MAX_NAMED: usize = 3;
+
+/// Settings that are fixed when a Swarm is initialized, other than its address pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SwarmSettings {
+    /// UDP port of overlay networks.
+    pub data_path_port: u16,
+    /// Prefix length of each overlay network.
+    pub overlay_prefix: u16,
+    /// MTU of the network `ingress`. `None` for that of the first manager's interface.
+    pub ingress_mtu: Option<u16>,
+}
+
+impl Default for SwarmSettings {
+    fn default() -> Self {
+        Self {
+            data_path_port: DOCKER_DATA_PATH_PORT,
+            overlay_prefix: DOCKER_OVERLAY_PREFIX,
+            ingress_mtu: None,
+        }
+    }
+}
+
+/// Setting that a Swarm has with another value than a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SettingDifference {
+    /// Name of the field in the managers' group.
+    pub field: &'static str,
+    /// Value of the Swarm.
+    pub formed: u16,
+    /// Value of the file.
+    pub new: u16,
+}
+
+impl SwarmSettings {
+    /// Reads the fields of the managers' role. The error is the name of an invalid field.
+    pub(crate) fn from_fields(fields: &Properties) -> Result<Self, &'static str> {
+        let number = |name: &'static str| match fields.get(name) {
+            None | Some(Value::Null) => Ok(None),
+            Some(Value::Int(number)) => u16::try_from(*number).map(Some).map_err(|_| name),
+            Some(_) => Err(name),
+        };
+        Ok(Self {
+            data_path_port: number("data_path_port")?.unwrap_or(DOCKER_DATA_PATH_PORT),
+            overlay_prefix: number("overlay_prefix")?.unwrap_or(DOCKER_OVERLAY_PREFIX),
+            ingress_mtu: number("ingress_mtu")?,
+        })
+    }
+
+    /// Returns the first setting that `new` would change. The MTU does not count, because an
+    /// operator can create `ingress` again.
+    #[must_use]
+    pub fn difference(&self, new: &Self) -> Option<SettingDifference> {
+        let settings = [
+            ("data_path_port", self.data_path_port, new.data_path_port),
+            ("overlay_prefix", self.overlay_prefix, new.overlay_prefix),
+        ];
+        let (field, formed, new) = settings.into_iter().find(|(_, old, new)| old != new)?;
+        Some(SettingDifference { field, formed, new })
+    }
+}
+
+impl fmt::Display for SettingDifference {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { field, formed, new } = self;
+        write!(
+            formatter,
+            "{field} would change from {formed} to {new}; Docker fixes it when the Swarm is formed: \
+             write `{field} = {formed}` in the group that leads"
+        )
+    }
+}
+
+/// Port that the nodes of a Swarm need of each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SwarmPort {
+    /// Raft, and the connections of workers. Only on managers.
+    Management,
+    /// Kit's join service. Only on managers.
+    Join,
+    GossipTcp,
+    GossipUdp,
+    /// VXLAN packets of overlay networks.
+    DataPath,
+}
+
+impl SwarmPort {
+    pub const ALL: [Self; 5] = [
+        Self::Management,
+        Self::Join,
+        Self::GossipTcp,
+        Self::GossipUdp,
+        Self::DataPath,
+    ];
+
+    /// Returns its number in a Swarm with this port for overlay networks.
+    #[must_use]
+    pub const fn number(self, data_path_port: u16) -> u16 {
+        match self {
+            Self::Management => 2377,
+            Self::Join => 24865,
+            Self::GossipTcp | Self::GossipUdp => 7946,
+            Self::DataPath => data_path_port,
+        }
+    }
+
+    /// Returns `tcp` or `udp`.
+    #[must_use]
+    pub const fn protocol(self) -> &'static str {
+        match self {
+            Self::Management | Self::Join | Self::GossipTcp => "tcp",
+            Self::GossipUdp | Self::DataPath => "udp",
+        }
+    }
+
+    /// Returns it as firewalls write it: `4789/udp`.
+    #[must_use]
+    pub fn name(self, data_path_port: u16) -> String {
+        format!("{}/{}", self.number(data_path_port), self.protocol())
+    }
+
+    #[must_use]
+    pub const fn is_only_on_managers(self) -> bool {
+        matches!(self, Self::Management | Self::Join)
+    }
+
+    /// Returns the consequence if it is closed, as a clause.
+    const fn consequence(self) -> &'static str {
+        match self {
+            Self::Management => "nodes cannot connect to the manager",
+            Self::Join => "machines cannot join or report through the manager",
+            Self::GossipTcp | Self::GossipUdp => "nodes may not find each other's containers",
+            Self::DataPath => "overlay networks lose their traffic",
+        }
+    }
+}
+
+/// Describes a port that is closed on `paths`, each from one member to another. The first sentence
+/// is the problem.
+#[must_use]
+pub fn describe_closed_port(
+    port: SwarmPort,
+    data_path_port: u16,
+    paths: &[(&Address, &Address)],
+) -> String {
+    let names = |members: &[&Address]| {
+        let named = Vec::from_iter(members.iter().take(MAX_NAMED).map(|it| it.as_str()));
+        match members.len() - named.len() {
+            0 => named.join(", "),
+            more => format!("{} and {more} more", named.join(", ")),
+        }
+    };
+    let mut sources: BTreeMap<&Address, Vec<&Address>> = BTreeMap::new();
+    for (from, to) in paths {
+        sources.entry(to).or_default().push(from);
+    }
+    let mut targets = sources.iter();
+    let first = targets.next();
+    let first = first.map(|(to, from)| format!(" from {} to {to}", names(from)));
+    let others = Vec::from_iter(targets.map(|(to, _)| *to));
+    let others =
+        (!others.is_empty()).then(|| format!(", and from some nodes to {}", names(&others)));
+    format!(
+        "port {} is closed{}{}, so {}. Open it in the firewall, to the other nodes only",
+        port.name(data_path_port),
+        first.unwrap_or_default(),
+        others.unwrap_or_default(),
+        port.consequence()
+    )
+}
+
+/// State of the network, as one node sees it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NetworkFacts {
+    /// Ports at which it answers probes now.
+    pub listens: BTreeSet<SwarmPort>,
+    /// Address for its overlay traffic, if Docker has a separate one.
+    pub data_path_ip: Option<IpAddr>,
+    /// Port of the Swarm's overlay networks. None until a manager has named it.
+    pub data_path_port: Option<u16>,
+    /// Number of nodes that it has probed in its last round.
+    pub probed: u32,
+    /// False while a result is not confirmed by a second round.
+    pub is_settled: bool,
+    /// Nodes that it cannot reach, by port. At most eight for each.
+    pub closed: BTreeMap<SwarmPort, BTreeSet<NodeId>>,
+    /// The path with the smallest MTU.
+    pub narrowest: Option<PathMtu>,
+}
+
+/// Largest packet that arrives at a node without fragmentation.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PathMtu {
+    /// Size of the IP packet, in bytes.
+    pub mtu: u32,
+    pub to: NodeId,
+}
+
+impl NetworkFacts {
+    /// Limits the size, and removes IDs that Docker would not make.
+    #[must_use]
+    pub fn sanitized(mut self) -> Self {
+        let is_id = |node: &NodeId| {
+            let id = node.as_str();
+            id.len() <= MAX_NODE_ID_CHARS && id.chars().all(|one| one.is_ascii_alphanumeric())
+        };
+        for nodes in self.closed.values_mut() {
+            let valid = std::mem::take(nodes).into_iter().filter(is_id);
+            *nodes = valid.take(MAX_NODES_PER_PORT).collect();
+        }
+        self.closed.retain(|_, nodes| !nodes.is_empty());
+        self.narrowest = self.narrowest.filter(|path| is_id(&path.to));
+        self
+    }
+}
+
+/// Order of a manager for the next round of a node's probes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProbeTargets {
+    pub data_path_port: u16,
+    /// Number of all nodes that report.
+    pub nodes: u32,
+    pub peers: Vec<ProbeTarget>,
+}
+
+/// Node that another one probes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProbeTarget {
+    pub node: NodeId,
+    /// Address from which it has reported.
+    pub ip: IpAddr,
+    pub data_path_ip: IpAddr,
+    pub ports: BTreeSet<SwarmPort>,
+    /// Time since its last report.
+    pub age: Duration,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_and_prefix_are_fixed_but_the_mtu_is_not() {
+        let formed = SwarmSettings::default();
+        let mut new = formed;
+        new.ingress_mtu = Some(1400);
+        assert_eq!(formed.difference(&new), None);
+        new.data_path_port = 4790;
+        let difference = formed.difference(&new).unwrap().to_string();
+        assert!(difference.contains("write `data_path_port = 4789`"));
+    }
+
+    #[test]
+    fn closed_port_names_both_ends_of_a_path() {
+        let [m1, m2, w1] = ["managers.m1", "managers.m2", "workers.w1"].map(Address::from);
+        let paths = [(&m1, &w1), (&m1, &m2), (&w1, &m2)];
+        let text = describe_closed_port(SwarmPort::DataPath, 4790, &paths);
+        let start = "port 4790/udp is closed from managers.m1, workers.w1 to managers.m2, and from some nodes to workers.w1, so";
+        assert!(text.starts_with(start), "{text}");
+    }
+
+    #[test]
+    fn largest_report_leaves_room_for_other_facts() {
+        let nodes = BTreeSet::from_iter((0..100).map(|n| NodeId::new(format!("{n:032}"))));
+        let facts = NetworkFacts {
+            closed: SwarmPort::ALL.map(|port| (port, nodes.clone())).into(),
+            narrowest: Some(PathMtu {
+                mtu: 1400,
+                to: "\u{1b}[2J".into(),
+            }),
+            ..NetworkFacts::default()
+        }
+        .sanitized();
+        assert_eq!(facts.narrowest, None);
+        assert!(serde_json::to_vec(&facts).unwrap().len() < 2048);
+    }
+}
