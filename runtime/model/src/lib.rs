@@ -90,8 +90,8 @@ pub use maintenance::{
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 pub use monitoring::{MAX_OPEN_ALERTS, Monitoring, NotifierRank, NotifierState, SentAlerts};
 pub use network::{
-    DOCKER_DATA_PATH_PORT, DOCKER_OVERLAY_PREFIX, NetworkFacts, PathMtu, ProbeTarget, ProbeTargets,
-    SettingDifference, SwarmPort, SwarmSettings, describe_closed_port,
+    DOCKER_DATA_PATH_PORT, NetworkFacts, PathMtu, ProbeTarget, ProbeTargets, SettingDifference,
+    SwarmPort, SwarmSettings, describe_closed_port,
 };
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;

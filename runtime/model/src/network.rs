@@ -15,7 +15,7 @@ use crate::{Address, NodeId};
 pub const DOCKER_DATA_PATH_PORT: u16 = 4789;
 
 /// Docker's default prefix length of an overlay network.
-pub const DOCKER_OVERLAY_PREFIX: u16 = 24;
+const DOCKER_OVERLAY_PREFIX: u16 = 24;
 
 /// Maximum number of nodes that a report names for one port. A report has at most 4 KiB.
 const MAX_NODES_PER_PORT: usize = 8;
@@ -26,25 +26,16 @@ const MAX_NODE_ID_CHARS: usize = 32;
 /// Number of members that a message names at each end of the paths.
 const MAX_NAMED: usize = 3;
 
-/// Settings that are fixed when a Swarm is initialized, other than its address pool.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Settings that are fixed when a Swarm is initialized, other than its address pool. A file without
+/// one gets Docker's default, or accepts that of a Swarm that exists.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SwarmSettings {
     /// UDP port of overlay networks.
-    pub data_path_port: u16,
+    pub data_path_port: Option<u16>,
     /// Prefix length of each overlay network.
-    pub overlay_prefix: u16,
+    pub overlay_prefix: Option<u16>,
     /// MTU of the network `ingress`. `None` for that of the first manager's interface.
     pub ingress_mtu: Option<u16>,
-}
-
-impl Default for SwarmSettings {
-    fn default() -> Self {
-        Self {
-            data_path_port: DOCKER_DATA_PATH_PORT,
-            overlay_prefix: DOCKER_OVERLAY_PREFIX,
-            ingress_mtu: None,
-        }
-    }
 }
 
 /// Setting that a Swarm has with another value than a file.
@@ -67,22 +58,48 @@ impl SwarmSettings {
             Some(_) => Err(name),
         };
         Ok(Self {
-            data_path_port: number("data_path_port")?.unwrap_or(DOCKER_DATA_PATH_PORT),
-            overlay_prefix: number("overlay_prefix")?.unwrap_or(DOCKER_OVERLAY_PREFIX),
+            data_path_port: number("data_path_port")?,
+            overlay_prefix: number("overlay_prefix")?,
             ingress_mtu: number("ingress_mtu")?,
         })
     }
 
-    /// Returns the first setting that `new` would change. The MTU does not count, because an
-    /// operator can create `ingress` again.
+    /// Returns the settings of a Swarm from Docker's fields `DataPathPort` and `SubnetSize`. A Swarm
+    /// from before Docker 19.03 has 0 in them.
+    #[must_use]
+    pub fn from_docker(data_path_port: Option<u64>, subnet_size: Option<u64>) -> Self {
+        let number = |field: Option<u64>| u16::try_from(field?).ok().filter(|it| *it != 0);
+        Self {
+            data_path_port: number(data_path_port),
+            overlay_prefix: number(subnet_size),
+            ingress_mtu: None,
+        }
+    }
+
+    /// Returns `data_path_port`, or Docker's default.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.data_path_port.unwrap_or(DOCKER_DATA_PATH_PORT)
+    }
+
+    /// Returns `overlay_prefix`, or Docker's default.
+    #[must_use]
+    pub fn prefix(&self) -> u16 {
+        self.overlay_prefix.unwrap_or(DOCKER_OVERLAY_PREFIX)
+    }
+
+    /// Returns the first setting of a Swarm that the file's `new` would change. The MTU does not
+    /// count, because an operator can create `ingress` again.
     #[must_use]
     pub fn difference(&self, new: &Self) -> Option<SettingDifference> {
         let settings = [
-            ("data_path_port", self.data_path_port, new.data_path_port),
-            ("overlay_prefix", self.overlay_prefix, new.overlay_prefix),
+            ("data_path_port", self.port(), new.data_path_port),
+            ("overlay_prefix", self.prefix(), new.overlay_prefix),
         ];
-        let (field, formed, new) = settings.into_iter().find(|(_, old, new)| old != new)?;
-        Some(SettingDifference { field, formed, new })
+        settings.into_iter().find_map(|(field, formed, new)| {
+            let new = new.filter(|new| *new != formed)?;
+            Some(SettingDifference { field, formed, new })
+        })
     }
 }
 
@@ -273,9 +290,16 @@ mod tests {
         let mut new = formed;
         new.ingress_mtu = Some(1400);
         assert_eq!(formed.difference(&new), None);
-        new.data_path_port = 4790;
+        new.data_path_port = Some(4790);
         let difference = formed.difference(&new).unwrap().to_string();
         assert!(difference.contains("write `data_path_port = 4789`"));
+    }
+
+    #[test]
+    fn file_may_state_or_omit_the_port_of_a_swarm_that_was_taken_over() {
+        let formed = SwarmSettings::from_docker(Some(4790), Some(0));
+        assert_eq!(formed.difference(&formed), None);
+        assert_eq!(formed.difference(&SwarmSettings::default()), None);
     }
 
     #[test]

@@ -206,6 +206,11 @@ pub trait SwarmControl: Send + Sync {
     /// Returns the address pools of overlay networks. Empty if they are not known.
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, EffectError>;
 
+    /// Returns the settings of `docker swarm init`. A simulated Swarm has none.
+    async fn settings(&self) -> Result<Option<crate::SwarmSettings>, EffectError> {
+        Ok(None)
+    }
+
     /// Returns the overlay networks. A simulated Swarm has none.
     async fn overlay_networks(&self) -> Result<Vec<crate::OverlayNetwork>, EffectError> {
         Ok(Vec::new())

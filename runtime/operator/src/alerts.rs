@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kit_model::{
     Address, BootInstant, DISK_WARNING_PERCENT, DiskFacts, MAX_OPEN_ALERTS, Now, OperationKind,
-    SentAlerts,
+    SentAlerts, Timestamp,
 };
 use kit_planner::Next;
 use serde::Serialize;
@@ -18,7 +18,7 @@ use crate::condition::{ConditionReport, about_address};
 use crate::facts::DISK_FULL;
 use crate::health::MemberState;
 use crate::mtu::MtuCheck;
-use crate::network::{PORT_CLOSED, PortCheck};
+use crate::network::{PORT_CLOSED, PortCheck, unheard_warning};
 use crate::report::{MEMBER_PAUSED, MemberReport, Report};
 
 // Kinds of alerts. A condition that requires action has its code as its kind.
@@ -27,6 +27,7 @@ const REPAIR: &str = "repair";
 const DISK_FILLING: &str = "disk-filling";
 const HOST_BUSY: &str = "host-busy";
 const MTU: &str = "mtu";
+const NO_FACTS: &str = "no-facts";
 const NO_LEADER: &str = "no-leader";
 const NO_CONTROLLER: &str = "no-controller";
 const NOT_OBSERVED: &str = "not-observed";
@@ -88,6 +89,7 @@ pub(crate) struct Findings<'a> {
     has_plan: bool,
     mtu: &'a MtuCheck,
     ports: &'a PortCheck,
+    observed_at: Timestamp,
 }
 
 impl<'a> From<&'a Report> for Findings<'a> {
@@ -98,6 +100,7 @@ impl<'a> From<&'a Report> for Findings<'a> {
             has_plan: report.next != Next::Unknown,
             mtu: &report.mtu,
             ports: &report.ports,
+            observed_at: report.observed_at,
         }
     }
 }
@@ -264,6 +267,9 @@ fn alerts_of_report(report: Findings<'_>) -> Vec<Alert> {
         );
         alerts.push(Alert::new(&kind, None, &message, Duration::ZERO));
     }
+    if let Some(warning) = unheard_warning(report.members, report.observed_at) {
+        alerts.push(Alert::new(NO_FACTS, None, &warning, FAILURE_DELAY));
+    }
     if let MtuCheck::TooLarge(warning) = report.mtu {
         alerts.push(Alert::new(MTU, None, warning, Duration::ZERO));
     }
@@ -330,6 +336,10 @@ fn is_over(key: &str, report: Findings<'_>, knows_conditions: bool) -> bool {
         NOT_READY | REPAIR => is_ready,
         MTU => *report.mtu == MtuCheck::Fits,
         _ if kind.starts_with(PORT_CLOSED) => report.ports.is_complete,
+        NO_FACTS => report
+            .members
+            .iter()
+            .all(|it| it.facts.is_some() || !it.is_in_swarm()),
         DISK_FILLING => disk_is(has_room),
         DISK_FULL => disk_is(|disk| has_room(disk) || disk.bytes.free >= RECOVERED_BYTES),
         _ => is_ready && knows_conditions && report.has_plan,

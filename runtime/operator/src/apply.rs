@@ -835,7 +835,6 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
         | ChangeRefused::OrderImpossible { .. }
         | ChangeRefused::NotPossible { .. }
         | ChangeRefused::OverlayPool { .. }
-        | ChangeRefused::SwarmSetting(_)
         | ChangeRefused::Resource { .. } => {
             return OperatorError::new(codes::CHANGE_REFUSED, message);
         }

@@ -249,6 +249,10 @@ impl Operator {
         plan.warnings
             .extend(view.warnings(&new.spec.scaled(cluster_state)));
         plan.warnings.extend(repair);
+        if plan.refused.is_none() {
+            let checked = self.check_swarm_settings(&view, &new.spec).await;
+            plan.refused = checked.err().map(Refusal::from);
+        }
         plan.warnings
             .extend(self.network_warnings(&view, &new.spec).await);
         if let Some(committed) = view.committed() {

@@ -5,7 +5,6 @@ use itertools::Itertools as _;
 use kit_controller::PublishedMonitor;
 use kit_model::{Address, DISK_WARNING_PERCENT, DiskFacts, MachineFacts, NodeId, Role, Timestamp};
 use kit_system::machine::{MONITOR, MONITOR_FILE};
-use tokio::time::timeout;
 
 use crate::condition::{ConditionReport, list};
 use crate::health::MemberState;
@@ -50,8 +49,7 @@ impl Operator {
 
     /// None after an error, and from a manager of an earlier version.
     async fn monitor_of(&self, manager: &Address) -> Option<PublishedMonitor> {
-        let file = self.connection.remote_file(manager, MONITOR);
-        parse_monitor(timeout(self.time_limit(), file).await.ok()?.ok()?)
+        parse_monitor(self.controller_file(manager, MONITOR).await)
     }
 }
 

@@ -1,14 +1,17 @@
 //! Findings of the nodes' probes: closed ports, and addresses that differ from the file.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kit_model::{
-    Address, DOCKER_DATA_PATH_PORT, NetworkFacts, NodeId, Role, Spec, SwarmPort,
-    describe_closed_port,
+    Address, DOCKER_DATA_PATH_PORT, NetworkFacts, NodeId, Role, Spec, SwarmPort, SwarmSettings,
+    Timestamp, describe_closed_port,
 };
+use kit_system::{OperatorError, ResultExt as _, codes};
+use tokio::time::timeout;
 
 use crate::Operator;
-use crate::condition::ConditionReport;
+use crate::condition::{ConditionReport, list};
 use crate::health::MemberState;
 use crate::report::{MemberReport, Report};
 use crate::view::ClusterView;
@@ -16,12 +19,18 @@ use crate::view::ClusterView;
 /// Code of a closed port.
 pub(crate) const PORT_CLOSED: &str = "KIT7101";
 
-/// Ports of the Swarm, as the ready nodes have probed them.
+/// Age of a machine from which its facts must be known.
+const FIRST_REPORT_WITHIN: Duration = Duration::from_mins(3);
+
+/// Number of members that a warning names.
+const MAX_MEMBERS: usize = 5;
+
+/// Ports of the Swarm, as the nodes have probed them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PortCheck {
     /// Description of each closed port, by its name, such as `4789/udp`.
     pub closed: BTreeMap<String, String>,
-    /// True if no other port can be closed: no result is pending, or about a node that is down.
+    /// True if no other port can be closed: all nodes have reported, and no result is pending.
     pub is_complete: bool,
 }
 
@@ -59,12 +68,42 @@ pub(crate) fn by_node(members: &[MemberReport]) -> BTreeMap<NodeId, &MemberRepor
     by_node
 }
 
+/// Returns the port of overlay networks, as a manager reports it.
+fn reported_port(members: &[MemberReport]) -> Option<u16> {
+    let mut managers = members.iter().filter(|it| it.role == Role::Manager);
+    managers.find_map(|manager| manager.network()?.data_path_port)
+}
+
+/// Returns the warning about ready nodes without facts, while others have some. A new machine has
+/// time for its first report.
+pub(crate) fn unheard_warning(members: &[MemberReport], now: Timestamp) -> Option<String> {
+    let is_new = |member: &MemberReport| {
+        let mut times = member.machines.iter().filter_map(|it| it.created_at);
+        member.operation.is_some() || times.any(|at| now - at < FIRST_REPORT_WITHIN)
+    };
+    let unheard = members.iter().filter(|it| {
+        it.is_in_swarm() && it.state == MemberState::Ready && it.facts.is_none() && !is_new(it)
+    });
+    let names = Vec::from_iter(unheard.map(|member| member.address.as_str()));
+    (!names.is_empty() && members.iter().any(|it| it.facts.is_some())).then(|| {
+        format!(
+            "no facts arrive from {}, so a full disk or a closed port goes unnoticed. Check that port {} of the managers is open; \
+             a worker that an earlier version of Kit set up needs `kitc replace`",
+            list(&names, MAX_MEMBERS),
+            SwarmPort::Join.name(0)
+        )
+    })
+}
+
 impl PortCheck {
     pub(crate) fn of(members: &[MemberReport]) -> Self {
-        let is_ready = |member: &MemberReport| member.state == MemberState::Ready;
+        // A closed port of a manager can be the reason why a node that runs is not ready.
+        let runs =
+            |member: &MemberReport| member.state == MemberState::Ready || member.facts.is_some();
         let by_node = by_node(members);
         let mut paths: BTreeMap<SwarmPort, Vec<(&Address, &Address)>> = BTreeMap::new();
-        let mut is_complete = members.iter().any(|member| member.network().is_some());
+        let nodes = || members.iter().filter(|member| member.is_in_swarm());
+        let mut is_complete = nodes().all(|member| member.facts.is_some());
         for (from, network) in members.iter().filter_map(|it| Some((it, it.network()?))) {
             is_complete &= network.is_settled;
             for (port, nodes) in &network.closed {
@@ -72,7 +111,7 @@ impl PortCheck {
                 for to in
                     targets.filter(|it| it.role == Role::Manager || !port.is_only_on_managers())
                 {
-                    if is_ready(from) && is_ready(to) {
+                    if runs(to) {
                         let path = (&from.address, &to.address);
                         paths.entry(*port).or_default().push(path);
                     } else {
@@ -81,9 +120,7 @@ impl PortCheck {
                 }
             }
         }
-        let managers = members.iter().filter(|it| it.role == Role::Manager);
-        let mut ports = managers.filter_map(|manager| manager.network()?.data_path_port);
-        let data_path_port = ports.next().unwrap_or(DOCKER_DATA_PATH_PORT);
+        let data_path_port = reported_port(members).unwrap_or(DOCKER_DATA_PATH_PORT);
         let closed = paths.iter().map(|(port, paths)| {
             let finding = describe_closed_port(*port, data_path_port, paths);
             (port.name(data_path_port), finding)
@@ -96,6 +133,36 @@ impl PortCheck {
 }
 
 impl Operator {
+    /// Checks that the running Swarm has the settings of `spec`. Docker is asked, because a Swarm
+    /// that was taken over may have others than the committed revision.
+    pub(crate) async fn check_swarm_settings(
+        &self,
+        view: &ClusterView,
+        spec: &Spec,
+    ) -> Result<(), OperatorError> {
+        let Some(via) = view
+            .via
+            .iter()
+            .find(|_| spec.swarm != SwarmSettings::default())
+        else {
+            return Ok(());
+        };
+        let swarm = self.connection.context_of(via).swarm;
+        let what = "cannot read the settings of the Swarm";
+        let answer = timeout(self.time_limit(), swarm.settings()).await;
+        let formed = answer
+            .context(codes::NO_MANAGER_ANSWERS, what)?
+            .context(codes::NO_MANAGER_ANSWERS, what)?;
+        let formed = formed.or_else(|| Some(view.committed()?.swarm));
+        match formed.and_then(|formed| formed.difference(&spec.swarm)) {
+            Some(difference) => Err(OperatorError::new(
+                codes::CHANGE_REFUSED,
+                difference.to_string(),
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the findings of the nodes' probes, for the plan of `spec`.
     pub(crate) async fn network_warnings(&self, view: &ClusterView, spec: &Spec) -> Vec<String> {
         let mut report = self.report_of(view, Some(spec));
@@ -109,7 +176,7 @@ impl Operator {
 }
 
 impl Report {
-    /// Adds a condition for each closed port, and a warning for each address that differs from
+    /// Adds a condition for each closed port, and warnings about missing facts and what differs from
     /// `spec`. The members must have their facts.
     pub(crate) fn add_probes(&mut self, spec: Option<&Spec>) {
         self.ports = PortCheck::of(&self.members);
@@ -121,6 +188,16 @@ impl Report {
             command: None,
         });
         self.conditions.extend(conditions);
+        self.warnings
+            .extend(unheard_warning(&self.members, self.observed_at));
+        if let Some((port, spec)) = reported_port(&self.members).zip(spec)
+            && spec.swarm.data_path_port.is_none()
+            && port != DOCKER_DATA_PATH_PORT
+        {
+            self.warnings.push(format!(
+                "overlay networks use port {port}/udp: write `data_path_port = {port}` in the managers' group, so that a plan probes it"
+            ));
+        }
         let warning = |member| data_path_warning(member, spec?);
         self.warnings
             .extend(self.members.iter().filter_map(warning));

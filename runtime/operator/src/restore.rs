@@ -3,10 +3,13 @@
 
 use std::time::Duration;
 
-use kit_model::{Action, Address, Generation, Inventory, ManagerState, Spec, Step, SwarmView};
+use kit_model::{
+    Action, Address, Generation, Inventory, ManagerState, Spec, Step, SwarmView, Timestamp,
+};
 use kit_planner::{RESTORE_PAUSE, RetryTracker, identify_nodes, machines_outside};
 use kit_provider::{AccessError, Revision};
 use kit_swarm::{Backup, BackupOrigin};
+use kit_system::machine::RESTORED_BACKUP;
 use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -59,7 +62,8 @@ impl Operator {
             );
             return Err(OperatorError::new(codes::BAD_BACKUP, why));
         }
-        if self.is_restore_paused(spec).await {
+        if let Some(manager) = self.restored_manager(spec).await {
+            self.check_same_backup(&manager, origin).await?;
             return Ok(RestoreStage::SwarmStarted);
         }
         let mut inventory = self.list(&origin.uid, Some(spec)).await?;
@@ -128,14 +132,37 @@ impl Operator {
         serde_json::from_slice(&printed).map_err(AccessError::other)
     }
 
-    /// True if the Swarm runs from a backup, and its restore is not finished.
-    async fn is_restore_paused(&self, spec: &Spec) -> bool {
+    /// Checks that the Swarm on `manager` was started from this backup, and not from another one.
+    async fn check_same_backup(
+        &self,
+        manager: &Address,
+        origin: &BackupOrigin,
+    ) -> Result<(), OperatorError> {
+        let record = self.controller_file(manager, RESTORED_BACKUP).await;
+        let taken_at = record.and_then(|it| serde_json::from_slice::<Timestamp>(&it).ok());
+        let why = match taken_at {
+            Some(taken_at) if taken_at == origin.taken_at && *manager == origin.member => {
+                return Ok(());
+            }
+            Some(_) => format!("the Swarm on {manager} runs from another backup"),
+            None => format!(
+                "the Swarm on {manager} runs from a backup, and Kit cannot read from which one"
+            ),
+        };
+        Err(OperatorError::new(codes::RESTORE_REFUSED, why).with_help(
+            "finish that restore with its own backup; `kitc explain KIT8057` says how to give its state up",
+        ))
+    }
+
+    /// Returns the manager if the Swarm runs from a backup, and its restore is not finished.
+    async fn restored_manager(&self, spec: &Spec) -> Option<Address> {
         let reached = match self.connect().await {
             Ok(Some(connected)) => connected.reach_for(Some(spec)).await,
             _ => self.reach_for(Some(spec)).await,
         };
-        let state = reached.ok().and_then(|reached| reached.cluster_state);
-        state.is_some_and(|state| state.value.paused.as_deref() == Some(RESTORE_PAUSE))
+        let reached = reached.ok()?;
+        let paused = reached.cluster_state?.value.paused?;
+        (paused == RESTORE_PAUSE).then_some(reached.via)
     }
 
     /// Starts the Swarm from `backup`, on a new machine of its manager. The cluster is then paused
@@ -401,7 +428,7 @@ impl RestoreRun<'_> {
             self.send(&step).await?;
             return Ok(Some(format!("the tag of the volume of {member}")));
         }
-        if operator.is_restore_paused(self.spec).await {
+        if operator.restored_manager(self.spec).await.is_some() {
             return Ok(None);
         }
         let boot_error = self.boot_error().await.map(|why| format!(": {why}"));

@@ -79,9 +79,6 @@ pub enum ChangeRefused {
         /// New pool.
         new: IpNet,
     },
-    /// Another setting of `docker swarm init` would change.
-    #[error("{0}")]
-    SwarmSetting(kit_model::SettingDifference),
     /// A declared resource would change in a way that the provider does not support.
     #[error("{field} of {address} would change, but it is fixed while the resource exists")]
     Resource {
@@ -219,9 +216,6 @@ pub fn commit_revision(
     check_resources(committed, new)?;
     same_pairing(committed, new)?;
     same_overlay_pool(committed, new)?;
-    if let Some(difference) = committed.swarm.difference(&new.swarm) {
-        return Err(ChangeRefused::SwarmSetting(difference));
-    }
     check_groups(committed, new)?;
     let mut next = state.clone();
     next.history.insert(

@@ -33,20 +33,6 @@ impl Engine {
         Ok(ips.filter(|ip| !ip.is_unspecified()).collect())
     }
 
-    /// Returns the UDP port of the Swarm's overlay networks. Only a manager with a leader knows it.
-    ///
-    /// # Errors
-    /// If Docker does not answer.
-    pub async fn data_path_port(&self) -> Result<Option<u16>, EngineError> {
-        let swarm = self.info(QUERY_TIMEOUT).await?.swarm.unwrap_or_default();
-        let cluster = swarm
-            .cluster
-            .filter(|it| it.id.as_ref().is_some_and(|id| !id.is_empty()));
-        // A Swarm from before Docker 19.03 has the port 0.
-        let port = |port: Option<u32>| u16::try_from(port?).ok().filter(|port| *port != 0);
-        Ok(cluster.map(|it| port(it.data_path_port).unwrap_or(kit_model::DOCKER_DATA_PATH_PORT)))
-    }
-
     /// Removes the images that no container uses, as `docker image prune --all`. Returns the freed
     /// bytes.
     ///

@@ -269,6 +269,14 @@ impl SwarmControl for ManagerEngine {
         self.engine.overlay_pools().await.map_err(EffectError::new)
     }
 
+    async fn settings(&self) -> Result<Option<kit_model::SwarmSettings>, EffectError> {
+        self.engine
+            .settings()
+            .await
+            .map(Some)
+            .map_err(EffectError::new)
+    }
+
     async fn overlay_networks(&self) -> Result<Vec<kit_model::OverlayNetwork>, EffectError> {
         self.engine
             .overlay_networks()

@@ -100,8 +100,8 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let request = SwarmInitRequest {
             default_addr_pool: overlay_pool.map(|pool| vec![pool.to_string()]),
-            subnet_size: overlay_pool.map(|_| settings.overlay_prefix.into()),
-            data_path_port: Some(settings.data_path_port.into()),
+            subnet_size: overlay_pool.map(|_| settings.prefix().into()),
+            data_path_port: settings.data_path_port.map(u32::from),
             ..SwarmInitRequest::default()
         };
         self.init(addresses, request).await
@@ -114,6 +114,19 @@ impl Engine {
     pub async fn overlay_pools(&self) -> Result<Vec<IpNet>, EngineError> {
         let pools = self.swarm().await?.default_addr_pool.unwrap_or_default();
         Ok(pools.iter().filter_map(|pool| pool.parse().ok()).collect())
+    }
+
+    /// Returns the Swarm's port and prefix length for overlay networks.
+    ///
+    /// # Errors
+    /// If Docker does not answer, or is not a manager of a Swarm with a leader.
+    pub async fn settings(&self) -> Result<SwarmSettings, EngineError> {
+        let swarm = self.swarm().await?;
+        let (port, size) = (swarm.data_path_port, swarm.subnet_size);
+        Ok(SwarmSettings::from_docker(
+            port.map(u64::from),
+            size.map(u64::from),
+        ))
     }
 
     /// Starts the Swarm again from the Raft state on this machine, as its only manager. Services,

@@ -27,6 +27,9 @@ pub const MANAGER_DIRECTORY: &str = "/var/lib/docker/kit";
 pub const MONITOR: &str = "monitor.json";
 pub const MONITOR_FILE: &str = "/run/kit/monitor.json";
 
+/// File of a manager's controller with the time of the backup that was last restored there.
+pub const RESTORED_BACKUP: &str = "restored.json";
+
 /// Returns the path of the file `name` of the controller of `member`, on its own machine.
 pub fn controller_file_path(member: &Address, name: &str) -> String {
     if name == MONITOR {

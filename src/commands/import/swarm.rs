@@ -232,16 +232,8 @@ fn node_settings(node: &FoundNode) -> Option<String> {
 fn swarm_settings(settings: SwarmSettings) -> String {
     let defaults = SwarmSettings::default();
     let fields = [
-        (
-            "data_path_port",
-            settings.data_path_port,
-            defaults.data_path_port,
-        ),
-        (
-            "overlay_prefix",
-            settings.overlay_prefix,
-            defaults.overlay_prefix,
-        ),
+        ("data_path_port", settings.port(), defaults.port()),
+        ("overlay_prefix", settings.prefix(), defaults.prefix()),
     ];
     let changed = fields.iter().filter(|(_, value, default)| value != default);
     changed
@@ -269,8 +261,7 @@ fn overlay_pool(swarm: &FoundSwarm) -> String {
             )
         }
         (None, [pool])
-            if *pool != DOCKER_POOL
-                && u16::from(pool.prefix_len()) < swarm.settings.overlay_prefix =>
+            if *pool != DOCKER_POOL && u16::from(pool.prefix_len()) < swarm.settings.prefix() =>
         {
             format!("overlay_pool = {pool}\n")
         }

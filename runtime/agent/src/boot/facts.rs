@@ -113,9 +113,10 @@ pub async fn report_facts(
             needs_restart = rpm_needs_restart().await;
         }
         if document.manager
-            && let Ok(Some(port)) = engine.data_path_port().await
+            && !prober.knows_data_path_port()
+            && let Ok(settings) = engine.settings().await
         {
-            prober.set_data_path_port(port);
+            prober.set_data_path_port(settings.port());
         }
         let data_path_ip = data_path_on_disk(&paths.state.join(DOCKER_STATE));
         let mut facts = MachineFacts {

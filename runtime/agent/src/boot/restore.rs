@@ -1,14 +1,14 @@
 //! Backups on a manager: taking one, and the boot that starts the Swarm from one.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kit_model::{BootDocument, CommitResult, NodeRole, StateStore as _, StoreError};
 use kit_planner::{BootRefusal, BootStep, Found, VolumeRecord, begin_restore, boot};
 use kit_swarm::{Backup, BackupError, Engine, ManagerEngine, committed_on_disk};
 use kit_system::atomic_file::if_exists;
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::machine::controller_file_path;
+use kit_system::machine::{RESTORED_BACKUP, controller_file_path};
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use tokio::time::{Instant, sleep};
 
@@ -134,6 +134,14 @@ impl Machine<'_> {
         // The controller's copy of the cluster state may be newer than the backup.
         let cached_state = controller_file_path(&self.document.address, "head.json");
         atomic_file::remove(cached_state.as_ref()).with_code(codes::STATE_UNREADABLE)?;
+        let record = PathBuf::from(controller_file_path(
+            &self.document.address,
+            RESTORED_BACKUP,
+        ));
+        let taken_at = backup.origin.taken_at.as_millis().to_string();
+        kit_system::private_directory::create_parent(&record)
+            .and_then(|()| atomic_file::replace(&record, taken_at.as_bytes()))
+            .at_path(&record)?;
         self.steps.did("boot-restore", "unpacked the backup");
         self.backup = Some(backup);
         self.force_new_cluster = true;

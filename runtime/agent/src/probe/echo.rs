@@ -178,7 +178,8 @@ impl Responder {
             // The length is that of the header and the message. IPv4 needs no checksum.
             let header = [request.to.port(), port, 8 + 16, 0].map(u16::to_be_bytes);
             let packet = [header.as_flattened(), &message].concat();
-            socket.send_to(&packet, &SocketAddrV4::new(*request.from.ip(), 0).into())?;
+            // The firewall of this machine may refuse one of them.
+            let _ = socket.send_to(&packet, &SocketAddrV4::new(*request.from.ip(), 0).into());
         }
         Ok(())
     }

@@ -62,6 +62,10 @@ impl Prober {
         (prober, started.err())
     }
 
+    pub(crate) fn knows_data_path_port(&self) -> bool {
+        self.data_path_port.borrow().is_some()
+    }
+
     pub(crate) fn set_data_path_port(&self, port: u16) {
         self.data_path_port.send_replace(Some(port));
     }
@@ -188,20 +192,26 @@ impl Probe {
 
     async fn probe_udp(&self) -> (Round, Gossip) {
         let (mut round, mut gossip) = (Round::default(), Gossip::Missing);
-        let data_path_ip = self.peer.data_path_ip;
+        let (data_path_ip, mut is_open) = (self.peer.data_path_ip, false);
         if let Some(echo) = self.echo(SwarmPort::DataPath, data_path_ip).await {
             let reply = echo.send(SMALLEST, PATIENCE).await;
             round.ports.insert(SwarmPort::DataPath, reply.is_some());
             if let Some((reply, limit)) = reply.zip(own_address::mtu_toward(data_path_ip)) {
                 let patience = (reply.round_trip * 4).clamp(MIN_PATIENCE, PATIENCE);
                 let arrives = async |size| echo.send(size, patience).await.is_some();
-                round.mtu = Some(largest_packet(limit.min(MAX_PACKET), arrives).await);
+                let limit = limit.min(MAX_PACKET);
+                let mtu = largest_packet(limit, arrives).await;
+                // A busy node may only have answered late.
+                if mtu == limit || echo.send(mtu + 1, PATIENCE).await.is_none() {
+                    round.mtu = Some(mtu);
+                }
                 if reply.gossip_silence <= self.max_gossip_silence {
                     gossip = Gossip::Arrives;
                 }
+                is_open = matches!(gossip, Gossip::Arrives) || self.is_gossip_probed;
             }
         }
-        if matches!(gossip, Gossip::Arrives) || self.is_gossip_probed {
+        if is_open {
             round.ports.insert(SwarmPort::GossipUdp, true);
         } else if let Some(echo) = self.echo(SwarmPort::GossipUdp, self.peer.ip).await {
             let is_open = echo.send(SMALLEST, PATIENCE).await.is_some();

@@ -62,6 +62,7 @@ fn cluster<'a>(members: &'a [MemberReport], conditions: &'a [ConditionReport]) -
         has_plan: true,
         mtu: &MtuCheck::Unknown,
         ports: &NO_PROBES,
+        observed_at: Timestamp::ZERO,
     })
 }
 
@@ -225,13 +226,35 @@ fn mass_failure_is_limited_and_hides_no_lost_quorum() {
 fn closed_port_is_sent_once_and_ends_only_with_complete_probes() {
     let mut sender = Sender::new();
     let mut sees = |closed: &[&str], is_complete| {
-        let finding = |port: &&str| ((*port).to_owned(), format!("port {port} is closed. Open it"));
-        let ports = PortCheck { closed: closed.iter().map(finding).collect(), is_complete };
-        let Observation::Cluster(findings) = cluster(&[], &[]) else { unreachable!() };
-        sender.observes(Observation::Cluster(Findings { ports: &ports, ..findings }), 120)
+        let finding = |port: &&str| {
+            (
+                (*port).to_owned(),
+                format!("port {port} is closed. Open it"),
+            )
+        };
+        let ports = PortCheck {
+            closed: closed.iter().map(finding).collect(),
+            is_complete,
+        };
+        let Observation::Cluster(findings) = cluster(&[], &[]) else {
+            unreachable!()
+        };
+        sender.observes(
+            Observation::Cluster(Findings {
+                ports: &ports,
+                ..findings
+            }),
+            120,
+        )
     };
-    assert_eq!(sees(&["4789/udp"], true), ["port 4789/udp is closed. Open it [KIT7101]"]);
+    assert_eq!(
+        sees(&["4789/udp"], true),
+        ["port 4789/udp is closed. Open it [KIT7101]"]
+    );
     assert_eq!(sees(&[], false), NOTHING);
     assert_eq!(sees(&["4789/udp", "7946/tcp"], true).len(), 1);
-    assert_eq!(sees(&["7946/tcp"], true), ["Resolved: port 4789/udp is closed"]);
+    assert_eq!(
+        sees(&["7946/tcp"], true),
+        ["Resolved: port 4789/udp is closed"]
+    );
 }

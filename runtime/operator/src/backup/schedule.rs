@@ -116,16 +116,16 @@ impl Operator {
 
     /// Returns the error of the last scheduled backup on `leader`, if it failed.
     pub(crate) async fn backup_failure(&self, leader: &Address) -> Option<String> {
-        let bytes = match self.route() {
-            Route::OnManager => {
-                std::fs::read(self.connection.member_directory(leader).join(FAILURE)).ok()?
-            }
-            _ => {
-                let file = self.connection.remote_file(leader, FAILURE);
-                timeout(self.time_limit(), file).await.ok()?.ok()??
-            }
-        };
-        String::from_utf8(bytes).ok()
+        String::from_utf8(self.controller_file(leader, FAILURE).await?).ok()
+    }
+
+    /// Reads a file of the controller on `manager`. None if it is missing, and after an error.
+    pub(crate) async fn controller_file(&self, manager: &Address, name: &str) -> Option<Vec<u8>> {
+        if self.route() == Route::OnManager {
+            return std::fs::read(self.connection.member_directory(manager).join(name)).ok();
+        }
+        let file = self.connection.remote_file(manager, name);
+        timeout(self.time_limit(), file).await.ok()?.ok()?
     }
 }
 

@@ -123,6 +123,10 @@ impl SwarmControl for MemberMachine {
         self.manager().await?.overlay_networks().await
     }
 
+    async fn settings(&self) -> Result<Option<kit_model::SwarmSettings>, EffectError> {
+        self.manager().await?.settings().await
+    }
+
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, EffectError> {
         self.manager().await?.overlay_pools().await
     }

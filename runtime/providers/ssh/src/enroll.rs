@@ -215,7 +215,7 @@ impl SshProvider {
                         Candidate {
                             ip,
                             has_setup: has_setup(spec, &target.address),
-                            data_path_port: spec.swarm.data_path_port,
+                            data_path_port: spec.swarm.port(),
                             target,
                             facts,
                             is_listed: listed(&ip).is_some(),

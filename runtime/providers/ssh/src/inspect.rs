@@ -176,15 +176,9 @@ impl Facts {
         nodes.sort_by(|one, other| (&one.hostname, one.ip).cmp(&(&other.hostname, other.ip)));
         let cluster = &self.swarm_info()["Cluster"];
         let pools = cluster["DefaultAddrPool"].as_array().into_iter().flatten();
-        // A Swarm from before Docker 19.03 has 0 in these fields.
-        let number = |name| u16::try_from(cluster[name].as_u64().filter(|it| *it != 0)?).ok();
-        let defaults = SwarmSettings::default();
+        let (port, size) = (&cluster["DataPathPort"], &cluster["SubnetSize"]);
         Some(FoundSwarm {
-            settings: SwarmSettings {
-                data_path_port: number("DataPathPort").unwrap_or(defaults.data_path_port),
-                overlay_prefix: number("SubnetSize").unwrap_or(defaults.overlay_prefix),
-                ..defaults
-            },
+            settings: SwarmSettings::from_docker(port.as_u64(), size.as_u64()),
             manager: self.node().filter(|_| !nodes.is_empty())?,
             nodes,
             overlay_pools: pools

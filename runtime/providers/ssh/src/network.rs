@@ -92,7 +92,7 @@ impl<'a> Probes<'a> {
 
     /// Returns a port as the script writes it: `10.0.0.2/7946`.
     fn word(&self, host: &Host<'_>, port: SwarmPort) -> String {
-        let number = port.number(self.spec.swarm.data_path_port);
+        let number = port.number(self.spec.swarm.port());
         format!("{}/{number}", host.ip_of(port))
     }
 
@@ -121,7 +121,7 @@ impl<'a> Probes<'a> {
         let would_answer = match host.new {
             _ if port.protocol() == "tcp" => true,
             Some(host) => {
-                let start = format!("udp {} ", port.number(self.spec.swarm.data_path_port));
+                let start = format!("udp {} ", port.number(self.spec.swarm.port()));
                 !host.facts.all("listener").any(|it| it.starts_with(&start))
             }
             None => is("open", SwarmPort::GossipUdp) || is("open", SwarmPort::DataPath),
@@ -162,7 +162,7 @@ impl<'a> Probes<'a> {
         let (mut warnings, mut errors) = (Vec::new(), Vec::new());
         for (port, paths) in &results.closed {
             let named = Vec::from_iter(paths.iter().map(|(from, to)| (name(from), name(to))));
-            let finding = describe_closed_port(*port, self.spec.swarm.data_path_port, &named);
+            let finding = describe_closed_port(*port, self.spec.swarm.port(), &named);
             let stops_a_join = |(from, to): &(usize, usize)| {
                 let ends = [&self.hosts[*from], &self.hosts[*to]];
                 ends.iter().any(|it| it.must_join()) && !ends.iter().any(|it| it.will_run_setup())

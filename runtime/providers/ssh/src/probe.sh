@@ -13,7 +13,7 @@ connects() { # IP/PORT
 arrives() { # IP/PORT BYTES
   for _ in 1 2 3; do
     error=$(bash -c 'exec 3<>"/dev/udp/$0" && printf "ProbKit?%0*d" $(($1 - 36)) 0 | dd obs=65536 >&3 && read -r -n 1 -t 1 <&3' "$1" "$2" 2>&1) && return
-    case $error in *refused*) return ;; esac
+    case $error in *refused*) return 0 ;; esac
   done
   return 1
 }
