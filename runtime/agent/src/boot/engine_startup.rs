@@ -93,6 +93,14 @@ impl Machine<'_> {
         }
     }
 
+    /// Stops Docker if it is installed. Without Docker, its service may be missing too.
+    pub(super) async fn ensure_engine_stopped(&self) -> Result<(), OperatorError> {
+        match self.stop_engine().await {
+            Err(error) if self.engine_listens().await => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) async fn stop_engine(&self) -> Result<(), OperatorError> {
         self.services
             .stop()

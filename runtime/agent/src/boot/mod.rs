@@ -346,7 +346,7 @@ impl Machine<'_> {
         runs &= !self.set_up(&[]).await?;
         self.maintain(&mut runs).await?;
         if let SwarmEntry::ForceNewCluster(_) = entry {
-            self.stop_engine().await?;
+            self.ensure_engine_stopped().await?;
             self.forget_docker_state()?;
             runs = false;
         }

@@ -114,11 +114,7 @@ impl Machine<'_> {
         if !has_engine {
             return Ok(true);
         }
-        let stopped = self.stop_engine().await;
-        // Without Docker, its service may be missing, too.
-        if self.engine_listens().await {
-            stopped?;
-        }
+        self.ensure_engine_stopped().await?;
         Ok(true)
     }
 
