@@ -337,8 +337,8 @@ pub(crate) fn load_into(
     crate::params_files::read(&mut program, sources, inputs, report);
     let mut checker = Checker::new(&program, report);
     for (index, module) in (0..).zip(&program.modules) {
-        // Definitions of the standard library are checked when they are used.
-        if !module.is_std && !module.is_component {
+        // The standard library too, because the evaluator needs the conversions that the checker finds.
+        if !module.is_component {
             checker.check_module(index);
         }
     }
@@ -679,6 +679,32 @@ fn is_name(stem: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::hir::{BinaryOp, Expr, ExprId, Ty};
+
+    #[test]
+    fn empty_default_in_a_rule_of_the_standard_library_is_a_map() {
+        let mut sources = Sources::new();
+        let root = sources.add("tags.kit", "use std/aws\n");
+        let (program, checked) = load(&mut sources, root, &mut Report::default());
+        // The `tags ?? {}` in the rules of `aws.Machine`.
+        let is_map = |(module, contents): (u16, &Module)| {
+            (0..).zip(&contents.exprs).any(|(index, expr)| {
+                let is_default = matches!(
+                    expr,
+                    Expr::Binary {
+                        op: BinaryOp::Coalesce,
+                        ..
+                    }
+                );
+                is_default
+                    && matches!(
+                        checked.completed_by(module, ExprId(index)),
+                        Some(Ty::Map(_))
+                    )
+            })
+        };
+        assert!((0..).zip(&program.modules).any(is_map));
+    }
 
     #[test]
     fn standard_library_has_no_type_errors() {
