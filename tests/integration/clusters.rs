@@ -409,6 +409,21 @@ fn recovery_from_loss_of_two_and_three_managers() {
 }
 
 #[test]
+fn apply_ends_if_a_paused_manager_blocks_the_update() {
+    let cluster = Cluster::watched();
+    cluster.converged();
+    cluster.ok(&["pause", "managers.m2"]);
+    let apply = cluster.run(&["apply", FILE, "--set", "machine_type=medium", "--yes"]);
+    let printed = String::from_utf8_lossy(&apply.stderr);
+    assert_eq!(apply.status.code(), Some(1), "{printed}");
+    assert!(
+        printed.contains("waits while managers.m2 is paused")
+            && printed.contains("kitc resume managers.m2"),
+        "{printed}"
+    );
+}
+
+#[test]
 fn commit_scale_update_pause_and_rollback() {
     let cluster = Cluster::watched();
     let first = cluster.converged()["revision"].clone();

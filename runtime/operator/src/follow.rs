@@ -1,9 +1,10 @@
 //! Progress of a cluster until it is up to date.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{
     Address, BlockedCondition, ClusterState, Condition, EffectError, MachineState, Spec, Versioned,
 };
@@ -68,7 +69,7 @@ impl Operator {
     /// maintenance window. The controllers do the work, also without this process.
     ///
     /// # Errors
-    /// If it takes longer than `time_limit`, or another revision is committed.
+    /// If it takes longer than `time_limit`, needs a person, or another revision is committed.
     pub async fn follow(
         &self,
         spec: &Arc<Spec>,
@@ -89,6 +90,9 @@ impl Operator {
                     Ok(found) if found.iter().all(|drift| is_postponed(drift, spec, &view)) => {
                         progress.waiting(total, total, "done");
                         return Ok(view);
+                    }
+                    Ok(found) if let Some(error) = held_by_pause(&found, spec, &view) => {
+                        return Err(error);
                     }
                     Ok(found) => {
                         self.check_refusals(&view, &mut refusals)?;
@@ -284,6 +288,60 @@ fn is_postponed(drift: &Drift, spec: &Spec, view: &ClusterView) -> bool {
             .leader_conditions()
             .iter()
             .any(|it| it.reason.is_postponed() && it.address.as_ref().is_some_and(is_for))
+}
+
+/// Returns an error if all differences that are not postponed wait for paused members.
+fn held_by_pause(found: &[Drift], spec: &Spec, view: &ClusterView) -> Option<OperatorError> {
+    let (state, status) = (view.state()?, &view.leader_status()?.status);
+    if status.revision.as_ref() != Some(&spec.revision) || !status.steps.is_empty() {
+        return None;
+    }
+    let (mut waiting, mut paused) = (Vec::new(), BTreeSet::new());
+    for drift in found.iter().filter(|it| !is_postponed(it, spec, view)) {
+        let address = drift.address.as_ref()?;
+        // Only the next member of a group has the reason. The others wait for their turn.
+        let is_queued = drift.kind == DriftKind::Outdated && state.intent(address).is_none();
+        let applies = |blocked: &&BlockedCondition| {
+            let other = blocked.address.as_ref();
+            other.is_some_and(|it| it == address || (is_queued && it.group() == address.group()))
+        };
+        let reasons = status.blocked.iter().filter(applies);
+        let mut awaited = reasons.map(|it| awaited_pauses(&it.reason, address, state, found));
+        paused.extend(awaited.find(|members| !members.is_empty())?);
+        waiting.push(address);
+    }
+    let message = format!(
+        "the update of {} waits while {} is paused",
+        waiting.first()?.group(),
+        paused.iter().join(" or ")
+    );
+    let mut commands = paused.iter().map(|it| format!("`kitc resume {it}`"));
+    let help = format!(
+        "the revision is committed; the update continues after {}",
+        commands.join(" and ")
+    );
+    Some(OperatorError::new(codes::NOT_CONVERGED, message).with_help(help))
+}
+
+/// Returns the paused members that are the `reason` why `address` waits.
+fn awaited_pauses<'a>(
+    reason: &Condition,
+    address: &Address,
+    state: &'a ClusterState,
+    found: &[Drift],
+) -> Vec<&'a Address> {
+    let paused = state.paused_members.keys();
+    let is_down = |member: &&Address| {
+        let mut not_ready = found.iter().filter(|it| it.kind == DriftKind::NotReady);
+        member.group() == address.group() && not_ready.any(|it| it.address.as_ref() == Some(member))
+    };
+    let down = Vec::from_iter(paused.clone().filter(is_down));
+    match reason {
+        Condition::AnotherDisrupted { address } => paused.filter(|it| *it == address).collect(),
+        Condition::WouldLoseQuorum { .. } => down,
+        Condition::Budget { allowed, .. } if down.len() >= *allowed as usize => down,
+        _ => Vec::new(),
+    }
 }
 
 fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
