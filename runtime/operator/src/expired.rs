@@ -142,13 +142,22 @@ impl Operator {
         member: &Address,
         recovery: &Recovery,
     ) -> Result<ManagerState, AccessError> {
+        let state = self.read_state(spec, member, recovery).await?;
+        state.ok_or_else(|| "its volume has no Swarm state".into())
+    }
+
+    /// Like [`Self::state_of`], but returns none if the volume has no state.
+    pub(crate) async fn read_state(
+        &self,
+        spec: &Spec,
+        member: &Address,
+        recovery: &Recovery,
+    ) -> Result<Option<ManagerState>, AccessError> {
         let answer = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
         let printed = timeout(self.time_limit(), answer)
             .await
             .map_err(|_| "no answer in time")??;
-        let state: Option<ManagerState> =
-            serde_json::from_slice(&printed).map_err(AccessError::other)?;
-        state.ok_or_else(|| "its volume has no Swarm state".into())
+        serde_json::from_slice(&printed).map_err(AccessError::other)
     }
 
     async fn run_kitc(

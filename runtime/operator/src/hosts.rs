@@ -17,7 +17,7 @@ use crate::{Operator, Progress, Route};
 
 /// Timeout for a manager to report a leader, with the login. Without one, Docker answers after 20
 /// s.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the managers that have joined the Swarm, and whose hosts answer.
 fn answering_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
@@ -183,10 +183,7 @@ impl Operator {
             .map_err(|error| OperatorError::new(codes::MANAGERS_LOST, error.message))?;
         self.force_new_cluster(spec, member, recovery, progress)
             .await?;
-        let begun = Instant::now();
-        while self.reach_for(Some(spec)).await.is_err() && begun.elapsed() < self.time_limit() {
-            sleep(self.connection.poll_interval()).await;
-        }
+        self.wait_for_answer(spec).await;
         Ok(Some(others))
     }
 

@@ -45,6 +45,7 @@ mod launches;
 mod local_controllers;
 mod logins;
 mod lost;
+mod lost_states;
 mod mtu;
 mod network;
 mod notifier;

@@ -18,6 +18,7 @@ use crate::boots::BootWatch;
 use crate::condition::about_address;
 use crate::expired::{ElectionAbility, Recovery};
 use crate::logins::Logins;
+use crate::lost_states::LostStates;
 use crate::reach::candidates;
 use crate::{Operator, Progress, Route, is_simulated};
 
@@ -311,10 +312,19 @@ impl Operator {
         let (uid, inventory) = self.check_recovery(spec, recovery).await?;
         let voting = self.revision_with_removed_voters().await;
         let spec = voting.as_deref().unwrap_or(spec);
-        let recovered = match self
-            .recover_hosts(&uid, spec, &inventory, recovery, progress)
-            .await?
-        {
+        let started_without = match self.last_state(spec, &inventory, recovery).await? {
+            Some((member, lost)) => {
+                self.force_new_cluster(spec, &member, recovery, progress)
+                    .await?;
+                self.wait_for_answer(spec).await;
+                Some(lost)
+            }
+            None => {
+                self.recover_hosts(&uid, spec, &inventory, recovery, progress)
+                    .await?
+            }
+        };
+        let recovered = match started_without {
             Some(lost) => Recovered::StartedAgain(lost),
             None => {
                 let are_booting = self.has_hosts() && !inventory.problems.is_empty();
@@ -338,6 +348,36 @@ impl Operator {
             .await?;
         }
         Ok(recovered)
+    }
+
+    /// Returns the manager of `recovery` and all others, if only that one has a Swarm state.
+    ///
+    /// # Errors
+    /// If too few managers have a state for an election, and `recovery` does not name the only one.
+    async fn last_state(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+        recovery: &Recovery,
+    ) -> Result<Option<(Address, Vec<Address>)>, OperatorError> {
+        let states = self.lost_states(spec, inventory, recovery).await;
+        let Some(states) = states.filter(LostStates::is_complete) else {
+            return Ok(None);
+        };
+        match &recovery.force_new_cluster {
+            Some(member) if states.only_survivor() == Some(member) => {
+                Ok(Some((member.clone(), states.lost)))
+            }
+            _ => Err(states.error()),
+        }
+    }
+
+    /// Waits for a manager of a Swarm that was started again, at most for the time limit of a call.
+    pub(crate) async fn wait_for_answer(&self, spec: &Spec) {
+        let begun = Instant::now();
+        while self.reach_for(Some(spec)).await.is_err() && begun.elapsed() < self.time_limit() {
+            sleep(self.connection.poll_interval()).await;
+        }
     }
 
     /// Checks that the cluster needs a recovery, and returns its ID and inventory. Changes nothing.

@@ -18,6 +18,7 @@ use serde::{Serialize, Serializer};
 use crate::autoscale::AutoscaleReport;
 use crate::condition::ConditionReport;
 use crate::destroyed::kept_volumes;
+use crate::expired::Recovery;
 use crate::health::{Health, MemberState};
 use crate::quorum::Quorum;
 use crate::swarm_services::ServicesReport;
@@ -268,11 +269,42 @@ impl Operator {
                     command: None,
                 }));
         }
+        self.check_lost_states(&view, spec, &mut report).await;
         report.add_facts(&self.read_monitor(&view, &report.members).await);
         report.add_probes(view.committed().map(AsRef::as_ref));
         self.check_mtu(&mut report).await;
         report.health = report.health_of();
         Ok(report)
+    }
+
+    /// Replaces the outlook if too few managers have a Swarm state. Their controllers cannot see
+    /// that, and wait for an election.
+    async fn check_lost_states(
+        &self,
+        view: &ClusterView,
+        spec: Option<&Spec>,
+        report: &mut Report,
+    ) {
+        let spec = view.cached.as_ref().map(|(_, spec)| &**spec).or(spec);
+        let (Some(spec), Ok(inventory), Err(_)) = (spec, &view.inventory, &view.via) else {
+            return;
+        };
+        // A Docker that looks for a leader has its state.
+        let electing = report.unreachable_causes.len() - report.connection_errors().count();
+        if electing > spec.managers().len() / 2 {
+            return;
+        }
+        let Some(lost) = self
+            .lost_states(spec, inventory, &Recovery::default())
+            .await
+        else {
+            return;
+        };
+        report.conditions.retain(|it| it.address.is_some());
+        report.conditions.push(lost.condition());
+        report.next = Next::NeedsPerson;
+        report.needs_recovery = true;
+        report.leader_moves = false;
     }
 
     pub(crate) fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
