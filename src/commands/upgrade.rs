@@ -1,12 +1,15 @@
 //! `kitc upgrade`: installs this version of kitc on all managers.
 
+use std::fmt::Display;
 use std::io::Write as _;
+use std::path::PathBuf;
 
 use clap::Args;
 use itertools::Itertools as _;
 use kit_model::{Address, Role};
-use kit_operator::Report;
-use kit_system::{codes, machine_program};
+use kit_operator::{Operator, Report};
+use kit_system::codes;
+use kit_system::machine_program::{Architecture, MachineProgram};
 use semver::Version;
 
 use crate::cluster::AnyCluster;
@@ -62,25 +65,73 @@ impl Upgrade {
                 )?;
             }
         }
-        let (program, sha256) = (machine_program::path()?, machine_program::sha256()?);
-        let version = format!("{} ({})", env!("CARGO_PKG_VERSION"), &sha256[..12]);
-        writeln!(
-            console.out(),
-            "Install kitc {version} on {}",
-            managers.iter().join(", ")
-        )?;
+        let (installations, unreachable) = prepare(&operator, &managers).await?;
+        for first in installations.iter().unique_by(|it| it.program.sha256()) {
+            let same = installations
+                .iter()
+                .filter(|it| it.program == first.program);
+            writeln!(
+                console.out(),
+                "Install kitc {} for {} ({}) on {}",
+                env!("CARGO_PKG_VERSION"),
+                first.architecture,
+                &first.program.sha256()[..12],
+                same.map(|it| it.member).join(", ")
+            )?;
+        }
         confirm::confirm(console, "Continue?", self.yes)?;
-        for member in managers {
-            let install = operator.connection.install_kitc(member, &program, sha256);
+        for installation in installations {
+            let (member, sha256) = (installation.member, installation.program.sha256());
+            let connection = &operator.connection;
+            let install = connection.install_kitc(member, &installation.path, sha256);
             let installed = interrupt::or_fail(install).await?;
-            installed
-                .map_err(|why| Failure::new(codes::NOT_UPGRADED, format!("{member}: {why}")))?;
+            installed.map_err(|why| not_upgraded(member, why))?;
             writeln!(console.out(), "{member}: upgraded")?;
             console.flush()?;
+        }
+        if let Some(failure) = unreachable {
+            return Err(failure);
         }
         operator.record_command().await;
         Ok(Exit::Success)
     }
+}
+
+/// Program for the machine of one member.
+struct Installation<'a> {
+    member: &'a Address,
+    architecture: Architecture,
+    program: MachineProgram,
+    path: PathBuf,
+}
+
+/// Gets the program for each of `members`, so that a missing one changes nothing. Stops at a member
+/// that does not answer, and returns its error too: the upgrade of those before it may be the repair.
+async fn prepare<'a>(
+    operator: &Operator,
+    members: &[&'a Address],
+) -> Result<(Vec<Installation<'a>>, Option<Failure>), Failure> {
+    let mut installations = Vec::new();
+    for &member in members {
+        let architecture = match operator.connection.architecture(member).await {
+            Ok(architecture) => architecture,
+            Err(why) if installations.is_empty() => return Err(not_upgraded(member, why)),
+            Err(why) => return Ok((installations, Some(not_upgraded(member, why)))),
+        };
+        let program =
+            MachineProgram::find(&architecture).map_err(|why| not_upgraded(member, why))?;
+        installations.push(Installation {
+            member,
+            architecture,
+            path: program.path().map_err(|why| not_upgraded(member, why))?,
+            program,
+        });
+    }
+    Ok((installations, None))
+}
+
+fn not_upgraded(member: &Address, why: impl Display) -> Failure {
+    Failure::new(codes::NOT_UPGRADED, format!("{member}: {why}"))
 }
 
 /// Fails if `output`, from `kitc --version` on `member`, names a newer version than this one.

@@ -9,8 +9,9 @@ use std::time::Duration;
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, RevisionId, Spec};
 use kit_provider::AccessError;
 use kit_system::console::{BootState, ConsoleLog};
+use kit_system::machine_program::MachineProgram;
 use kit_system::ssh::{SshLogin, working_login};
-use kit_system::{OperatorError, atomic_file, codes, machine_program, private_directory};
+use kit_system::{OperatorError, atomic_file, codes, private_directory};
 use tokio::time::Instant;
 
 use crate::launches::SeenTerminations;
@@ -165,9 +166,9 @@ impl Operator {
             .working(inventory, machine)
             .await
             .map_err(AccessError::other)?;
-        let path = machine_program::path()?;
-        let sha256 = machine_program::sha256()?;
-        Ok(login.install_kitc(&path, sha256, false).await?)
+        let program = MachineProgram::find(&login.architecture().await?)?;
+        let path = program.path()?;
+        Ok(login.install_kitc(&path, program.sha256(), false).await?)
     }
 
     /// Sends the running managers what they wait for, if the provider runs commands on them.

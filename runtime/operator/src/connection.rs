@@ -20,6 +20,7 @@ use kit_provider::{
     AccessError, Bootstrap, MachineAccess, OperatorProvider, Registry, Revision, Shell,
 };
 use kit_system::clock::{Clock as _, SystemClock};
+use kit_system::machine_program::Architecture;
 use kit_system::ssh::{SshLogin, SshTunnel};
 use kit_system::{OperatorError, ResultExt as _, codes};
 use parking_lot::Mutex;
@@ -339,6 +340,23 @@ impl Connection {
         }
     }
 
+    /// Asks the machine of `member` for its architecture, on the route of [`Self::install_kitc`].
+    ///
+    /// # Errors
+    /// If this route does not lead there.
+    pub async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError> {
+        match &self.endpoints {
+            Endpoints::ThroughManager(manager, tunnel) => {
+                let other = manager
+                    .ip_of(member)
+                    .filter(|_| self.manager() != Some(member));
+                Ok(tunnel.architecture(other).await?)
+            }
+            Endpoints::Direct(machines) => machines.architecture(member).await,
+            _ => Err(self.cannot_install()),
+        }
+    }
+
     /// Installs the `kitc` at `program`, with this SHA-256, on the machine of `member`, and waits
     /// until its controller runs it.
     ///
@@ -351,19 +369,27 @@ impl Connection {
         sha256: &str,
     ) -> Result<(), AccessError> {
         match &self.endpoints {
-            Endpoints::Simulated(_) => Err(
-                "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
-                    .into(),
-            ),
-            Endpoints::OnManager(_) => Err("a manager cannot reach the others: run this on your own computer".into()),
             Endpoints::ThroughManager(manager, tunnel) => {
-                let other = manager.ip_of(member).filter(|_| self.manager() != Some(member));
+                let other = manager
+                    .ip_of(member)
+                    .filter(|_| self.manager() != Some(member));
                 Ok(tunnel.install_kitc(other, program, sha256).await?)
             }
             Endpoints::Direct(machines) => machines.install_kitc(member, program, sha256).await,
-            Endpoints::ProviderOnly { .. } => {
-                Err("this computer cannot log in to a manager; `kitc status` shows why".into())
-            }
+            _ => Err(self.cannot_install()),
         }
+    }
+
+    /// Returns the reason why this route installs nothing.
+    fn cannot_install(&self) -> AccessError {
+        AccessError::from(match &self.endpoints {
+            Endpoints::Simulated(_) => {
+                "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
+            }
+            Endpoints::OnManager(_) => {
+                "a manager cannot reach the others: run this on your own computer"
+            }
+            _ => "this computer cannot log in to a manager; `kitc status` shows why",
+        })
     }
 }

@@ -11,6 +11,7 @@ use kit_model::{
     StepLog,
 };
 use kit_system::OperatorError;
+use kit_system::machine_program::{Architecture, ProgramError};
 use kit_system::ssh::SshLogin;
 
 use crate::user_data::UserDataError;
@@ -102,6 +103,9 @@ pub enum AccessError {
     /// ssh or its command has failed.
     #[error(transparent)]
     Ssh(#[from] kit_system::ssh::SshError),
+    /// This computer has no `kitc` for the machine.
+    #[error(transparent)]
+    Program(#[from] ProgramError),
     /// Any other error.
     #[error(transparent)]
     Other(Box<dyn std::error::Error + Send + Sync>),
@@ -153,6 +157,9 @@ pub trait MachineAccess: Send + Sync {
         arguments: &[&str],
         input: &[u8],
     ) -> Result<Vec<u8>, AccessError>;
+
+    /// Asks the machine of `member` for its architecture.
+    async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError>;
 
     /// Installs the `kitc` at `program`, with this SHA-256, and waits until the member's controller
     /// runs it.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_model::{Address, BootId, HostState, MachineId, MachineState, Provider as _};
 use kit_system::machine::controller_file_path;
+use kit_system::machine_program::Architecture;
 use kit_system::own_program::{INSTALL, KITC};
 use kit_system::private_directory;
 use kit_system::process::MAX_BACKUP_BYTES;
@@ -210,6 +211,11 @@ impl MachineAccess for CloudAccess {
         Ok(provider
             .run_within(limit, &machine, &command, input)
             .await?)
+    }
+
+    async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError> {
+        let output = self.run(member, &Architecture::COMMAND, tokio::io::empty());
+        Ok(Architecture::from_output(&output.await?))
     }
 
     async fn install_kitc(

@@ -3,8 +3,9 @@
 use async_trait::async_trait;
 use kit_graph::{SecretText, Secrets};
 use kit_model::{Inventory, Machine, MachineState, ProviderError, Spec, StepLog};
+use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::own_program::{INSTALL, KITC};
-use kit_system::{OperatorError, ResultExt as _, codes, machine_program};
+use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::provider::read;
 use super::{CloudError, CloudProvider};
@@ -44,17 +45,19 @@ impl CloudProvider {
             .await?;
         }
         if state.ends_with(b"waits\n") {
+            let output = self.run(&listed, &Architecture::COMMAND, tokio::io::empty());
+            let program = MachineProgram::find(&Architecture::from_output(&output.await?))?;
             let command = [
                 "sh",
                 "-c",
                 INSTALL,
                 "sh",
                 KITC,
-                machine_program::sha256()?,
+                program.sha256(),
                 "no-controller",
             ];
-            let program = tokio::fs::File::open(machine_program::path()?).await?;
-            self.run(&listed, &command, program).await?;
+            let file = tokio::fs::File::open(program.path()?).await?;
+            self.run(&listed, &command, file).await?;
             step(&format!("{}: sent kitc", machine.ownership.address));
         }
         Ok(true)
@@ -76,7 +79,8 @@ impl Bootstrap for CloudProvider {
     async fn prepare(&self, revision: &Revision, step: StepLog<'_>) -> Result<(), OperatorError> {
         self.first_manager
             .set_revision(revision.spec.revision.clone(), revision.bytes.clone());
-        machine_program::path().with_code(codes::CANNOT_APPLY)?;
+        // A computer without any program for Linux must not create a machine.
+        MachineProgram::find_default().with_code(codes::CANNOT_APPLY)?;
         self.cloud.prepare(&revision.spec, step).await
     }
 

@@ -1,5 +1,5 @@
-//! Checks of an account before a cluster uses it: its vCPU quota, the operator's permissions and
-//! way in, and the source of the first `kitc`.
+//! Checks of an account before a cluster uses it: its vCPU quota, and the operator's permissions
+//! and way in.
 //!
 //! A check passes if AWS does not answer it. The launch then reports the reason.
 
@@ -216,32 +216,6 @@ impl Connection {
         (!denied.is_empty()).then(|| {
             format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc aws iam FILE` prints the policy that it needs")
         })
-    }
-
-    /// Returns the warning for a first manager that has no URL of `kitc`.
-    pub(crate) async fn program_warning(&self, address: &Address, machine: &Properties) -> String {
-        let image = self
-            .image(text(machine, "image").unwrap_or_default())
-            .await
-            .ok()
-            .flatten();
-        let architecture = image
-            .and_then(|image| image.architecture)
-            .map(|it| it.as_str().replace("arm64", "aarch64"));
-        let own = std::env::consts::ARCH;
-        let obstacle = match architecture.filter(|architecture| architecture != own) {
-            Some(other) => format!("this kitc is for {own}, and the image is for {other}"),
-            None if text(machine, "key").is_none() => "the machine has no `key` for SSH".to_owned(),
-            None => {
-                return format!(
-                    "this kitc is no release, so {address} cannot download it. Unless its image has kitc, `kitc apply` sends it over SSH: \
-                     port 22 must be open for this computer"
-                );
-            }
-        };
-        format!(
-            "{address} boots only if its image has kitc, because {obstacle}. Add `kitc = {{ url, sha256 }}` to the machine"
-        )
     }
 }
 

@@ -9,12 +9,14 @@ use kit_provider::{
     Bootstrap, Credentials, OperatorProvider, ProviderDefinition, Revision, invalid_settings,
 };
 use kit_system::machine::PROGRAM_PATH;
+use kit_system::machine_program::{self, MachineProgram};
 use kit_system::own_program::own_sha256;
-use kit_system::{OperatorError, codes, machine_program};
+use kit_system::{OperatorError, codes};
 
 use crate::instance::rebalance_recommendation;
 use crate::machines::check_user_data_size;
 use crate::metadata::AwsSource;
+use crate::programs::downloadable;
 use crate::provider::{AwsProvider, PROVIDER};
 use kit_provider::user_data::{Program, UserDataError};
 
@@ -29,11 +31,12 @@ pub const DEFINITION: ProviderDefinition = ProviderDefinition {
     rebalance_recommendation: Some(|interval| Box::pin(rebalance_recommendation(interval))),
 };
 
-/// Returns the `kitc` for machines with the URL that its release is served from. None for a build that
-/// is no release.
+/// Returns the `kitc` for machines whose architecture is not known, with the URL that its release is
+/// served from. None for a build that is no release.
 #[must_use]
 pub fn release() -> Option<Program> {
-    Program::new(machine_program::url()?, machine_program::sha256().ok()?).ok()
+    let program = machine_program::is_release().then(MachineProgram::find_default)?;
+    downloadable(&program.ok()?)
 }
 
 fn open(cluster: &str, provider: &Instance) -> Result<AwsProvider, OperatorError> {

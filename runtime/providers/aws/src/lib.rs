@@ -28,6 +28,7 @@ mod machines;
 mod metadata;
 mod offers;
 mod policy;
+mod programs;
 mod provider;
 mod references;
 mod removal;

@@ -205,7 +205,7 @@ impl AwsProvider {
         Some(cluster_claim.clone())
     }
 
-    async fn connection(&self) -> &Connection {
+    pub(crate) async fn connection(&self) -> &Connection {
         self.connection
             .get_or_init(|| Connection::to(&self.region))
             .await
@@ -348,6 +348,7 @@ impl AwsProvider {
             }
             Action::CreateMachine(request) => {
                 let revision = self.first_manager.revision_for(&request.boot);
+                let release = self.release_for(&request.machine).await;
                 let creation = InstanceLaunch {
                     connection,
                     cluster,
@@ -356,7 +357,7 @@ impl AwsProvider {
                     authority: provider_call.authority,
                     revision: revision.as_deref(),
                     kitc_path: self.kitc_path.as_deref(),
-                    release: self.release.as_ref(),
+                    release: release.as_ref(),
                 };
                 creation.run(call).await
             }
@@ -416,6 +417,7 @@ impl Provider for AwsProvider {
         if machines.is_empty() {
             return Ok(());
         }
+        connection.check_programs(spec).await?;
         connection.beyond_quota(spec).await.map_or(Ok(()), Err)
     }
 
@@ -429,14 +431,8 @@ impl Provider for AwsProvider {
         let connection = self.connection().await;
         let mut warnings = Vec::from_iter(connection.permission_warning(spec).await);
         warnings.extend(account::firewall_warning(spec));
-        if let Some(seed) = spec.seed()
-            && Program::of(&seed.machine, self.release.as_ref()) == Ok(None)
-        {
-            warnings.push(
-                connection
-                    .program_warning(&seed.address, &seed.machine.properties)
-                    .await,
-            );
+        if let Some(seed) = spec.seed() {
+            warnings.extend(connection.program_warning(seed).await);
         }
         warnings
     }

@@ -19,7 +19,7 @@ use kit_model::{ErrorClass, MachineId, MachineState};
 use kit_provider::{
     Bytes, CloudError, CloudMachine, CloudResult, Launch, Power, labels, parse_fields,
 };
-use kit_system::machine_program;
+use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::own_program::KITC;
 use serde::Deserialize;
 
@@ -150,9 +150,15 @@ impl DockerCloud {
         // A copied `kitc` may be incomplete, and is copied again.
         let has_own_kitc =
             engine.has_file(id, KITC).await? && !engine.has_file(id, seed::KITC_COPIED).await?;
-        let kitc =
-            (!has_own_kitc).then(|| self.kitc.clone().map_or_else(machine_program::path, Ok));
-        let kitc = kitc.transpose().map_err(unreadable)?;
+        let kitc = match &self.kitc {
+            _ if has_own_kitc => None,
+            Some(path) => Some(path.clone()),
+            None => {
+                let program = MachineProgram::find(&engine.architecture(id).await?);
+                let path = program.and_then(|program| program.path());
+                Some(path.map_err(|error| CloudError::fatal("BootFiles", error.to_string()))?)
+            }
+        };
         let files = SeedFiles {
             revision: launch.revision.as_deref(),
             secrets: launch.secrets.as_ref(),
@@ -208,6 +214,17 @@ impl Engine {
             "NameInUse",
             format!("container {name} {why}"),
         ))
+    }
+
+    /// Returns the architecture of a container's image. The engine may emulate it.
+    async fn architecture(&self, id: &MachineId) -> Result<Architecture, EngineError> {
+        let docker = self.connect().await?;
+        let container = self.result(docker.inspect_container(id.as_str(), None).await)?;
+        let image = docker
+            .inspect_image(&container.image.unwrap_or_default())
+            .await;
+        let name = self.result(image)?.architecture.filter(|it| !it.is_empty());
+        Ok(name.map_or_else(Architecture::own, |name| Architecture::from_name(&name)))
     }
 
     /// True if a container has a file. It need not run.

@@ -10,7 +10,6 @@ use futures_util::future::{join_all, try_join_all};
 use kit_agent::INSTALL_DOCKER;
 use kit_graph::{Secrets, Value};
 use kit_model::{Address, ClusterUid, Generation, HostProblem, Spec, StepLog, Token};
-use kit_system::machine_program;
 use kit_system::process::is_plain;
 use kit_system::random::random_uid;
 
@@ -360,6 +359,8 @@ impl SshProvider {
     ) -> Result<Report, HostError> {
         let (address, facts) = (&host.target.address, &host.facts);
         let login = &self.login(host.ip)?;
+        let program = host.program()?;
+        let path = program.path()?;
         // With a `setup`, the boot installs Docker after that, if it is still missing.
         if !host.has_docker() && !host.has_setup {
             step(&format!("{address}: install Docker on {}", host.ip));
@@ -367,11 +368,9 @@ impl SshProvider {
                 .await
                 .map_err(HostError::InstallDocker)?;
         }
-        let sha256 = machine_program::sha256()?;
-        if facts.one("kitc") != sha256 {
+        if facts.one("kitc") != program.sha256() {
             step(&format!("{address}: install kitc on {}", host.ip));
-            let path = machine_program::path()?;
-            login.install_kitc(&path, sha256, false).await?;
+            login.install_kitc(&path, program.sha256(), false).await?;
         }
         if let Some(machine) = host.removed_machine() {
             for change in [Change::Terminate(machine), Change::Leave] {

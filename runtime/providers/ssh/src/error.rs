@@ -10,6 +10,7 @@ use kit_model::{Address, CallError, ErrorClass, HostWork};
 use kit_provider::AccessError;
 use kit_swarm::{CommandError, InvalidUid, SwarmError};
 use kit_system::PathError;
+use kit_system::machine_program::ProgramError;
 use kit_system::process::ProcessError;
 use kit_system::ssh::{InvalidLogin, SshError};
 use thiserror::Error;
@@ -88,6 +89,8 @@ pub(crate) enum HostError {
     Io(#[from] io::Error),
     #[error(transparent)]
     NotEvictable(#[from] NotEvictable),
+    #[error(transparent)]
+    Program(#[from] ProgramError),
 
     #[error("this host is not part of a cluster")]
     NotEnrolled,

@@ -13,6 +13,7 @@ use kit_provider::{
     Revision,
 };
 use kit_system::machine::BOOT_DOCUMENT;
+use kit_system::machine_program::Architecture;
 use kit_system::own_program::KITC;
 use kit_system::ssh::{AS_ROOT, SshError, SshLogin, SshTunnel};
 use kit_system::{OperatorError, atomic_file, codes};
@@ -264,6 +265,11 @@ impl MachineAccess for SshMachines {
         let login = self.provider.login(self.running_ip(member).await?)?;
         let line = format!("{KITC} {}", arguments.join(" "));
         Ok(login.pipe_as_root(&line, input).await?)
+    }
+
+    async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError> {
+        let login = self.provider.login(self.provider.ip_of(member)?)?;
+        Ok(login.architecture().await?)
     }
 
     async fn install_kitc(

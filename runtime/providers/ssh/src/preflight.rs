@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use kit_model::{ClusterUid, MachineId, NewHost, NodeId};
 use kit_system::machine::BOOT_DOCUMENT;
+use kit_system::machine_program::{Architecture, MachineProgram, ProgramError};
 
 use super::error::HostError;
 use super::inspect::{Facts, FoundNode, FoundSwarm};
@@ -32,6 +33,11 @@ pub(super) struct Candidate {
 impl Candidate {
     pub(super) fn has_docker(&self) -> bool {
         self.facts.has("program", "dockerd")
+    }
+
+    /// Returns the `kitc` for its architecture.
+    pub(super) fn program(&self) -> Result<MachineProgram, ProgramError> {
+        MachineProgram::find(&Architecture::from_name(self.facts.one("arch")))
     }
 
     /// Returns the node to adopt.
@@ -93,7 +99,6 @@ impl Candidate {
             .as_ref()
             .filter(|it| it.live_machine().is_some())
             .map(|it| &it.enrollment.address);
-        let (arch, own_arch) = (facts.one("arch"), std::env::consts::ARCH);
         let finding = if let Some(other) = other {
             format!(
                 "it belongs to another cluster, {}; `kitc release` with the file of that cluster frees it",
@@ -105,8 +110,8 @@ impl Candidate {
             format!("it still runs as {former}: remove that member, and apply that first")
         } else if record.is_none() && facts.has("file", BOOT_DOCUMENT) {
             "Kit created this machine for another cluster".to_owned()
-        } else if arch != own_arch {
-            format!("its architecture is {arch}, but this kitc is for {own_arch}")
+        } else if let Err(error) = self.program() {
+            return Err(error.into());
         } else if !facts.has("file", "/run/systemd/system") {
             "it does not run systemd".to_owned()
         } else if !facts.has("ip", &ip.to_string()) {
@@ -389,6 +394,14 @@ mod tests {
                 .to_string();
             assert!(found.starts_with(error), "{found}");
         }
+    }
+
+    #[test]
+    fn host_without_a_program_for_its_architecture_is_refused() {
+        let mut host = manager(&[]);
+        host.facts = Facts(format!("fact arch riscv64\n{FRESH}"));
+        let error = host.check("shop", None).unwrap_err().to_string();
+        assert!(error.contains("kitc for Linux on riscv64"), "{error}");
     }
 
     #[test]

@@ -15,6 +15,7 @@ use super::command::{
 };
 use super::destination::{Destination, destination, split_user};
 use super::{SshError, limited_login};
+use crate::machine_program::Architecture;
 use crate::own_program::{INSTALL, KITC};
 use crate::process::{
     MAX_BACKUP_BYTES, ProcessError, input_of, is_plain, output_of, output_within,
@@ -280,6 +281,12 @@ impl SshLogin {
         ssh.arg(format!("{AS_ROOT} {line}"));
         let input = input_of(input).map_err(ProcessError::Io)?;
         Ok(output_within(MAX_BACKUP_BYTES, ssh, input).await?)
+    }
+
+    /// Asks the machine for its architecture.
+    pub async fn architecture(&self) -> Result<Architecture, SshError> {
+        let output = self.run(&Architecture::COMMAND.join(" "), None).await?;
+        Ok(Architecture::from_output(&output))
     }
 
     /// Installs the `kitc` at `program`, with this SHA-256, on a machine. On a manager with a

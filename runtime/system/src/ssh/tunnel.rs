@@ -21,6 +21,7 @@ use super::login_limit::{RETRY_PAUSES, is_dropped};
 use super::socket_proxy::{PROXY_DIRECTORY, PROXY_OPEN};
 use super::{SshError, SshLogin, working_login};
 use crate::clock::{Clock as _, SystemClock};
+use crate::machine_program::Architecture;
 use crate::own_program::{INSTALL, KITC};
 use crate::process::{
     MAX_BACKUP_BYTES, MAX_STDERR_BYTES, ProcessError, is_plain, last_error_line, output_of,
@@ -298,6 +299,16 @@ impl SshTunnel {
         let mut ssh = ssh_to(&self.program, &end);
         ssh.args(NO_FORWARDINGS).args(["--", &end.host, &line]);
         Ok(output_within(MAX_BACKUP_BYTES, ssh, Stdio::null()).await?)
+    }
+
+    /// Asks the manager at `ip` for its architecture, or else the manager of this tunnel.
+    ///
+    /// # Errors
+    /// If ssh cannot connect, or its user may not become root.
+    pub async fn architecture(&self, ip: Option<IpAddr>) -> Result<Architecture, SshError> {
+        let command = Architecture::COMMAND.join(" ");
+        let output = self.run(ip, &command, Stdio::null()).await?;
+        Ok(Architecture::from_output(&output))
     }
 
     /// Installs the `kitc` at `program`, with this SHA-256, on the manager at `ip`, or else on the

@@ -8,6 +8,8 @@ from .settings import AMI
 
 DEBIAN_ACCOUNT = "136693071363"
 DEBIAN_RELEASES = {"bookworm": "12", "trixie": "13"}
+# Only for checks of plans: its machines have the architecture of the lab.
+ARM64_AMI = "ami-00000000000000a64"
 
 
 def ami_of(vm_image):
@@ -29,6 +31,8 @@ def register_images(account):
     for image in account.host.images() if account.host.is_virtual else ():
         register(ami_of(image), DEBIAN_RELEASES.get(image, image))
     register(AMI, "13")
+    register(ARM64_AMI, "13")
+    amis[ARM64_AMI].name, amis[ARM64_AMI].architecture = "debian-13-arm64-lab", "arm64"
 
 
 def machine_image(account, ami_id):

@@ -240,6 +240,50 @@ print(*sorted(p['IpProtocol'] + ':' + str(p.get('ToPort')) for g in groups for p
 }
 
 #[tokio::test]
+async fn machine_of_another_architecture_than_a_manager_needs_a_program() {
+    let Some((world, _turn)) = turn().await else {
+        return;
+    };
+    let amd64 = world.machine();
+    let mut arm64 = (*amd64).clone();
+    arm64.properties.extend([
+        ("image".to_owned(), "ami-00000000000000a64".into()),
+        ("type".to_owned(), "t4g.small".into()),
+    ]);
+    let mut with_program = arm64.clone();
+    let program = [
+        ("url".to_owned(), "https://example.com/kitc".into()),
+        ("sha256".to_owned(), "0".repeat(64).as_str().into()),
+    ];
+    let program = Value::Map(program.into_iter().collect());
+    with_program.properties.insert("kitc".to_owned(), program);
+    let (arm64, with_program) = (Arc::new(arm64), Arc::new(with_program));
+    // Returns the refusal for a manager `a.m1` and a member `b.m1` with these machines.
+    let refusal = async |machines: [&Arc<Instance>; 2]| {
+        let mut spec = spec(&world);
+        spec.leader = Some("a".to_owned());
+        for (member, machine) in spec.members.values_mut().zip(machines) {
+            member.machine = Arc::clone(machine);
+        }
+        let new = [world.request("w.1", 1, None)];
+        let checked = world.provider.check_machines(&spec, &new).await;
+        checked
+            .err()
+            .map(|(address, why)| format!("{address}: {why}"))
+    };
+    let needs_program = "b.m1: its image is for arm64, and the kitc that a.m1 gives to new machines is for amd64. Add \
+                         `kitc = { url, sha256 }` with a kitc for arm64 to the machine";
+
+    assert_eq!(refusal([&arm64, &arm64]).await, None);
+    assert_eq!(refusal([&amd64, &with_program]).await, None);
+    assert_eq!(refusal([&amd64, &arm64]).await.unwrap(), needs_program);
+
+    // An amd64 manager leads until the update replaces it.
+    running(&world, "a.m1", 1).await;
+    assert_eq!(refusal([&arm64, &arm64]).await.unwrap(), needs_program);
+}
+
+#[tokio::test]
 async fn machines_are_compared_with_offers() {
     let Some((world, _turn)) = turn().await else {
         return;
