@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
-use std::net::{IpAddr, SocketAddrV4};
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_model::{NetworkFacts, NodeId, ProbeTarget, ProbeTargets, SwarmPort};
 use kit_system::own_address;
-use tokio::net::TcpStream;
+use socket2::{Domain, Socket, Type};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::Instant;
 
 use self::echo::{Echo, Responder, SMALLEST};
 use self::history::{History, Round};
@@ -175,9 +175,11 @@ impl Probe {
         if port == SwarmPort::Join && self.has_taken_report {
             return Some((port, true));
         }
-        let connection = TcpStream::connect((self.peer.ip, port.number(self.data_path_port)));
-        let result = timeout(CONNECT_TIMEOUT, connection).await;
-        Some((port, matches!(result, Ok(Ok(_)))))
+        let to = SocketAddr::new(self.peer.ip, port.number(self.data_path_port));
+        let socket = tcp_socket(to, port).ok()?;
+        // A thread closes it sooner than a task of a busy process does.
+        let connect = move || socket.connect_timeout(&to.into(), CONNECT_TIMEOUT).is_ok();
+        Some((port, spawn_blocking(connect).await.ok()?))
     }
 
     /// Returns an echo for a UDP port. None if it cannot be probed, as with IPv6.
@@ -222,6 +224,20 @@ impl Probe {
         }
         (round, gossip)
     }
+}
+
+/// Returns a socket for the probe of a TCP port.
+///
+/// Docker 20.10 logs a warning for each connection to a manager without a TLS handshake. So that
+/// socket delays its last packet of the TCP handshake, and sends a reset instead when it is closed.
+fn tcp_socket(to: SocketAddr, port: SwarmPort) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(to), Type::STREAM, None)?;
+    if port == SwarmPort::Management {
+        socket.set_linger(Some(Duration::ZERO))?;
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_quickack(false)?;
+    }
+    Ok(socket)
 }
 
 /// Returns the largest size up to `limit` that arrives. The smallest one is known to arrive.

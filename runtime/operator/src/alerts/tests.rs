@@ -258,3 +258,49 @@ fn closed_port_is_sent_once_and_ends_only_with_complete_probes() {
         ["Resolved: port 4789/udp is closed"]
     );
 }
+
+/// Returns a member with the node `id`, whose probes find the management port of `closed` closed.
+fn prober(id: &str, role: Role, state: MemberState, closed: &[&str]) -> MemberReport {
+    let nodes = closed.iter().map(|node| (*node).into()).collect();
+    let network = kit_model::NetworkFacts {
+        closed: [(kit_model::SwarmPort::Management, nodes)].into(),
+        is_settled: true,
+        ..kit_model::NetworkFacts::default()
+    };
+    let node = crate::report::NodeReport {
+        id: id.to_owned(),
+        role: kit_model::NodeRole::Worker,
+        ip: None,
+        state: kit_model::NodeState::Ready,
+        availability: kit_model::Availability::Active,
+        reachability: None,
+        leader: false,
+    };
+    MemberReport {
+        address: id.into(),
+        role,
+        nodes: vec![node],
+        facts: Some(MachineFacts { network: Some(network), ..MachineFacts::default() }),
+        ..worker(state)
+    }
+}
+
+#[test]
+fn closed_port_is_named_if_it_makes_a_node_unready_but_not_if_the_node_is_gone() {
+    let mut members = [
+        prober("w1", Role::Worker, MemberState::NotReady, &["m1"]),
+        prober("m1", Role::Manager, MemberState::NotReady, &[]),
+    ];
+    assert!(PortCheck::of(&members).closed["2377/tcp"].contains("from w1 to m1"));
+    members[1].facts = None;
+    assert_eq!(PortCheck::of(&members), PortCheck::default());
+}
+
+#[test]
+fn ready_node_without_facts_is_reported_once() {
+    let mut sender = Sender::new();
+    let manager = prober("m1", Role::Manager, MemberState::Ready, &[]);
+    let lines = sender.sees(&[manager, worker(MemberState::Ready)], 600);
+    assert_eq!(lines.len(), 1);
+    assert!(lines[0].starts_with("no facts arrive from workers.w1"));
+}
