@@ -280,7 +280,10 @@ fn prober(id: &str, role: Role, state: MemberState, closed: &[&str]) -> MemberRe
         address: id.into(),
         role,
         nodes: vec![node],
-        facts: Some(MachineFacts { network: Some(network), ..MachineFacts::default() }),
+        facts: Some(MachineFacts {
+            network: Some(network),
+            ..MachineFacts::default()
+        }),
         ..worker(state)
     }
 }
