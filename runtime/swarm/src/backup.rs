@@ -70,8 +70,12 @@ pub enum BackupError {
         "the Swarm has autolock, so Kit could not restore it; `docker swarm update --autolock=false` turns that off"
     )]
     Autolock,
-    /// The bytes are not a tar archive.
-    #[error("cannot read its archive: {0}")]
+    /// The bytes are not a tar archive. The parser's message is dropped, because it quotes bytes
+    /// that may be a private key.
+    #[error("its content is not a complete tar archive")]
+    NotAnArchive,
+    /// A file does not fit into a tar archive.
+    #[error("cannot write its archive: {0}")]
     Archive(#[source] io::Error),
     /// A newer version wrote the archive.
     #[error("it has format {0}, and this kitc reads only format {FORMAT}: upgrade kitc")]
@@ -193,7 +197,7 @@ impl Backup {
     /// # Errors
     /// If it is damaged or incomplete, or has a newer format.
     pub fn from_archive(archive: &[u8]) -> Result<Self, BackupError> {
-        let mut files = read_tar(archive).map_err(BackupError::Archive)?;
+        let mut files = read_tar(archive).map_err(|_| BackupError::NotAnArchive)?;
         let manifest = files
             .remove(MANIFEST)
             .ok_or_else(|| BackupError::Missing(MANIFEST.to_owned()))?;
