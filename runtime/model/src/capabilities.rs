@@ -56,6 +56,9 @@ pub trait Hosts: Send + Sync {
     /// the process must change nothing because of them.
     fn list_for_display(&self);
 
+    /// Returns the manager that the operator has named with `--via`. Sends no request.
+    fn named_manager(&self) -> Option<Address>;
+
     /// Returns the members that have the host of a manager. Sends no request.
     fn managers(&self) -> Vec<Address>;
 

@@ -48,7 +48,10 @@ impl Operator {
         let recipients: Result<Vec<Recipient>, _> =
             recipients.iter().map(|it| it.parse()).collect();
         let recipients = recipients.context(codes::BACKUP_FAILED, "invalid recipient")?;
-        let member = self.reach_for(None).await?.via;
+        let member = match self.provider().hosts().and_then(|it| it.named_manager()) {
+            Some(manager) => self.reach(&[manager]).await?.via,
+            None => self.reach_for(None).await?.via,
+        };
         let archive = timeout(TRANSFER_TIMEOUT, self.connection.backup_archive(&member))
             .await
             .unwrap_or_else(|_| Err("no answer in time".into()))

@@ -316,6 +316,7 @@ impl History {
         for approval in &state.approvals {
             if !self.is_approved(approval) {
                 self.creations.remove(approval.address());
+                self.repeats.remove(approval.address());
             }
         }
         self.state = Some(state);

@@ -638,6 +638,13 @@ impl<'s> Planner<'s> {
         }
         input.voters.may_demote(None)?;
         self.start(address, OperationKind::Repair, &input.state.revision, 0)?;
+        let nodes = &input.observed.member(address).nodes;
+        if let Some(successor) = nodes.iter().find(|it| is_replaced(it))
+            && !successor.is_recorded_as(address)
+        {
+            // A person has joined it. Only a recorded node gets its vote back after a demotion.
+            return self.record_node(address, successor);
+        }
         self.set_role(
             address,
             node,

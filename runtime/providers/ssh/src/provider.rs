@@ -774,6 +774,11 @@ impl Hosts for SshProvider {
             .store(!self.is_on_manager(), Ordering::Relaxed);
     }
 
+    fn named_manager(&self) -> Option<Address> {
+        let ip = self.via.as_ref()?.ip?;
+        Some(self.known_list()?.hosts.get(&ip)?.address.clone())
+    }
+
     fn managers(&self) -> Vec<Address> {
         let hosts = self
             .known_list()
