@@ -256,10 +256,12 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(5);
 
-    /// Needs `CAP_NET_RAW`.
+    /// Needs `CAP_NET_RAW`. With `KIT_LAB_REQUIRED`, as in CI, it fails instead of being skipped.
     #[tokio::test]
+    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
     async fn port_of_another_program_answers_only_if_it_is_the_data_path() {
         let Ok(responder) = Responder::open() else {
+            assert_eq!(std::env::var_os("KIT_LAB_REQUIRED"), None);
             eprintln!("SKIPPED: raw sockets need root");
             return;
         };
