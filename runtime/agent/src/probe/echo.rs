@@ -1,7 +1,8 @@
 //! Echo of UDP packets at ports that belong to Docker.
 //!
-//! A raw socket gets a copy of each UDP packet that has passed the firewall, whoever has its port.
-//! So a node can answer a probe at the very port that the Swarm uses. Docker discards its own copy.
+//! A raw socket gets a copy of each UDP packet that has passed the firewall, even if another
+//! program has its port. So a node can answer a probe at the port that the Swarm uses. Docker
+//! discards its own copy.
 //!
 //! | bytes | request | reply |
 //! | --- | --- | --- |
