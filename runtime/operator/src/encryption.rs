@@ -15,7 +15,9 @@ pub(crate) struct Recipient(Box<dyn age::Recipient + Send>);
 
 /// Text that is not a public key. The error does not repeat it, because it may be a private key.
 #[derive(Debug, thiserror::Error)]
-#[error("expected a public key of age, which starts with `age1`; `age-keygen` creates one")]
+#[error(
+    "expected a complete public key of age: `age1` and 58 more characters; `age-keygen` creates one"
+)]
 pub(crate) struct InvalidRecipient;
 
 impl FromStr for Recipient {

@@ -170,6 +170,11 @@ impl Operator {
         report.warnings.clear();
         report.add_probes(Some(spec));
         self.check_mtu(&mut report).await;
+        let committed_mtu = view.committed().map(|it| it.swarm.ingress_mtu);
+        if spec.swarm.ingress_mtu.is_some() && committed_mtu != Some(spec.swarm.ingress_mtu) {
+            let warning = "`ingress_mtu` counts only for a new Swarm: Kit does not change the network ingress of this one";
+            report.warnings.push(warning.to_owned());
+        }
         let closed = report.ports.closed.into_values();
         closed.chain(report.warnings).collect()
     }

@@ -254,8 +254,10 @@ impl Installation<'_> {
     /// Returns the work on this host that Kit must not interrupt.
     pub fn work(&self) -> Option<HostWork> {
         let script_runs = matches!(self.lock_setup(), Ok(None));
+        // Kit also holds the lock while it stops Docker.
+        let has_setup = self.file(setup::SCRIPT).exists() && !self.file(setup::DONE).exists();
         maintenance::work(self.paths, script_runs)
-            .or(script_runs.then_some(HostWork::Setup))
+            .or((script_runs && has_setup).then_some(HostWork::Setup))
             .or_else(|| package_manager_runs().then_some(HostWork::PackageManager))
     }
 

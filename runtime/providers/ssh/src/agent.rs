@@ -604,6 +604,9 @@ mod tests {
             )
             .unwrap();
         let _running = agent.host.lock_setup().unwrap().unwrap();
+        let work = agent.report().await.unwrap().unwrap().work;
+        assert_ne!(work, Some(HostWork::Setup), "the host has no script");
+        fs::write(agent.host.file("setup.json"), "").unwrap();
 
         assert_eq!(
             agent.report().await.unwrap().unwrap().work,

@@ -180,8 +180,10 @@ impl<'a> Probes<'a> {
         if let Some((mtu, (from, to))) = results.narrowest.filter(|(mtu, _)| *mtu < DEFAULT_MTU) {
             let ingress = self.spec.swarm.ingress_mtu.map(u32::from);
             let ingress = ingress.or(results.seed_mtu).unwrap_or(DEFAULT_MTU);
-            let for_ingress = (!has_swarm && ingress > mtu)
-                .then(|| format!("write `ingress_mtu = {mtu}` in the managers' group, and "));
+            let for_ingress = (!has_swarm).then(|| match ingress > mtu {
+                true => format!("write `ingress_mtu = {mtu}` in the managers' group, and "),
+                false => "Kit sizes the network ingress for that; ".to_owned(),
+            });
             warnings.push(format!(
                 "the largest packet that {} can send to {} has {mtu} bytes: {}create overlay networks with the option {MTU_OPTION}={mtu}",
                 name(&from),
