@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
+use kit_model::Address;
 use kit_operator::{Clusters, Connection, Operator, SimulatedCloud, is_simulated, key_of};
 use kit_provider::Revision;
 use kit_system::OperatorError;
@@ -486,7 +487,7 @@ impl ClusterArgs {
 
 impl AnyCluster {
     /// Takes the argument in the place of the file, if it is an address such as `managers.m2`.
-    pub(crate) fn take_address(&mut self) -> Option<kit_model::Address> {
+    pub(crate) fn take_address(&mut self) -> Option<Address> {
         let is_address = |path: &mut PathBuf| {
             path.extension().is_some_and(|extension| extension != "kit")
                 && path.components().count() == 1
@@ -629,6 +630,16 @@ fn never_applied(name: &str) -> Failure {
         format!("cluster {name} does not exist on this machine"),
     )
     .with_help("`kitc apply FILE` creates it; --state-dir DIR selects another state directory")
+}
+
+/// Returns the first address, which the runtime uses, for an argument of the command.
+pub(crate) async fn first_address(
+    operator: &Operator,
+    argument: &str,
+    console: &mut Console,
+) -> Address {
+    console.moves = operator.moves().await;
+    Address::new(console.moves.first(argument))
 }
 
 /// Adds a hint if `argument` is a cluster file: some subcommands take none.

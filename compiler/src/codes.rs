@@ -78,6 +78,7 @@ kit_lang::declare_codes! {
         BAD_LEADER = "KIT5010", "leader is not a group";
         NO_SUCH_ERROR = "KIT5011", "expected error did not occur";
         UNEXPLAINED = "KIT5012", "internal error: a value could not be computed";
+        WRONG_MOVE = "KIT5013", "invalid `moved` declaration";
 
         UNUSED = "KIT6001", "unused name";
         UNUSED_MODULE = "KIT6002", "unused module";

@@ -89,6 +89,7 @@ pub(crate) struct Module {
     pub(crate) outputs: Vec<u32>,
     pub(crate) metadata: Vec<MetaEntry>,
     pub(crate) tests: Vec<TestDecl>,
+    pub(crate) moves: Vec<MovedDecl>,
     /// Declared names that the file does not use.
     pub(crate) unused: Vec<Unused>,
     /// Names of fields that are also the name of a variable there.
@@ -104,6 +105,14 @@ pub(crate) struct Module {
     pub(crate) undefined: BTreeSet<Name>,
     /// True if the component ends too early because of a syntax error.
     pub(crate) is_incomplete: bool,
+}
+
+/// `moved from -> to`. The addresses are relative to the file or component.
+#[derive(Debug)]
+pub(crate) struct MovedDecl {
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) span: TextSpan,
 }
 
 /// An unused name.

@@ -24,7 +24,7 @@ use crate::sources::Sources;
 const ALWAYS_CHECKED: [&str; 4] = ["member", "with", "sh", "meta"];
 
 /// Words of declarations on which others depend without mentioning them.
-const AFFECTS_ALL: [&str; 4] = ["use", "cluster", "metadata", "meta"];
+const AFFECTS_ALL: [&str; 5] = ["use", "cluster", "metadata", "meta", "moved"];
 
 /// Checks the versions of one file. The diagnostics equal those of [`crate::check`], except that
 /// skipped declarations do not count for the limits of evaluation: its steps and its depth.
@@ -135,7 +135,14 @@ impl Baseline {
             .skip(1)
             .any(|module| !module.allowances.is_empty());
         let is_complete = found.diagnostics.len() + file.allowances.len() < MAX_DIAGNOSTICS;
-        if !may_be_skipped.contains(&true) || !is_local || allows_elsewhere || !is_complete {
+        // A `moved` is checked against all groups.
+        let has_moves = program.modules.iter().any(|it| !it.moves.is_empty());
+        if !may_be_skipped.contains(&true)
+            || has_moves
+            || !is_local
+            || allows_elsewhere
+            || !is_complete
+        {
             return None;
         }
         let allowed = file

@@ -59,6 +59,7 @@ pub use index::{
 };
 pub use inputs::{Answer, InputSource, Inputs, MAX_LOOKUP_ROUNDS, ParamInput, ParamValue};
 pub use json_spans::JsonSpans;
+pub use kit_graph::address_below;
 pub use lookups::Lookup;
 pub use metadata::{Evaluation, MetadataKind, MetadataNode, MetadataParam, evaluate, metadata};
 pub use names::{BUILT_IN_NAMES, BUILT_IN_TYPES};

@@ -94,7 +94,11 @@ impl<'l, 'a> Lowering<'l, 'a> {
             fingerprints: BTreeMap::new(),
             provenance: self.provenance.into_iter().collect(),
         };
-        Some(graph.sealed_with_bytes())
+        Some(
+            graph
+                .at_first_addresses(&expanded.moves)
+                .sealed_with_bytes(),
+        )
     }
 
     fn lookups(&self) -> BTreeMap<String, GraphValue> {

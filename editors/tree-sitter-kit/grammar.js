@@ -27,6 +27,8 @@ const PREC = {
 // need to be listed; elsewhere the lexer returns them as identifiers.
 const FIELD_WORDS = ["require", "prefer", "for", "if", "member", "let", "live", "ambient"];
 
+const ADDRESS_PART = /[A-Za-z_][A-Za-z0-9_]*(-+[A-Za-z0-9_]+)*/;
+
 /** Items separated by newlines or commas. The last separator is optional before a closing brace. */
 function items($, item) {
   const end = choice(seq($._newline, optional(",")), ",");
@@ -76,6 +78,7 @@ module.exports = grammar({
         $.component_declaration,
         $.metadata_declaration,
         $.output_declaration,
+        $.moved_declaration,
         $.test_declaration,
         $.extern_resource,
         $.extern_role,
@@ -134,6 +137,9 @@ module.exports = grammar({
           seq(optional(field("parameters", $.fn_params)), ":", field("type", $._type)),
         ),
       ),
+
+    moved_declaration: ($) => seq("moved", field("from", $.address), "->", field("to", $.address)),
+    address: () => token(seq(ADDRESS_PART, repeat(choice(seq(".", ADDRESS_PART), seq('["', ADDRESS_PART, '"]'))))),
 
     output_declaration: ($) =>
       seq(

@@ -302,6 +302,8 @@ fn expectation(expected: Expected) -> (Code, &'static str) {
         Expected::Path => "a module such as `std/aws`, or a file such as `\"./net.kit\"`",
         Expected::Params => "`(` and parameters",
         Expected::Angle => "`>`",
+        Expected::Address => "an address such as `managers` or `databases.db1`",
+        Expected::MoveArrow => "`->` and the new address",
         Expected::Then => "`then`",
         Expected::Else => "`else`",
     };

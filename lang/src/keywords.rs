@@ -67,6 +67,7 @@ keywords! {
     "metadata" METADATA_KW Declaration "declares data sources",
     "require" REQUIRE_KW Declaration "fails with a message if a condition is false",
     "output" OUTPUT_KW Declaration "defines an output",
+    "moved" MOVED_KW Declaration "gives a group, member or resource a new address",
     "test" TEST_KW Declaration "tests the file with other parameters",
     "extern" EXTERN_KW Declaration "declares a resource type or role of the standard library",
 

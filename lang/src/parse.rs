@@ -126,6 +126,8 @@ fn part(rule: Rule) -> Option<Part> {
         Rule::type_expr => Part::Type,
         Rule::name | Rule::access_name => Part::Name,
         Rule::module_path => Part::Token(MODULE_PATH),
+        Rule::address => Part::Token(ADDRESS),
+        Rule::move_arrow => Part::Token(THIN_ARROW),
 
         Rule::missing_value => Part::Missing(Expected::Value),
         Rule::missing_name => Part::Missing(Expected::Name),
@@ -140,6 +142,8 @@ fn part(rule: Rule) -> Option<Part> {
         Rule::missing_path => Part::Missing(Expected::Path),
         Rule::missing_params => Part::Missing(Expected::Params),
         Rule::missing_angle => Part::Missing(Expected::Angle),
+        Rule::missing_address => Part::Missing(Expected::Address),
+        Rule::missing_move_arrow => Part::Missing(Expected::MoveArrow),
         Rule::missing_close => Part::MissingClose,
         Rule::missing_quote | Rule::missing_script_end => Part::MissingQuote,
 
@@ -177,6 +181,7 @@ fn node_kind(rule: Rule) -> Option<SyntaxKind> {
         Rule::metadata_entry => METADATA_ENTRY,
         Rule::require | Rule::prefer => REQUIRE,
         Rule::output_decl => OUTPUT,
+        Rule::moved_decl => MOVED,
         Rule::test_decl => TEST,
         Rule::extern_resource => EXTERN_RESOURCE,
         Rule::extern_role => EXTERN_ROLE,

@@ -19,6 +19,8 @@ pub(crate) enum Expected {
     Path,
     Params,
     Angle,
+    Address,
+    MoveArrow,
     Then,
     Else,
     Message,

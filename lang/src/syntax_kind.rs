@@ -31,6 +31,8 @@ syntax_kinds! {
     TYPE_IDENT,
     /// The module after `use`, such as `std/aws`.
     MODULE_PATH,
+    /// An address after `moved`, such as `stores["a"].nodes.s1`.
+    ADDRESS,
     INT,
     IP,
     CIDR,
@@ -68,6 +70,7 @@ syntax_kinds! {
     REQUIRE_KW,
     PREFER_KW,
     OUTPUT_KW,
+    MOVED_KW,
     TEST_KW,
     EXTERN_KW,
     ROLE_KW,
@@ -99,6 +102,8 @@ syntax_kinds! {
     QUESTION,
     EQ,
     FAT_ARROW,
+    /// `->`, only in `moved`.
+    THIN_ARROW,
     PIPE,
     PLUS,
     MINUS,
@@ -139,6 +144,7 @@ syntax_kinds! {
     METADATA_ENTRY,
     REQUIRE,
     OUTPUT,
+    MOVED,
     TEST,
     EXTERN_RESOURCE,
     EXTERN_ROLE,

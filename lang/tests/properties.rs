@@ -19,6 +19,8 @@ const PIECES: &[&str] = &[
     "group ",
     "component ",
     "metadata ",
+    "moved ",
+    " -> ",
     "require ",
     "output ",
     "test ",

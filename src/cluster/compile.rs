@@ -43,7 +43,9 @@ impl Input {
             .compile_for_cluster(cluster_args, keep, None, &mut findings)
             .await;
         findings.show(console);
-        compiled?.ok_or(Failure::Reported)
+        let compiled = compiled?.ok_or(Failure::Reported)?;
+        console.moves = compiled.graph.moves();
+        Ok(compiled)
     }
 
     /// Returns the graph of [`Self::for_cluster`], with all values of the committed revision kept.

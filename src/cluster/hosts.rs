@@ -51,6 +51,12 @@ impl Hosts {
             .or(view.cached.as_ref().map(|(_, spec)| spec))
             .cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
+        let moves = spec
+            .as_ref()
+            .map(|it| Arc::clone(&it.moves))
+            .unwrap_or_default();
+        let only = only.map(|address| moves.first(address));
+        let only = only.as_deref();
         let inventory = view.inventory.with_code(PROVIDER_SILENT)?;
         let mut shells = operator
             .connection

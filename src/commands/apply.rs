@@ -164,7 +164,8 @@ impl Apply {
         }
         match &self.controller {
             Some(member) => {
-                self.run_controller(&compiled.graph, &revision, member.clone(), listener)
+                let member = member.first(&revision.spec.moves);
+                self.run_controller(&compiled.graph, &revision, member, listener)
                     .await
             }
             None => self.converge(&compiled, &revision, listener, console).await,
@@ -416,7 +417,7 @@ impl Apply {
                 .await?;
             operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
         }
-        let progress = ProgressLine::new();
+        let progress = ProgressLine::new(&revision.spec.moves);
         let mut members = revision.spec.managers().to_vec();
         members.retain(|member| operator.connection.can_run_controller(member));
         let mut hosted = ControllerSet::start(
@@ -490,7 +491,7 @@ impl Apply {
         console: &mut Console,
     ) -> Result<ConfirmedChange<'a>, Failure> {
         let graph = &compiled.graph;
-        let evicted = self.evict.clone();
+        let evicted = self.evict.as_ref().map(|it| it.first(&revision.spec.moves));
         if let Some(address) = &evicted {
             kit_operator::check_eviction(&PROVIDERS, &revision.spec, address)?;
         }
@@ -502,7 +503,12 @@ impl Apply {
             // Managers without a permission may be unable to restore their quorum, and then none of
             // them answers.
             if self.yes {
-                update_iam_policy(&operator, revision, &ProgressLine::new()).await;
+                update_iam_policy(
+                    &operator,
+                    revision,
+                    &ProgressLine::new(&revision.spec.moves),
+                )
+                .await;
             }
             return Err(operator.needs_a_manager(&revision.spec).await.into());
         }
@@ -829,6 +835,7 @@ impl Apply {
             sleep(RETRY_INTERVAL / 10).await;
             report = operator.report(Some(spec)).await?;
         }
+        let report = report.at_current_addresses();
         match self.format {
             Format::Json => {
                 let line = json!({ "kind": "summary", "took_ms": took.as_millis() as u64, "report": report });

@@ -82,7 +82,7 @@ impl Commit {
             .store_secrets(&revision.spec, &self.cluster_args.secrets())
             .await?;
         let changed = operator
-            .commit(&base, &revision, &ProgressLine::new())
+            .commit(&base, &revision, &ProgressLine::new(&revision.spec.moves))
             .await?;
         if planned.may_end_services() {
             operator.allow_ending_services(&revision.spec).await?;

@@ -51,6 +51,7 @@ impl Destroy {
         }
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
         let spec = &desired_revision.revision.spec;
+        console.moves.clone_from(&spec.moves);
         let volumes = BTreeSet::from_iter(self.volumes);
         let planned = operator.plan_destruction(spec, &volumes).await?;
         write(name, &planned, &operator, console)?;
@@ -60,7 +61,7 @@ impl Destroy {
             name,
             self.yes.as_deref(),
         )?;
-        let progress = ProgressLine::new();
+        let progress = ProgressLine::new(&console.moves);
         let destroyed = interrupt::or_fail(operator.destroy(spec, &volumes, &progress)).await;
         progress.finish();
         let destroyed = destroyed??;

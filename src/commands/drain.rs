@@ -4,9 +4,9 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
-use kit_model::{Address, Availability};
+use kit_model::Availability;
 
-use crate::cluster::{ClusterArgs, instead_of_file};
+use crate::cluster::{ClusterArgs, first_address, instead_of_file};
 use crate::output::printable::printable_line;
 use crate::{Console, Exit, Failure};
 
@@ -39,7 +39,7 @@ impl Drain {
     /// Sets the node's availability, and waits until its tasks run elsewhere.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
-        let address = Address::from(self.address.as_str());
+        let address = first_address(&operator, &self.address, console).await;
         let wanted = if self.undo {
             Availability::Active
         } else {
@@ -49,6 +49,7 @@ impl Drain {
             .set_availability(&address, wanted, self.timeout)
             .await
             .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+        let address = &self.address;
         for shortage in unplaced {
             writeln!(
                 console.err(),

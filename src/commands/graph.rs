@@ -36,7 +36,7 @@ pub(super) enum Language {
 impl Draw {
     /// Compiles the file and writes the drawing.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let graph = self.input.compile_offline(console)?.0.graph;
+        let graph = self.input.compile_offline(console)?.0.graph.as_written();
         let drawing = match self.format {
             Language::Dot => draw::dot(&graph),
             Language::Mermaid => draw::mermaid(&graph),

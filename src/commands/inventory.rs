@@ -41,7 +41,7 @@ impl Inventory {
         )
         .await?;
         let spec = spec?;
-        let mut groups: BTreeMap<String, Vec<&str>> = spec
+        let mut groups: BTreeMap<String, Vec<String>> = spec
             .groups
             .keys()
             .map(|it| (group_name(it), Vec::new()))
@@ -61,8 +61,9 @@ impl Inventory {
                 Role::Plain => "kit_plain",
                 Role::Stateful => "kit_stateful",
             });
+            let address = host.address.current(&spec.moves);
             for group in [
-                Some(host.address.group()),
+                Some(address.group()),
                 role,
                 host.is_leader.then_some("kit_leader"),
             ]
@@ -72,9 +73,9 @@ impl Inventory {
                 groups
                     .entry(group_name(group))
                     .or_default()
-                    .push(host.address.as_str());
+                    .push(address.to_string());
             }
-            hosts.insert(host.address.as_str(), variables(&spec, host));
+            hosts.insert(address.to_string(), variables(&spec, host));
         }
         let printed = match &self.host {
             Some(host) => hosts.remove(host.as_str()).unwrap_or_else(|| json!({})),

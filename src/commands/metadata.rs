@@ -249,7 +249,7 @@ impl Write {
         let graph = self.input.graph(console)?;
         let snapshot = Snapshot {
             asked_at: Some(now_rfc3339()),
-            answers: graph.lookups,
+            answers: graph.as_written().lookups,
         };
         let text = snapshot.to_text();
         console.write_output(self.output.as_deref(), text.as_bytes())?;

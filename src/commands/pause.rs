@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use clap::Args;
 
-use crate::cluster::AnyCluster;
+use crate::cluster::{AnyCluster, first_address};
 use crate::{Console, Exit, Failure};
 
 /// Pause changes and repairs until `kitc resume`
@@ -30,7 +30,11 @@ impl Pause {
         let member = self.cluster.take_address();
         let operator = self.cluster.operator(console).await?;
         let reason = self.reason.as_deref();
-        let changed = operator.pause(member.as_ref(), reason).await?;
+        let first = match &member {
+            Some(member) => Some(first_address(&operator, member.as_str(), console).await),
+            None => None,
+        };
+        let changed = operator.pause(first.as_ref(), reason).await?;
         let text = match member {
             Some(member) => {
                 format!("paused: Kit leaves {member} alone until `kitc resume {member}`")

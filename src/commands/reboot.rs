@@ -53,8 +53,10 @@ impl Reboot {
             },
         });
         let first = self.targets.first().map(Address::as_str);
+        console.moves = operator.moves().await;
+        let targets = Vec::from_iter(self.targets.iter().map(|it| it.first(&console.moves)));
         let changed = operator
-            .order_maintenance(&self.targets, work)
+            .order_maintenance(&targets, work)
             .await
             .map_err(|error| instead_of_file(error.into(), first))?;
         if self.cancel {

@@ -65,8 +65,12 @@ impl Recover {
             })?;
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
         let spec = &desired_revision.revision.spec;
+        console.moves.clone_from(&spec.moves);
         let recovery = Recovery {
-            force_new_cluster: self.force_new_cluster,
+            force_new_cluster: self
+                .force_new_cluster
+                .as_ref()
+                .map(|it| it.first(&spec.moves)),
             tunnel,
         };
         // The recovery checks this again, because the answer to the prompt may take long.
@@ -82,7 +86,7 @@ impl Recover {
             "using revision {}, {known}",
             spec.revision.short()
         )?;
-        if let Some(member) = &recovery.force_new_cluster {
+        if let Some(member) = &self.force_new_cluster {
             writeln!(
                 console.out(),
                 "--force-new-cluster can lose the last confirmed change of the Swarm, such as a service update, a new secret or a \
@@ -97,7 +101,7 @@ impl Recover {
             &format!("Recover the managers of {name}?"),
             self.yes,
         )?;
-        let progress = ProgressLine::new();
+        let progress = ProgressLine::new(&spec.moves);
         let recovered = interrupt::or_fail(operator.recover(spec, &recovery, &progress)).await;
         progress.finish();
         let recovered = recovered??;
@@ -139,6 +143,7 @@ impl Recover {
                     true => "when its host answers; if the host is lost, replace it in the file",
                     false => "on its volume, because its certificate has expired",
                 };
+                let member = member.current(&spec.moves);
                 writeln!(console.out(), "{member} joins as a new node {when}")?;
             }
         }

@@ -49,7 +49,7 @@ impl Release {
             return Err(Failure::new(kit_system::codes::PROVIDER_NOT_SERVED, why)
                 .with_help("`kitc pause` stops all changes and repairs"));
         }
-        let progress = ProgressLine::new();
+        let progress = ProgressLine::new(&graph.moves());
         let confirm = |hosts: &[(kit_model::Address, std::net::IpAddr)], silent: &[String]| {
             progress.finish();
             writeln!(

@@ -3,9 +3,8 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_model::Address;
 
-use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::cluster::{ClusterArgs, first_address, instead_of_file, notices};
 use crate::{Console, Exit, Failure};
 
 /// Replace a machine, although it is up to date
@@ -30,7 +29,7 @@ impl Replace {
     /// Commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
-        let address = Address::from(self.address.as_str());
+        let address = first_address(&operator, &self.address, console).await;
         let changed = operator
             .order(&address, None)
             .await

@@ -4,9 +4,9 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_model::{Address, Snapshot, Volume, VolumeSource};
+use kit_model::{Snapshot, Volume, VolumeSource};
 
-use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::cluster::{ClusterArgs, first_address, instead_of_file, notices};
 use crate::output::{confirm, timestamp};
 use crate::{Console, Exit, Failure};
 
@@ -51,7 +51,7 @@ impl Restore {
     /// Finds the snapshot or volume, prompts, and commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
-        let address = Address::from(self.address.as_str());
+        let address = first_address(&operator, &self.address, console).await;
         let (snapshots, retired) = operator
             .restore_sources(&address)
             .await
@@ -82,7 +82,8 @@ impl Restore {
         }
         let (source, data) = self.source(&snapshots, &retired)?;
         let question = format!(
-            "{address} returns to {data}. If it has a volume now, that is kept, but no longer used."
+            "{} returns to {data}. If it has a volume now, that is kept, but no longer used.",
+            self.address
         );
         confirm::confirm(console, &question, self.yes)?;
         // A person may take hours to answer, and a newer snapshot replaces the oldest one.

@@ -44,12 +44,13 @@ impl Resume {
     /// Updates the cluster state.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
-
+        console.moves = operator.moves().await;
+        let first = |address: &Address| address.first(&console.moves);
         let what = kit_planner::Resume {
-            address: self.member,
-            replace_volumes: self.replace_volume,
-            outages: self.allow_outage,
-            rejoins: self.rejoin,
+            address: self.member.as_ref().map(first),
+            replace_volumes: self.replace_volume.iter().map(first).collect(),
+            outages: self.allow_outage.iter().map(first).collect(),
+            rejoins: self.rejoin.iter().map(first).collect(),
         };
         let changed = operator.resume(None, &what).await.map_err(|error| {
             instead_of_file(error.into(), what.address.as_ref().map(Address::as_str))

@@ -52,7 +52,9 @@ impl Rollback {
             self.yes,
         )?;
         notices::update_permissions(&operator, &older.spec, console).await;
-        let changed = operator.commit(&base, &older, &ProgressLine::new()).await?;
+        let changed = operator
+            .commit(&base, &older, &ProgressLine::new(&older.spec.moves))
+            .await?;
         if planned.may_end_services() {
             operator.allow_ending_services(&older.spec).await?;
         }

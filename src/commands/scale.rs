@@ -88,8 +88,9 @@ impl Scale {
             .with_help(format!("`{}` shows them", command("kitc plan FILE"))));
         }
         let groups = &now.graph.groups;
-        let Some(index) = groups.iter().position(|it| it.name == group) else {
-            let names = groups.iter().map(|it| &it.name).join(", ");
+        let moves = now.graph.moves();
+        let Some(index) = groups.iter().position(|it| it.name == moves.first(&group)) else {
+            let names = groups.iter().map(|it| moves.current(&it.name)).join(", ");
             return Err(cannot(format!("the groups are {names}")));
         };
         let apply = command("kitc apply FILE");

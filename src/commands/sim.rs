@@ -126,9 +126,11 @@ impl TargetArgs {
         console: &mut Console,
     ) -> Result<Exit, Failure> {
         let connection = self.cluster_args.simulated()?;
-        check_targets_exist(&connection, &self.addresses, false)?;
+        console.moves = connection.moves()?;
+        check_targets_exist(&connection, &self.addresses, &console.moves, false)?;
         for text in &self.addresses {
-            let address = connection.inject(text, fault)?;
+            let address = connection.inject(&console.moves.first(text), fault)?;
+            let address = address.current(&console.moves);
             writeln!(console.out(), "{}: {done}", printable(address.as_str()))?;
         }
         Ok(Exit::Success)
@@ -141,9 +143,10 @@ impl TargetArgs {
         console: &mut Console,
     ) -> Result<Exit, Failure> {
         let connection = self.cluster_args.simulated()?;
-        check_targets_exist(&connection, &self.addresses, true)?;
+        console.moves = connection.moves()?;
+        check_targets_exist(&connection, &self.addresses, &console.moves, true)?;
         for text in &self.addresses {
-            let ip = connection.inject_at_ip(text, fault)?;
+            let ip = connection.inject_at_ip(&console.moves.first(text), fault)?;
             writeln!(console.out(), "{ip}: {done}")?;
         }
         Ok(Exit::Success)
@@ -154,11 +157,12 @@ impl TargetArgs {
 fn check_targets_exist(
     connection: &SimulatedCloud,
     texts: &[String],
+    moves: &kit_graph::Moves,
     ips_too: bool,
 ) -> Result<(), Failure> {
-    let known = connection.addresses()?;
+    let known = Vec::from_iter(connection.addresses()?.iter().map(|it| it.current(moves)));
     for text in texts {
-        let address = Address::from(text.as_str());
+        let address = Address::new(moves.current(&moves.first(text)));
         let is_ip = ips_too && text.parse::<std::net::IpAddr>().is_ok();
         if text == LEADER || is_ip || known.contains(&address) {
             continue;
@@ -209,8 +213,9 @@ const MAX_NAMED: usize = 8;
 impl StatusArgs {
     fn status(&self, console: &mut Console) -> Result<Exit, Failure> {
         let connection = self.cluster_args.simulated()?;
+        let moves = connection.moves()?;
         for line in connection.truth(self.all)? {
-            writeln!(console.out(), "{}", printable(&line))?;
+            writeln!(console.out(), "{}", printable(&moves.in_text(&line)))?;
         }
         Ok(Exit::Success)
     }

@@ -83,20 +83,16 @@ impl Target {
                 self.cluster_args.complete("kitc events", cluster, None)
             )));
         }
-        let found = hosts
-            .running
-            .into_iter()
-            .find(|host| host.address.as_str() == address);
+        let found = hosts.running.into_iter().next();
         found.map(|host| host.access).ok_or_else(|| {
             if let Some(spec) = hosts
                 .spec
                 .ok()
-                .filter(|spec| !spec.contains(&address.into()))
+                .filter(|spec| !spec.contains(&spec.moves.first(address).as_str().into()))
             {
-                let examples = spec
-                    .groups
-                    .values()
-                    .filter_map(|group| Some(group.addresses().next()?.to_string()));
+                let examples = spec.groups.values().filter_map(|group| {
+                    Some(group.addresses().next()?.current(&spec.moves).to_string())
+                });
                 return Failure::new(
                     kit_system::codes::NO_SUCH_MEMBER,
                     format!("cluster {cluster} has no machine {address}"),

@@ -38,6 +38,7 @@ impl Status {
             // Nothing is committed yet, or this machine does not know it: the file names the nodes.
             report = operator.report(Some(&revision.spec)).await?;
         }
+        let report = report.at_current_addresses();
         match self.format {
             Format::Human => write(
                 &report,

@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, IsTerminal, Stderr, Stdout, Write};
 use std::path::Path;
 
 use clap::ValueEnum;
+use kit_graph::Moves;
 
 use crate::output::printable::{printable, printable_line};
 use crate::{Failure, files};
@@ -29,6 +30,8 @@ pub(crate) struct Console {
     err: Stderr,
     color_out: bool,
     color_err: bool,
+    /// Current addresses of the command's cluster, for its error.
+    pub(crate) moves: Moves,
 }
 
 impl Console {
@@ -48,6 +51,7 @@ impl Console {
             err,
             color_out,
             color_err,
+            moves: Moves::default(),
         }
     }
 
@@ -108,10 +112,13 @@ impl Console {
         let mut text = format!(
             "{bold}{red}error{plain}{bold}[{}]{plain}: {}\n",
             failure.code,
-            printable_line(&failure.message)
+            printable_line(&self.moves.in_text(&failure.message))
         );
         for cause in &failure.causes {
-            text.push_str(&format!("  {}\n", printable_line(cause)));
+            text.push_str(&format!(
+                "  {}\n",
+                printable_line(&self.moves.in_text(cause))
+            ));
         }
         if let Some(help) = &failure.help {
             text.push_str(&format!("  {cyan}help:{plain} {}\n", printable(help)));

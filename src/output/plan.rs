@@ -4,6 +4,7 @@ use std::io::Write;
 
 use kit_graph::{Properties, Value};
 use kit_operator::{ChangeKind, ChangedValue, DryRun, PlannedChange};
+use kit_planner::Move;
 use similar::{ChangeTag, TextDiff};
 
 use crate::cluster::committed::{ParameterSource, ValueFrom};
@@ -27,6 +28,7 @@ pub(crate) fn write(
     for warning in &plan.warnings {
         writeln!(out, "Warning: {}", printable_line(warning))?;
     }
+    write_missing_moves(&plan.missing_moves, out)?;
     if let Some(refused) = &plan.refused {
         writeln!(
             out,
@@ -47,7 +49,9 @@ pub(crate) fn write(
         )?;
     }
     write_values(plan, parameters, out)?;
-    if plan.is_empty()
+    write_moves(&plan.moves, out)?;
+    if plan.changes.is_empty()
+        && plan.steps.is_empty()
         && !plan
             .conditions
             .iter()
@@ -67,6 +71,29 @@ pub(crate) fn write(
     }
     write_changes(&plan.changes, color, out)?;
     write_forecast(plan, out)
+}
+
+/// Prints all lines, so that they can be pasted.
+pub(crate) fn write_missing_moves(moves: &[Move], out: &mut impl Write) -> Result<(), Failure> {
+    if !moves.is_empty() {
+        writeln!(
+            out,
+            "If you have only renamed something, keep it with these lines in the cluster's file:"
+        )?;
+    }
+    for moved in moves {
+        writeln!(out, "  {}", printable_line(&moved.to_string()))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn write_moves(moves: &[Move], out: &mut impl Write) -> Result<(), Failure> {
+    if !moves.is_empty() {
+        writeln!(out, "New addresses, with the same machines and volumes:")?;
+    }
+    write_list(out, moves, |Move { from, to }| {
+        printable_line(&format!("{from} -> {to}")).into_owned()
+    })
 }
 
 fn write_heading(plan: &DryRun, out: &mut impl Write) -> Result<(), Failure> {

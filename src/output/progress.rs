@@ -4,6 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use kit_graph::Moves;
 use kit_operator::Progress;
 use parking_lot::Mutex;
 
@@ -27,11 +28,13 @@ pub(crate) struct ProgressLine {
     last: Mutex<String>,
     /// Done and total, from the last count.
     counted: Mutex<Option<(usize, usize)>>,
+    moves: Moves,
 }
 
 impl ProgressLine {
-    /// Shows a spinner if standard error is a terminal.
-    pub(crate) fn new() -> Self {
+    /// Shows a spinner if standard error is a terminal. Messages get the current addresses of
+    /// `moves`.
+    pub(crate) fn new(moves: &Moves) -> Self {
         let bar = std::io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::new_spinner();
             if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}") {
@@ -45,6 +48,7 @@ impl ProgressLine {
             bar,
             last: Mutex::new(String::new()),
             counted: Mutex::new(None),
+            moves: moves.clone(),
         }
     }
 
@@ -64,7 +68,7 @@ fn write_line(text: &str) {
 
 impl Progress for ProgressLine {
     fn step(&self, message: &str) {
-        write_line(&printable_line(message));
+        write_line(&printable_line(&self.moves.in_text(message)));
     }
 
     fn waiting(&self, done: usize, total: usize, message: &str) {
@@ -73,6 +77,7 @@ impl Progress for ProgressLine {
     }
 
     fn waits_for(&self, message: &str) {
+        let message = &self.moves.in_text(message);
         let counted = *self.counted.lock();
         let text = match counted {
             Some((done, total)) if message == "done" => format!("{done} of {total} up to date"),

@@ -97,6 +97,10 @@ pub(crate) fn write(
         let rows = report.rows(all);
         table(&rows, color, out)?;
         if all {
+            for (first, current) in report.moves.iter() {
+                let text = format!("{current} has moved; tags and host names keep {first}");
+                writeln!(out, "{}", printable_line(&text))?;
+            }
             fact_table(report.fact_rows(), out)?;
         }
         if rows.len() < report.members.len() + report.unmanaged_nodes.len() {

@@ -88,7 +88,7 @@ async fn observe(
             .is_some_and(|(_, report)| report.revision.is_some());
         match operator.report((!committed).then_some(&*spec)).await {
             Ok(report) => {
-                status.report = Some((begun, Arc::new(report)));
+                status.report = Some((begun, Arc::new(report.at_current_addresses())));
                 status.failed = None;
             }
             Err(error) => status.failed = Some(error.in_one_line()),

@@ -1687,12 +1687,12 @@ fn changes_that_cannot_work_are_refused_with_advice() {
         (
             with_network,
             "in the network vpc, but the cluster runs in the network net",
-            "its former name",
+            "the `moved` lines",
         ),
         (
             with_managers.replace("managers.count", "bosses.count"),
             "the group that leads is",
-            "the committed value",
+            "the `moved` lines",
         ),
         (
             with_role + "group workers: plain.Node { machine = node, count = 1 }",
@@ -1905,4 +1905,41 @@ fn history_returns_the_committed_file_and_its_modules() {
 
     cluster.ok(&["rollback", "--yes"]);
     assert_eq!(cluster.ok(&["history", "--source"]), example);
+}
+
+#[test]
+fn moved_cluster_keeps_its_machines_and_repairs_them_under_the_new_addresses() {
+    let cluster = Cluster::watched();
+    let machines = |status: &Value| {
+        let members = status["members"].as_array().expect("members").iter();
+        let mut ids = Vec::from_iter(members.map(|it| it["machines"][0]["id"].to_string()));
+        ids.sort();
+        ids
+    };
+    let before = cluster.converged();
+    let text = std::fs::read_to_string(FILE).expect("the example");
+    let renamed = text.replace("managers", "control").replace("m1", "first");
+    let write = |text: &str| std::fs::write(cluster.path("new.kit"), text).expect("a file");
+    write(&renamed);
+    let plan = String::from_utf8(cluster.run(&["plan", "new.kit"]).stdout).expect("text");
+    let lines = "  moved managers -> control\n  moved managers.m1 -> control.first\n";
+    assert!(plan.contains(lines), "{plan}");
+
+    write(&format!("{renamed}{lines}"));
+    cluster.ok(&["commit", "new.kit", "--yes"]);
+    let after = cluster.converged();
+    assert_eq!(machines(&after), machines(&before));
+    assert_eq!(members(&after, "control").count(), 3);
+    write(&renamed);
+    assert_eq!(cluster.refused(&["commit", "new.kit", "--yes"]), "KIT8007");
+
+    cluster.ok(&["simulate", "kill", "control.first"]);
+    cluster.until("a new machine", |status| {
+        status["converged"] == true && machines(status) != machines(&before)
+    });
+    assert!(cluster.ok(&["events"]).contains("control.first"));
+    cluster.ok(&["pause", "control.first"]);
+    cluster.ok(&["resume", "control.first"]);
+    cluster.ok(&["rollback", "--yes"]);
+    assert_eq!(pairing(&cluster.converged()), pairing(&before));
 }

@@ -18,6 +18,7 @@ mod listen;
 mod logins;
 mod managers;
 mod metadata;
+mod moves;
 mod nvim;
 mod secrets;
 mod shell;

@@ -29,7 +29,7 @@ pub struct Graph {
     pub outputs: Properties,
     /// Data-source values used for compiling, by key (`aws.image("debian-13-amd64-*")`).
     /// Controllers never query them again. Also contains the given parameters, see
-    /// [`Graph::parameters`].
+    /// [`Graph::parameters`], and [`Graph::moves`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lookups: BTreeMap<String, Value>,
     /// Fingerprints of the secrets in the graph, by name, so that a changed secret changes the

@@ -18,6 +18,7 @@ mod error;
 mod explain;
 mod fingerprint;
 mod graph;
+mod moves;
 mod quantity;
 mod script;
 mod secret;
@@ -35,6 +36,7 @@ pub use graph::{
     Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Origin, OriginKind, Population,
     Resource,
 };
+pub use moves::{Moves, address_below, address_prefixes};
 pub use quantity::{
     QuantityError, format_bytes, format_duration, parse_bytes, parse_duration, parse_percent,
 };

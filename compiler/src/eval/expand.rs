@@ -5,6 +5,7 @@ mod cluster;
 mod cluster_tests;
 mod groups;
 mod members;
+mod moves;
 mod requires;
 mod resource_cycles;
 mod roles;
@@ -92,6 +93,7 @@ pub(crate) struct Expanded {
     pub(crate) provider: Option<Value>,
     pub(crate) leader: Option<DefRef>,
     pub(crate) outputs: Vec<(Name, Value)>,
+    pub(crate) moves: kit_graph::Moves,
 }
 
 impl<'a> Evaluator<'a> {
@@ -132,6 +134,7 @@ impl<'a> Evaluator<'a> {
         }
         expanded.outputs = self.outputs(0);
         self.resource_cycles();
+        expanded.moves = self.moves();
         expanded
     }
 

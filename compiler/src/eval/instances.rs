@@ -243,7 +243,12 @@ impl Evaluator<'_> {
 
     /// True in a component that the file does not use.
     pub(crate) fn is_in_unused(&self) -> bool {
-        self.enclosing_instances(self.current)
+        self.is_part_of_unused(self.current)
+    }
+
+    /// True for the instance of a component that the file does not use, and for those in it.
+    pub(crate) fn is_part_of_unused(&self, module: u16) -> bool {
+        self.enclosing_instances(module)
             .any(|instance| instance.is_unused)
     }
 

@@ -361,13 +361,17 @@ impl Program {
     /// The name of a definition, with its module: `aws.Machine`. In an instance of a component it
     /// is the address: `a.net`.
     pub(crate) fn path_of(&self, def: DefRef) -> String {
-        let module = self.module(def.module);
-        let name = self.def_name(def);
-        if let Some(index) = self.instance_index(def.module)
+        self.address_in(def.module, self.def_name(def))
+    }
+
+    /// The complete address for a name or an address inside of a module or an instance.
+    pub(crate) fn address_in(&self, module: u16, name: &str) -> String {
+        if let Some(index) = self.instance_index(module)
             && let Some(instance) = self.instances.borrow().get(index)
         {
             return format!("{}.{name}", instance.address);
         }
+        let module = self.module(module);
         if module.name.is_empty() {
             name.to_owned()
         } else {

@@ -6,7 +6,7 @@ use kit_lang::ast::{self, AstNode, Decl};
 use super::Resolver;
 use crate::diagnostics;
 use crate::hir::{
-    Binding, Cluster, DeclKind, DefKind, FnParam, Item, Refinement, Target, TextSpan, Ty,
+    Binding, Cluster, DeclKind, DefKind, FnParam, Item, MovedDecl, Refinement, Target, TextSpan, Ty,
 };
 use crate::names::BUILT_IN_NAMES;
 
@@ -142,6 +142,14 @@ impl Resolver<'_> {
                 let item = self.require(require);
                 self.built.requires.push(item);
             }
+            Decl::Moved(moved) => {
+                let declared = moved.addresses().map(|(from, to)| MovedDecl {
+                    from: from.text().to_owned(),
+                    to: to.text().to_owned(),
+                    span: Self::text_span(moved),
+                });
+                self.built.moves.extend(declared);
+            }
             Decl::Test(test) => {
                 let test = self.test(test);
                 self.built.tests.extend(test);
@@ -164,6 +172,7 @@ impl Resolver<'_> {
             Decl::Metadata(_) => ("metadata", false),
             Decl::Resource(_) => ("resource", false),
             Decl::Group(_) => ("group", false),
+            Decl::Moved(_) => ("moved", false),
             Decl::Component(_) => ("component", true),
             Decl::Use(_) => ("use", true),
             Decl::Test(_) => ("test", true),

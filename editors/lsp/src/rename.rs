@@ -1,5 +1,6 @@
 //! Rename, across all files.
 
+mod moves;
 mod parameter_files;
 
 use std::collections::BTreeMap;
@@ -85,6 +86,16 @@ pub(crate) fn rename(state: &mut State, params: RenameParams) -> Reply<Workspace
             edit.new_text = format!("{new:?}");
         }
         changes.entry(found.location.uri).or_default().push(edit);
+    }
+    if matches!(
+        kind,
+        SymbolKind::Group | SymbolKind::Member | SymbolKind::Resource
+    ) && let Some(declared) = view
+        .use_at(offset)
+        .and_then(|name| view.program.declared(&name.symbol))
+        && let Some(edits) = moves::edits(&view.program, declared, &new)
+    {
+        changes.entry(place.url).or_default().extend(edits);
     }
     Ok(Some(WorkspaceEdit::new(changes.into_iter().collect())))
 }

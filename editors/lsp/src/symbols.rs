@@ -78,7 +78,9 @@ fn is_subsequence(wanted: &str, text: &str) -> bool {
 
 fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
     let (kind, inside): (SymbolKind, Vec<DocumentSymbol>) = match decl {
-        Decl::Use(_) | Decl::Require(_) | Decl::For(_) | Decl::If(_) => return None,
+        Decl::Use(_) | Decl::Moved(_) | Decl::Require(_) | Decl::For(_) | Decl::If(_) => {
+            return None;
+        }
         Decl::Cluster(cluster) => {
             let fields = of_block(view, cluster.block());
             return Some(symbol(

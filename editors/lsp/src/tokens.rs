@@ -170,6 +170,7 @@ fn plain(token: &SyntaxToken) -> Option<(u32, u32)> {
         DOC_COMMENT => (SemanticTokenType::COMMENT, DOCUMENTATION),
         COMMENT => (SemanticTokenType::COMMENT, 0),
         MODULE_PATH => (SemanticTokenType::NAMESPACE, 0),
+        ADDRESS => (SemanticTokenType::VARIABLE, READONLY),
         QUOTE | STRING_TEXT | SCRIPT_START | SCRIPT_TEXT | SCRIPT_END => {
             (SemanticTokenType::STRING, 0)
         }
@@ -180,7 +181,7 @@ fn plain(token: &SyntaxToken) -> Option<(u32, u32)> {
             _ => return None,
         },
         PIPE | PLUS | MINUS | STAR | BANG | EQ_EQ | NOT_EQ | LESS | LESS_EQ | GREATER
-        | GREATER_EQ | AND_AND | OR_OR | COALESCE | RANGE | FAT_ARROW | QUESTION => {
+        | GREATER_EQ | AND_AND | OR_OR | COALESCE | RANGE | FAT_ARROW | THIN_ARROW | QUESTION => {
             (SemanticTokenType::OPERATOR, 0)
         }
         _ if SyntaxKind::from_keyword(token.text()) == Some(kind) => {

@@ -7,7 +7,7 @@
 
 ; ---- Keywords
 
-["cluster" "component" "extern" "group" "let" "member" "metadata" "output" "param" "prefer" "require" "resource" "role" "test" "type"] @keyword
+["cluster" "component" "extern" "group" "let" "member" "metadata" "moved" "output" "param" "prefer" "require" "resource" "role" "test" "type"] @keyword
 ["use" "as"] @keyword.import
 "fn" @keyword.function
 ["ambient" "live"] @keyword.modifier
@@ -31,6 +31,7 @@
 (metadata_entry name: (identifier) @property)
 (metadata_entry name: (type_identifier) @property)
 (use_declaration module: (module_path) @module)
+(address) @variable
 (use_declaration alias: (identifier) @module)
 (type_declaration name: (type_identifier) @type.definition)
 (component_declaration name: (type_identifier) @type.definition)
@@ -75,7 +76,7 @@
 
 ; ---- Operators and punctuation
 
-["||" "&&" "==" "!=" "<=" ">=" "??" "..=" "+" "-" "*" "!" "=" "=>" "|" "?"] @operator
+["||" "&&" "==" "!=" "<=" ">=" "??" "..=" "+" "-" "*" "!" "=" "=>" "->" "|" "?"] @operator
 (binary_expr operator: ["<" ">"] @operator)
 (named_type ["<" ">"] @punctuation.bracket)
 ["(" ")" "[" "]"] @punctuation.bracket

@@ -25,7 +25,7 @@ syn match kitBuiltInType /\%([:<|(]\s*\)\@8<=\<\%(bool\|int\|string\|ip\|cidr\|b
 syn match kitBuiltInType /\%(^\s*type\s\+\h\w*\s*=\s*\)\@40<=\<\%(bool\|int\|string\|ip\|cidr\|bytes\|duration\|percent\|script\|list\|map\|ref\|secret\)\>/
 
 " ---- Keywords
-syn match kitDeclaration /\<\%(use\|param\|let\|type\|fn\|cluster\|resource\|group\|component\|metadata\|require\|output\|test\|extern\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!/
+syn match kitDeclaration /\<\%(use\|param\|let\|type\|fn\|cluster\|resource\|group\|component\|metadata\|require\|output\|moved\|test\|extern\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!/
 syn match kitPart /\<\%(member\|prefer\|role\|live\|ambient\|as\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!\ze\s\+["[:alnum:]_!(]/
 syn match kitControl /\<\%(for\|in\|if\|then\|else\|where\|with\|match\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!/
 syn match kitConstant /\<\%(true\|false\|none\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!/

@@ -89,6 +89,8 @@ ast_nodes! {
         /// Returns the value after `=`.
         value: Expr[0],
     },
+    /// `moved old -> new`
+    Moved = MOVED,
     /// `test "name" with { … } { … }`
     Test = TEST {
         name: StringExpr[0],
@@ -147,6 +149,8 @@ ast_enum! {
         If(If) = IF,
         /// `output`
         Output(Output) = OUTPUT,
+        /// `moved`
+        Moved(Moved) = MOVED,
         /// `test`
         Test(Test) = TEST,
         /// `extern resource`
@@ -261,6 +265,17 @@ impl Use {
             UsePath::Module(path) => Span::new(source, path.text_range()),
             UsePath::Location(location) => location.span(source),
         })
+    }
+}
+
+impl Moved {
+    /// Returns the former and the new address.
+    pub fn addresses(&self) -> Option<(SyntaxToken, SyntaxToken)> {
+        let tokens = self.syntax().children_with_tokens();
+        let mut addresses = tokens
+            .filter_map(|child| child.into_token())
+            .filter(|token| token.kind() == SyntaxKind::ADDRESS);
+        addresses.next().zip(addresses.next())
     }
 }
 

@@ -10,8 +10,8 @@ mod types;
 pub use blocks::{Block, Element, ElementBlock, Field, FieldKey, For, If, Item, Member};
 pub use declarations::{
     Cluster, Component, Decl, DeclBlock, ExternItem, ExternResource, ExternRole, FieldDecl,
-    FieldDecls, File, Fn, FnParam, Group, Let, Metadata, MetadataBlock, MetadataEntry, Output,
-    Param, Refinement, Require, Resource, Test, TestItem, TypeDecl, Use, UsePath,
+    FieldDecls, File, Fn, FnParam, Group, Let, Metadata, MetadataBlock, MetadataEntry, Moved,
+    Output, Param, Refinement, Require, Resource, Test, TestItem, TypeDecl, Use, UsePath,
 };
 pub use expressions::{
     ArgList, BinaryExpr, BinaryOp, CallExpr, ConstructExpr, Expr, FieldExpr, IfExpr, IndexExpr,

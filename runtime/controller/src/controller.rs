@@ -10,6 +10,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kit_graph::Moves;
 use kit_model::{
     Action, Address, Authority, BootId, BootInstant, Call, ClusterState, ClusterUid, CommitResult,
     ControllerIdentity, Effect, EffectError, EffectId, Event, Host, HostState, Inventory,
@@ -263,7 +264,7 @@ impl Controller {
             executor.publish(reconciler.lease_guard());
             for effect in effects {
                 match effect {
-                    Effect::Report(report) => self.emit(&log, report),
+                    Effect::Report(report) => self.emit_with(&log, report, reconciler.moves()),
                     Effect::WakeAt { at } => wake_time = Some(at),
                     effect => {
                         reconcile.in_scope(|| effects_running.begin(&executor, self.hooks, effect))
@@ -277,13 +278,22 @@ impl Controller {
     }
 
     fn emit(&self, log: &EventLog, report: Report) {
+        self.emit_with(log, report, None);
+    }
+
+    /// Logs an event with the addresses that the committed revision has now.
+    fn emit_with(&self, log: &EventLog, report: Report, moves: Option<&Moves>) {
+        let unmoved = Moves::default();
+        let moves = moves.unwrap_or(&unmoved);
+        let message = self.context.provider.wording().translate(&report.message);
         let report = Report {
-            message: self.context.provider.wording().translate(&report.message),
+            message: moves.in_text(&message),
+            address: report.address.as_ref().map(|it| it.current(moves)),
             ..report
         };
         let record = EventRecord::new(
             self.context.clock.now().wall,
-            Some(self.member.clone()),
+            Some(self.member.current(moves)),
             report,
         );
         if record.report.level > Level::Debug {

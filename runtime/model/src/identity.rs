@@ -273,6 +273,18 @@ impl Address {
         self.as_str().strip_suffix(DATA_VOLUME).map(Self::from)
     }
 
+    /// Returns the address that the file has now for this first one.
+    #[must_use]
+    pub fn current(&self, moves: &kit_graph::Moves) -> Self {
+        Self::new(moves.current(self.as_str()))
+    }
+
+    /// Returns the first address, which the runtime uses, for one that a person has entered.
+    #[must_use]
+    pub fn first(&self, moves: &kit_graph::Moves) -> Self {
+        Self::new(moves.first(self.as_str()))
+    }
+
     /// Returns the number of a slot.
     #[must_use]
     pub fn slot(&self) -> Option<u32> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::{
-    Graph, Instance, Population, Properties, Script, Value, parse_bytes, parse_duration,
+    Graph, Instance, Moves, Population, Properties, Script, Value, parse_bytes, parse_duration,
     parse_percent,
 };
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,8 @@ pub struct Spec {
     pub backup: Option<crate::BackupSchedule>,
     /// Fingerprints of secrets by name.
     pub fingerprints: BTreeMap<String, String>,
+    /// Current addresses, for people. All other fields have the first ones.
+    pub moves: Arc<Moves>,
 }
 
 /// Docker's default address pool for overlay networks. It is fixed at `swarm init`.
@@ -429,6 +431,7 @@ impl Spec {
             monitoring: crate::Monitoring::from_graph(graph)?,
             members,
             fingerprints: graph.fingerprints.clone(),
+            moves: Arc::new(graph.moves()),
         })
     }
 

@@ -534,6 +534,12 @@ impl Operator {
         ))
     }
 
+    /// Returns the moves of the last known revision. Empty if there is none.
+    pub async fn moves(&self) -> kit_graph::Moves {
+        let known = self.last_known_graph().await;
+        known.map(|(_, graph)| graph.moves()).unwrap_or_default()
+    }
+
     /// Pauses the changes and repairs of `member`, or else all. The operator's name is added to the
     /// reason.
     ///
@@ -819,9 +825,17 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
         ),
         ChangeRefused::Network { .. } => (
             codes::CHANGE_REFUSED,
-            "give the network its former name and settings; if you rename it or move it into a component, it is a new \
-             network. To use a new network, create another cluster in it",
+            "give the network its former settings, and add a `moved` line if it has another address. To use a new \
+             network, create another cluster in it",
         ),
+        ChangeRefused::OtherFirstAddress {
+            address, committed, ..
+        } if address == committed => (codes::CHANGE_REFUSED, "remove the `moved` line for it"),
+        ChangeRefused::OtherFirstAddress { .. } => (
+            codes::CHANGE_REFUSED,
+            "keep the `moved` line in the file: the provider knows machines and volumes by their first address",
+        ),
+        ChangeRefused::MovedKind { .. } => (codes::CHANGE_REFUSED, "correct or remove the line"),
         ChangeRefused::GroupRole { .. } => (
             codes::CHANGE_REFUSED,
             "add a group with another name for the new role",

@@ -48,6 +48,16 @@ impl ConditionReport {
             command: reason.command(address),
         }
     }
+
+    pub(crate) fn use_current_addresses(&mut self, moves: &kit_graph::Moves) {
+        self.address = self.address.as_ref().map(|it| it.current(moves));
+        self.message = moves.in_text(&self.message);
+        // A shell would need quotes for a key, and commands accept the first address too.
+        let command = self.command.as_ref().map(|it| moves.in_text(it));
+        self.command = command
+            .filter(|it| !it.contains('['))
+            .or(self.command.take());
+    }
 }
 
 impl From<&BlockedCondition> for ConditionReport {

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use itertools::Itertools as _;
-use kit_graph::{Explained, Graph, OriginKind, Value};
+use kit_graph::{Explained, Graph, Moves, OriginKind, Value};
 use kit_model::{
     Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory, Now, Plan,
     RevisionId, Spec, SwarmView,
 };
-use kit_planner::{ChangeRefused, ReconcileState, RetryTracker, ServiceForecast, Specs};
+use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker, ServiceForecast, Specs};
 use kit_provider::Revision;
 use kit_system::{OperatorError, ResultExt as _, codes};
 use serde::Serialize;
@@ -42,6 +42,12 @@ pub struct DryRun {
     pub paused: Option<String>,
     /// Changed values, including parameters that were set before and are no longer set.
     pub values: Vec<ChangedValue>,
+    /// New addresses. They change no machine.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
+    /// Declarations that would keep what the plan deletes and creates under another address.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_moves: Vec<Move>,
     /// All changes, in order of address.
     pub changes: Vec<PlannedChange>,
     /// First steps.
@@ -94,6 +100,18 @@ pub struct Refusal {
     pub help: Option<String>,
 }
 
+impl Refusal {
+    /// Returns the refusal for an error. With `missing_moves`, these are the remedy.
+    pub(crate) fn new(error: OperatorError, missing_moves: &[Move]) -> Self {
+        match missing_moves {
+            [] => error.into(),
+            _ => error
+                .with_help("add the `moved` lines above to the file")
+                .into(),
+        }
+    }
+}
+
 impl From<OperatorError> for Refusal {
     fn from(error: OperatorError) -> Self {
         Self {
@@ -119,7 +137,33 @@ impl DryRun {
     /// Returns the plan for a cluster that does not exist yet.
     #[must_use]
     pub fn of_nothing(new: &Revision) -> Self {
-        Self::of_unclaimed(new, false)
+        Self::of_unclaimed(new, false).at_current_addresses(&new.spec.moves)
+    }
+
+    /// Returns the plan with the addresses of the file.
+    fn at_current_addresses(mut self, moves: &Moves) -> Self {
+        if moves.is_empty() {
+            return self;
+        }
+        let changes = self
+            .changes
+            .iter_mut()
+            .map(|it| (&mut it.address, &mut it.why));
+        let steps = self
+            .steps
+            .iter_mut()
+            .map(|it| (&mut it.address, &mut it.why));
+        for (address, why) in changes.chain(steps) {
+            (*address, *why) = (address.current(moves), moves.in_text(why));
+        }
+        for condition in &mut self.conditions {
+            condition.use_current_addresses(moves);
+        }
+        let refusal = self.refused.iter_mut().map(|refusal| &mut refusal.why);
+        for text in self.warnings.iter_mut().chain(refusal) {
+            *text = moves.in_text(text);
+        }
+        self
     }
 
     fn of_unclaimed(new: &Revision, has_hosts: bool) -> Self {
@@ -141,7 +185,8 @@ impl DryRun {
     /// True if there is nothing to do.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.steps.is_empty() && self.refused.is_none()
+        let has_work = !self.changes.is_empty() || !self.steps.is_empty();
+        !has_work && self.moves.is_empty() && self.refused.is_none()
     }
 }
 
@@ -152,7 +197,8 @@ impl Operator {
     /// If the provider does not answer, or the Swarm was initialized and no manager answers.
     pub async fn dry_run(&self, new: &Revision) -> Result<DryRun, OperatorError> {
         let planned = self.plan_commit(new).await?;
-        Ok(self.with_checked_machines(planned, &new.spec).await)
+        let planned = self.with_checked_machines(planned, &new.spec).await;
+        Ok(planned.at_current_addresses(&new.spec.moves))
     }
 
     /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot
@@ -291,7 +337,8 @@ impl Operator {
             restarts: true,
             ..dry_run_of(new, None, None, &inventory, plan, self.has_hosts())
         };
-        Ok(self.with_checked_machines(planned, &new.spec).await)
+        let planned = self.with_checked_machines(planned, &new.spec).await;
+        Ok(planned.at_current_addresses(&new.spec.moves))
     }
 
     /// Returns the changed values. Empty if the committed revision cannot be read.
@@ -340,7 +387,7 @@ impl Operator {
                         Plan::default(),
                         self.has_hosts(),
                     );
-                    planned.refused = Some(error.into());
+                    planned.refused = Some(Refusal::new(error, &planned.missing_moves));
                     return planned;
                 }
             },
@@ -474,6 +521,9 @@ fn dry_run_of(
         revision: new.spec.revision.clone(),
         paused: None,
         values: Vec::new(),
+        moves: committed.map_or_else(Vec::new, |it| kit_planner::moves_between(it, &new.spec)),
+        missing_moves: committed
+            .map_or_else(Vec::new, |it| kit_planner::missing_moves(it, &new.spec)),
         changes: changes(&new.spec, committed, inventory, cluster_state, has_hosts),
         steps: plan
             .steps
@@ -495,8 +545,8 @@ fn dry_run_of(
 /// Returns the values that differ between two graphs, in order of address, and then the changed
 /// secrets.
 pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue> {
-    let old = leaves(before);
-    let new = leaves(after);
+    let moves = after.moves();
+    let [old, new] = [before, after].map(|it| leaves(&it.clone().at_current_addresses(&moves)));
     let addresses = old.keys().merge(new.keys()).dedup();
     let mut changed = Vec::new();
     for address in addresses {

@@ -55,6 +55,7 @@ impl Operator {
             }
             after = graph;
             let commit = cluster_state.commits.get(revision);
+            let moves = after.as_ref().map(Graph::moves).unwrap_or_default();
             entries.push(HistoryEntry {
                 revision: revision.clone(),
                 current: *revision == cluster_state.revision,
@@ -62,12 +63,12 @@ impl Operator {
                 at: commit.map(|commit| commit.at),
                 good_for: (spec.iter().flat_map(|spec| spec.groups.keys()))
                     .filter(|group| cluster_state.last_good.get(group) == Some(revision))
-                    .cloned()
+                    .map(|group| moves.current(group))
                     .collect(),
                 groups: spec
                     .into_iter()
                     .flat_map(|spec| spec.groups)
-                    .map(|(name, group)| (name, group.count))
+                    .map(|(name, group)| (moves.current(&name), group.count))
                     .collect(),
                 changed: Vec::new(),
             });

@@ -195,7 +195,13 @@ impl Notifier {
         secrets: &Secrets,
         changes: &[AlertChange],
     ) -> Result<(), NotifyError> {
-        let Some((text, body)) = notification(&spec.cluster, changes) else {
+        // Keys keep the first address, so that a move neither repeats nor ends an alert.
+        let with_current_addresses = |change: &AlertChange| AlertChange {
+            message: spec.moves.in_text(&change.message),
+            ..change.clone()
+        };
+        let changes = Vec::from_iter(changes.iter().map(with_current_addresses));
+        let Some((text, body)) = notification(&spec.cluster, &changes) else {
             return Ok(());
         };
         let variables = [

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
@@ -123,9 +124,83 @@ pub struct Report {
     /// Controllers that reported their state.
     #[serde(rename = "replicas")]
     pub controllers: Vec<ControllerReport>,
+    /// Current addresses of what has moved, by first address. Only
+    /// [`Self::at_current_addresses`] uses them in the other fields.
+    #[serde(
+        serialize_with = "moves_by_first_address",
+        skip_serializing_if = "kit_graph::Moves::is_empty"
+    )]
+    pub moves: Arc<kit_graph::Moves>,
     /// When the state was collected.
     #[serde(rename = "observed_wall_ms")]
     pub observed_at: Timestamp,
+}
+
+fn moves_by_first_address<S: Serializer>(
+    moves: &kit_graph::Moves,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(moves.iter())
+}
+
+impl Report {
+    /// Returns the report for people, with the addresses of the file. Other operations need the
+    /// first addresses.
+    #[must_use]
+    pub fn at_current_addresses(mut self) -> Self {
+        let moves = &*Arc::clone(&self.moves);
+        if moves.is_empty() {
+            return self;
+        }
+        let mut addresses = vec![
+            &mut self.leader,
+            &mut self.via,
+            &mut self.conditions_on,
+            &mut self.holder,
+        ]
+        .into_iter()
+        .flatten()
+        .chain(self.resources.iter_mut().map(|it| &mut it.address))
+        .chain(self.controllers.iter_mut().map(|it| &mut it.member))
+        .collect_vec();
+        let mut groups = self
+            .autoscaling
+            .iter_mut()
+            .map(|it| &mut it.group)
+            .collect_vec();
+        let mut conditions = self.conditions.iter_mut().collect_vec();
+        let mut texts = self
+            .warnings
+            .iter_mut()
+            .chain(&mut self.unreachable_causes)
+            .collect_vec();
+        texts.extend(
+            [
+                &mut self.unreachable,
+                &mut self.controller_down,
+                &mut self.notify_failure,
+            ]
+            .into_iter()
+            .flatten(),
+        );
+        for member in &mut self.members {
+            addresses.push(&mut member.address);
+            groups.push(&mut member.group);
+            conditions.extend(&mut member.conditions);
+            texts.extend(&mut member.drift);
+        }
+        addresses.into_iter().for_each(|it| *it = it.current(moves));
+        groups.into_iter().for_each(|it| *it = moves.current(it));
+        conditions
+            .into_iter()
+            .for_each(|it| it.use_current_addresses(moves));
+        texts.into_iter().for_each(|it| *it = moves.in_text(it));
+        let balancers = std::mem::take(&mut self.load_balancers).into_iter();
+        self.load_balancers = balancers
+            .map(|(address, it)| (address.current(moves), it))
+            .collect();
+        self
+    }
 }
 
 #[allow(clippy::ref_option, reason = "serde passes a reference")]
@@ -377,6 +452,7 @@ impl Operator {
             ports: crate::PortCheck::default(),
             notify_failure: None,
             controllers: controllers_of(view),
+            moves: spec.map(|spec| Arc::clone(&spec.moves)).unwrap_or_default(),
             observed_at: view.at.wall,
         };
         self.translate_messages(&mut report);

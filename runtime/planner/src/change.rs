@@ -113,6 +113,24 @@ pub enum ChangeRefused {
         /// Network in the new revision.
         new: String,
     },
+    /// A `moved` declaration was removed, or added for something that has not moved.
+    #[error("{}", describe_other_origin(.address, .committed, .new))]
+    OtherFirstAddress {
+        /// Current address in both revisions.
+        address: String,
+        /// First address in the committed revision.
+        committed: String,
+        /// First address in the new one.
+        new: String,
+    },
+    /// A `moved` declaration connects two kinds of things, such as a group and a resource.
+    #[error("`moved {from} -> {to}` would turn a {former_kind} into a {kind}")]
+    MovedKind {
+        from: String,
+        former_kind: &'static str,
+        to: String,
+        kind: &'static str,
+    },
     /// The member or slot does not exist.
     #[error("the committed revision has no member or slot {address}")]
     NoSuchAddress {
@@ -144,6 +162,13 @@ pub enum ChangeRefused {
         /// Given ID.
         revision: String,
     },
+}
+
+fn describe_other_origin(address: &str, committed: &str, new: &str) -> String {
+    match committed == address {
+        true => format!("the file has `moved {new} -> {address}`, but {address} has never moved"),
+        false => format!("the cluster has `moved {committed} -> {address}`, but the file does not"),
+    }
 }
 
 fn describe_history(history: &[RevisionId]) -> String {
@@ -202,6 +227,7 @@ pub fn commit_revision(
     if state.revision == new.revision {
         return Err(ChangeRefused::NothingChanged);
     }
+    crate::moves::check_moves(committed, new)?;
     same_cluster(committed, new)?;
     // Earlier versions accepted another network. A rollback to the revision that the managers still
     // run undoes that.
@@ -703,8 +729,8 @@ impl fmt::Display for Network<'_> {
     }
 }
 
-/// Refuses machines that could not reach the running managers. The address of a resource is its
-/// identity, so a renamed network is another one.
+/// Refuses machines that could not reach the running managers. The first address of a resource is
+/// its identity, so a network that is renamed without `moved` is another one.
 fn same_network(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     let Some(running) = committed
         .seed()

@@ -24,6 +24,7 @@ mod forecast;
 mod identity;
 mod join;
 mod lease_guard;
+mod moves;
 mod observed;
 mod operator;
 mod outlook;
@@ -52,6 +53,7 @@ pub use join::{
     redeem, tokens_rotated, tokens_to_rotate,
 };
 pub use lease_guard::{LeaseGuard, Refusal};
+pub use moves::{Move, missing_moves, moves_between};
 pub use observed::Specs;
 pub use operator::{
     ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster,

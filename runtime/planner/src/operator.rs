@@ -757,6 +757,7 @@ mod tests {
             groups: BTreeMap::new(),
             members: BTreeMap::new(),
             monitoring: kit_model::Monitoring::default(),
+            moves: Default::default(),
             overlay_pool: None,
             swarm: kit_model::SwarmSettings::default(),
             backup: None,

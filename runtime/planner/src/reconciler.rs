@@ -212,6 +212,12 @@ impl Reconciler {
         &self.last.plan.blocked
     }
 
+    /// Current addresses in the last known revision, for messages.
+    #[must_use]
+    pub fn moves(&self) -> Option<&kit_graph::Moves> {
+        Some(&self.specs.get(&self.cluster_state()?.value.revision)?.moves)
+    }
+
     /// The last cluster state, for the cache on the state volume.
     #[must_use]
     pub fn cluster_state(&self) -> Option<&Versioned<ClusterState>> {

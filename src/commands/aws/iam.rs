@@ -86,7 +86,12 @@ impl Iam {
             Principal::Operator => kit_aws::of_operator(&graph),
             Principal::Administrator => kit_aws::of_administrator(&spec, &graph.lookups),
             Principal::Managers => kit_aws::of_managers(&spec),
-            Principal::Importer => kit_aws::of_importer(&spec, &self.resources).map_err(cannot)?,
+            Principal::Importer => {
+                let resources = self.resources.into_iter();
+                let resources =
+                    Vec::from_iter(resources.map(|(address, id)| (address.first(&spec.moves), id)));
+                kit_aws::of_importer(&spec, &resources).map_err(cannot)?
+            }
         };
         writeln!(console.out(), "{policy:#}")?;
         Ok(Exit::Success)

@@ -67,7 +67,7 @@ impl Import {
         let spec = Revision::of(&graph)?.spec;
         let mut wanted = kit_aws::Adoptions::new();
         for (address, id) in self.resources {
-            if let Some(other) = wanted.insert(address.clone(), id.clone()) {
+            if let Some(other) = wanted.insert(address.first(&spec.moves), id.clone()) {
                 return Err(failure(format!(
                     "{address} cannot be both {other} and {id}"
                 )));

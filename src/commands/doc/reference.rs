@@ -141,6 +141,7 @@ fn entry(declaration: &Decl) -> Option<Entry> {
         }
         Decl::Use(_)
         | Decl::Cluster(_)
+        | Decl::Moved(_)
         | Decl::Require(_)
         | Decl::For(_)
         | Decl::If(_)

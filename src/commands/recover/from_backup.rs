@@ -36,6 +36,7 @@ pub(super) async fn restore(
         None => backup.graph.clone(),
     };
     let spec = Revision::of(&graph)?.spec;
+    console.moves.clone_from(&spec.moves);
     check_same_cluster(backup, &stored.spec, &spec, cluster.cluster_args.selected())?;
     let operator = open(&cluster, &graph)?;
     writeln!(console.out(), "the backup is intact: {}", describe(backup))?;
@@ -44,10 +45,10 @@ pub(super) async fn restore(
             console.out(),
             "Services, secrets and configs return to that time. Services that were created later are stopped.\n\
              {} starts the Swarm. The other managers, and workers that joined later, join as new nodes.",
-            origin.member
+            origin.member.current(&spec.moves)
         )?;
         confirm::confirm(console, &format!("Restore {name}?"), yes)?;
-        let progress = ProgressLine::new();
+        let progress = ProgressLine::new(&console.moves);
         let restored = interrupt::or_fail(operator.restore_swarm(backup, &spec, &progress)).await;
         progress.finish();
         restored??;
@@ -71,7 +72,7 @@ pub(super) async fn restore(
         commit.run(console).await?;
     }
     let operator = cluster.cluster_args.reopened().operator().await?;
-    let progress = ProgressLine::new();
+    let progress = ProgressLine::new(&console.moves);
     let rejoining = interrupt::or_fail(operator.finish_restore(origin, &progress)).await;
     progress.finish();
     for address in rejoining?? {

@@ -9,7 +9,7 @@
 
 ; ---- Keywords
 
-["cluster" "component" "extern" "group" "let" "member" "metadata" "output" "param" "prefer" "require" "resource" "role" "test" "type"] @keyword
+["cluster" "component" "extern" "group" "let" "member" "metadata" "moved" "output" "param" "prefer" "require" "resource" "role" "test" "type"] @keyword
 ["use" "as"] @keyword.control.import
 "fn" @keyword.function
 ["ambient" "live"] @keyword.storage.modifier
@@ -33,6 +33,7 @@
 (metadata_entry name: (identifier) @variable.other.member)
 (metadata_entry name: (type_identifier) @variable.other.member)
 (use_declaration module: (module_path) @namespace)
+(address) @variable
 (use_declaration alias: (identifier) @namespace)
 (type_declaration name: (type_identifier) @type)
 (component_declaration name: (type_identifier) @type)
@@ -77,7 +78,7 @@
 
 ; ---- Operators and punctuation
 
-["||" "&&" "==" "!=" "<=" ">=" "??" "..=" "+" "-" "*" "!" "=" "=>" "|" "?"] @operator
+["||" "&&" "==" "!=" "<=" ">=" "??" "..=" "+" "-" "*" "!" "=" "=>" "->" "|" "?"] @operator
 (binary_expr operator: ["<" ">"] @operator)
 (named_type ["<" ">"] @punctuation.bracket)
 ["(" ")" "[" "]"] @punctuation.bracket

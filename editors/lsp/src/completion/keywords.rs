@@ -25,6 +25,7 @@ pub(crate) fn of(wanted: Wanted) -> &'static [(&'static str, &'static str)] {
             ("metadata", "metadata ${1:env} {\n  $0\n}"),
             ("require", "require ${1:condition} else \"${2:why}\""),
             ("output", "output ${1:name} = $0"),
+            ("moved", "moved ${1:old} -> ${2:new}"),
             ("test", "test \"${1:name}\" {\n  require $0\n}"),
             ("for", "for ${1:x} in ${2:xs} {\n  require $0\n}"),
             ("if", "if ${1:condition} {\n  require $0\n}"),

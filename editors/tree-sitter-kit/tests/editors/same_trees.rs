@@ -24,7 +24,7 @@ fn node_name(kind: SyntaxKind) -> Option<String> {
         LITERAL_EXPR => return None,
         TYPE_DECL => "type_declaration".to_owned(),
         USE | PARAM | LET | FN | CLUSTER | RESOURCE | GROUP | COMPONENT | METADATA | OUTPUT
-        | TEST => {
+        | MOVED | TEST => {
             format!("{name}_declaration")
         }
         _ => name,
@@ -39,8 +39,8 @@ fn token_name(kind: SyntaxKind, text: &str) -> String {
         IDENT => "identifier".to_owned(),
         TYPE_IDENT => "type_identifier".to_owned(),
         INT => "integer".to_owned(),
-        MODULE_PATH | IP | CIDR | BYTES | DURATION | PERCENT | STRING_TEXT | SCRIPT_TEXT
-        | COMMENT | DOC_COMMENT => format!("{kind:?}").to_lowercase(),
+        MODULE_PATH | ADDRESS | IP | CIDR | BYTES | DURATION | PERCENT | STRING_TEXT
+        | SCRIPT_TEXT | COMMENT | DOC_COMMENT => format!("{kind:?}").to_lowercase(),
         _ => text.to_owned(),
     }
 }

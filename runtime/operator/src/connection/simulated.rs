@@ -354,6 +354,18 @@ impl SimulatedCloud {
             .map_err(unusable)
     }
 
+    /// Returns the moves of the committed revision, also while the Swarm has no leader.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn moves(&self) -> Result<kit_graph::Moves, OperatorError> {
+        let bytes = self.file.with(|cloud| cloud.committed_revision());
+        let graph = bytes
+            .map_err(unusable)?
+            .and_then(|it| Graph::from_bytes(&it).ok());
+        Ok(graph.map(|graph| graph.moves()).unwrap_or_default())
+    }
+
     /// Returns all addresses that a machine or volume in the simulated cloud ever had.
     ///
     /// # Errors

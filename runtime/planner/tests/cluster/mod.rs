@@ -118,6 +118,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         },
         leader: Some("managers".to_owned()),
         monitoring: kit_model::Monitoring::default(),
+        moves: Default::default(),
         overlay_pool: None,
         swarm: kit_model::SwarmSettings::default(),
         backup: None,

@@ -258,6 +258,7 @@ pub fn spec(world: &World) -> Spec {
         provider: (*instance("aws.Provider", &[("region", "us-east-1".into())])).clone(),
         leader: None,
         monitoring: kit_model::Monitoring::default(),
+        moves: Default::default(),
         overlay_pool: None,
         swarm: kit_model::SwarmSettings::default(),
         backup: None,

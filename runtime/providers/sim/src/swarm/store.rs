@@ -243,6 +243,14 @@ impl SimCloud {
         }
     }
 
+    /// Returns the committed revision, also if no manager could read it now.
+    #[must_use]
+    pub fn committed_revision(&self) -> Option<Arc<[u8]>> {
+        let swarm = self.swarm.as_ref()?;
+        let committed = &swarm.cluster_state.as_ref()?.value.revision;
+        Some(Arc::clone(&swarm.revisions.get(committed)?.bytes))
+    }
+
     /// Reads a revision through Docker on `via`.
     ///
     /// # Errors
