@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use kit_graph::{
-    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Resource,
-    Script, Value,
+    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Moves, Population, Properties,
+    Resource, Script, Value,
 };
 use kit_model::{Address, GroupSpec, Inventory, Role, Spec, Wording};
 
@@ -85,6 +85,8 @@ pub(crate) struct ClusterChanges {
     pub(crate) resize: u32,
     /// True while the groups with a count have other names.
     pub(crate) is_renamed: bool,
+    /// Number of changes of all addresses, with `moved`.
+    pub(crate) moves: u32,
 }
 
 impl SimulatedCluster {
@@ -93,7 +95,7 @@ impl SimulatedCluster {
     /// # Errors
     /// When the runtime cannot apply it, or it is too large.
     pub fn new(graph: Graph) -> Result<Self, SimulatedClusterError> {
-        let graph = with_fixed_counts(graph);
+        let graph = with_fixed_counts(graph.as_written());
         let machines: usize = graph.groups.iter().map(Group::count).sum();
         if machines > MAX_MACHINES {
             return Err(SimulatedClusterError::TooLarge(machines));
@@ -533,6 +535,9 @@ impl SimulatedCluster {
                 ..counted.clone()
             });
         }
+        if edition.moves > 0 {
+            graph = moved(graph, edition.moves);
+        }
         Spec::from_graph(&graph.sealed()).map_or_else(|_| Arc::clone(&self.spec), Arc::new)
     }
 
@@ -543,6 +548,23 @@ impl SimulatedCluster {
             .values()
             .any(|group| group.members.is_empty() && group.role != Role::Manager)
     }
+}
+
+/// Returns the graph of a file that has everything in a component, and other IDs for all members.
+fn moved(graph: Graph, times: u32) -> Graph {
+    let in_component = |first: &str| (first.to_owned(), format!("part{times}.{first}"));
+    let mut pairs = Vec::from_iter(graph.resources.iter().map(|it| in_component(&it.address)));
+    for group in &graph.groups {
+        pairs.push(in_component(&group.name));
+        for member in group.members() {
+            let (first, current) = in_component(&format!("{}.{}", group.name, member.id));
+            pairs.push((first, format!("{current}-{times}")));
+        }
+    }
+    let moves = Moves::from_iter(pairs);
+    graph
+        .at_current_addresses(&moves)
+        .at_first_addresses(&moves)
 }
 
 /// Returns the one of several clusters or simulators that runs `seed`, or `None` if there are none.

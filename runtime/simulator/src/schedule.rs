@@ -210,7 +210,10 @@ impl ScheduleGenerator<'_> {
             .filter(|kind| {
                 !matches!(
                     kind,
-                    FaultKind::Deploy | FaultKind::Reboot | FaultKind::PauseMember
+                    FaultKind::Deploy
+                        | FaultKind::Reboot
+                        | FaultKind::PauseMember
+                        | FaultKind::Move
                 )
             })
             .collect();
@@ -350,10 +353,15 @@ impl ScheduleGenerator<'_> {
         }
     }
 
-    /// An operator reboots the hosts or pauses a member, in addition to the other faults.
+    /// An operator reboots the hosts, pauses a member or moves addresses, in addition to the other faults.
     fn maintenance(&mut self) {
         let is_alone = self.faults.is_empty();
-        for (kind, percent) in [(FaultKind::Reboot, 30), (FaultKind::PauseMember, 10)] {
+        for (kind, percent) in [
+            (FaultKind::Reboot, 30),
+            (FaultKind::PauseMember, 10),
+            (FaultKind::Move, 20),
+            (FaultKind::Move, 5),
+        ] {
             if is_alone || self.random.percent(percent) {
                 let at = self.time();
                 self.one(kind, at);

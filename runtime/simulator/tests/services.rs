@@ -104,3 +104,24 @@ fn random_schedules_keep_the_budgets() {
         );
     }
 }
+
+#[test]
+fn moves_and_their_rollback_create_no_machine_and_stop_no_service() {
+    let cluster = SimulatedCluster::of_size(3, 8).expect("a cluster");
+    let simulator = Simulator::new(cluster.with_stack(&stack()), Policy::default());
+    let faults = [
+        (FaultKind::Move, "10s"),
+        (FaultKind::Move, "1min"),
+        (FaultKind::Rollback, "2min"),
+    ];
+    let faults = faults.map(|(kind, at)| Fault::parse(kind, at).expect("a fault"));
+    let [quiet, run] = [&[], &faults[..]].map(|it| simulator.run(0, it, Duration::ZERO, true));
+    assert_eq!(run.violation, None);
+    let commits = run
+        .lines
+        .iter()
+        .filter(|line| line.what == "commits new addresses");
+    assert_eq!(commits.count(), 2);
+    assert_eq!(run.totals.created, quiet.totals.created);
+    assert!(run.outages.iter().all(|outage| outage.longest.is_zero()));
+}

@@ -119,6 +119,7 @@ impl Simulation {
             FaultKind::Rename if self.cluster.can_scale() => {
                 self.operator.change(|edition| edition.is_renamed ^= true)
             }
+            FaultKind::Move => self.operator.change(|edition| edition.moves += 1),
             FaultKind::Resize => self.operator.change(|edition| edition.resize += 1),
             FaultKind::Rollback => self.operator.changes.push_back(Change::Rollback),
             FaultKind::Pause => self.operator.changes.push_back(Change::Pause),

@@ -713,5 +713,11 @@ fn describe(old: &Spec, new: &Spec) -> String {
         (before != group.count)
             .then(|| format!("commits {} {name} instead of {before}", group.count))
     });
-    resized.unwrap_or_else(|| "commits another image".to_owned())
+    let is_moved = old.moves != new.moves && old.groups == new.groups;
+    let other = if is_moved {
+        "commits new addresses"
+    } else {
+        "commits another image"
+    };
+    resized.unwrap_or_else(|| other.to_owned())
 }
