@@ -36,6 +36,7 @@ syn match kitThing /\%(^\s*\%(resource\|group\|metadata\)\s\+\)\@40<=\h\w*/
 syn match kitFunction /\%(^\s*fn\s\+\)\@40<=\h\w*/
 syn match kitType /\%(^\s*\%(type\|component\|extern\s\+\%(resource\|role\)\)\s\+\)\@40<=\h\w*/
 syn match kitModulePath /\%(^\s*use\s\+\)\@40<=[[:alnum:]_\/.:-]\+/
+syn match kitThing /\%(^\s*moved\s\+\%(\S\+\s*->\s*\)\?\)\@200<=\h\%([[:alnum:]_."[\]]\|->\@!\)*/
 syn match kitMember /\%(\<member\s\+\)\@40<=\h\w*\ze\s*{/
 
 " ---- Fields. `ip` and `volume` have their own colour.
