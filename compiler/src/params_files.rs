@@ -10,7 +10,7 @@ use kit_lang::{Diagnostic, SourceId, Span, to_u32};
 
 use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
-use crate::hir::{DefKind, DefRef, ExprId, ParamsFile, Program, TextSpan, Ty};
+use crate::hir::{DefKind, DefRef, ExprId, ParamsFile, Program, Target, TextSpan, Ty};
 use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
 use crate::names::words_of;
 use crate::report::Report;
@@ -134,6 +134,7 @@ pub(crate) fn read(
         let items = items(&parsed, *source);
         let text = sources.text(*source);
         check_items(&items, report);
+        record_names(program, &parsed.file(), *source);
         let hidden_from = report_syntax_errors(program, &items, errors, text, report);
         let mut found = Report::default();
         resolve_values(
@@ -168,6 +169,15 @@ pub(crate) fn read(
             })
         });
         sources.hide_each(values.chain(rest));
+    }
+}
+
+/// Records the names of the parameters for editors.
+fn record_names(program: &Program, file: &ast::File, source: SourceId) {
+    for key in file.values().filter_map(|field| field.key()) {
+        if let Some((param, _)) = key.plain_text().and_then(|name| program.param_named(&name)) {
+            program.record_use(key.span(source), Target::Def(param));
+        }
     }
 }
 

@@ -69,6 +69,13 @@ impl Sources {
         self.hide_each([span]);
     }
 
+    /// Restores a text with hidden parts.
+    pub(crate) fn unhide(&mut self, id: SourceId, text: String) {
+        if let Some(source) = self.all.get_mut(id.0 as usize) {
+            source.text = text;
+        }
+    }
+
     /// Replaces several parts. Each text is copied only once.
     pub(crate) fn hide_each(&mut self, spans: impl IntoIterator<Item = Span>) {
         let mut by_source: BTreeMap<SourceId, Vec<Span>> = BTreeMap::new();

@@ -7,11 +7,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kit_compiler::Step;
-use kit_lang::SourceId;
+use kit_lang::{Severity, SourceId, Span};
 
 use crate::input::arguments::InputArgs;
-use crate::input::find_files::files_of;
+use crate::input::find_files::{files_of, is_kit, is_kit_or_parameters};
 use crate::input::load::{load_modules, load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
@@ -34,7 +33,9 @@ Data sources are not queried. To check with their answers, write a snapshot with
 snapshot` and pass it with --metadata; it must contain the answers of all data sources in the
 file.
 
-In directories, parameter files are skipped; check them together with the cluster: --params FILE.
+A parameter file is checked with the cluster file in its directory, or in the nearest one above.
+If there are several, shop.production.kit belongs to shop.kit. Parameter files are .kit files with
+only values, and files named params.toml or params.json, also with a prefix: dev.params.toml.
 
 To allow a warning, add a comment on its line or on the line above: # allow KIT6001: the reason")]
 pub(crate) struct Check {
@@ -69,7 +70,16 @@ impl Check {
                 "save the text to a file first, or use --format json, which lists the fixes",
             ));
         }
-        let files = files_of(&self.files, |path| !is_of_parameters(path))?;
+        let mut files = files_of(&self.files, is_kit_or_parameters)?;
+        // The files of --params are checked with each of the others.
+        let identity = |path: &PathBuf| path.canonicalize().ok();
+        let parameter_files = self.input_args.parameter_files().iter();
+        let parameter_files = Vec::from_iter(parameter_files.filter_map(identity));
+        if !parameter_files.is_empty() {
+            let is_other =
+                |path: &PathBuf| identity(path).is_none_or(|path| !parameter_files.contains(&path));
+            files.retain(|path| self.files.contains(path) || is_other(path));
+        }
         let mut all: Vec<Findings> = Vec::with_capacity(files.len());
         for path in &files {
             let mut findings = if self.fix {
@@ -91,10 +101,62 @@ impl Check {
         let mut findings = Findings::default();
         if let Some(file) = kit_loader::tested(path) {
             self.tests(&file, path, None, &mut findings);
-        } else if let Some(root) = load_program(path, &mut findings) {
-            self.judge(root, &mut findings);
+        } else if let Some(root) = findings.load(path) {
+            self.loaded(path, root, &mut findings);
         }
         findings
+    }
+
+    /// Checks the source `root`, which has the text of `path`.
+    fn loaded(&self, path: &Path, root: SourceId, findings: &mut Findings) {
+        if is_parameter_file(path, root, findings) {
+            return self.parameters(path, root, findings);
+        }
+        let input_args = self.inputs_of(root, findings);
+        load_modules(path, root, findings);
+        self.judge(root, &input_args, findings);
+    }
+
+    /// Returns the inputs for a file. With several files, an environment variable whose name is
+    /// similar to a parameter is not a mistake.
+    fn inputs_of(&self, root: SourceId, findings: &mut Findings) -> InputArgs {
+        let input_args = self.input_args.clone();
+        match self.files.as_slice() {
+            [file] if !file.is_dir() => input_args,
+            _ => input_args.only_variables_of(&findings.sources.parse(root).file()),
+        }
+    }
+
+    /// Checks a parameter file together with its cluster file. `source` has its text.
+    fn parameters(&self, path: &Path, source: SourceId, findings: &mut Findings) {
+        let cluster = match kit_loader::cluster_file_of(path, &kit_loader::Disk) {
+            Ok(cluster) => cluster,
+            Err(no_cluster) => {
+                let warning = no_cluster.warning(source, findings.sources.text(source));
+                findings.diagnostics.extend(warning);
+                // The file may contain secrets.
+                return findings.sources.hide_all(source);
+            }
+        };
+        findings.sources.hide_all(source);
+        let Some(root) = load_program(&cluster, findings) else {
+            return;
+        };
+        let input_args = self.inputs_of(root, findings).with_parameter_file(path);
+        let own_diagnostics = self.judge(root, &input_args, findings);
+        let name = files::display_path(path);
+        let is_in_file = |span: Span| findings.sources.name(span.source) == name;
+        // Several environments share a cluster file, so an error there must name the environment.
+        for found in &mut findings.diagnostics[own_diagnostics..] {
+            if !is_in_file(found.span) {
+                found.message.push_str(&format!(" (with {name})"));
+            }
+        }
+        // The check of the cluster file itself reports its warnings.
+        let mut index = 0..;
+        findings.diagnostics.retain(|found| {
+            index.next() >= Some(own_diagnostics) || found.severity == Severity::Error
+        });
     }
 
     /// Checks a test file together with the file that it tests. Returns the source that the
@@ -120,6 +182,9 @@ impl Check {
         let Some(root) = findings.load(path) else {
             return Ok(self.one(path));
         };
+        if is_parameter_file(path, root, &mut findings) {
+            return Ok(self.one(path));
+        }
         let text = findings.sources.text(root).to_owned();
         let (fixed, findings) = fix::fix(text, |text| {
             let mut findings = Findings::default();
@@ -128,58 +193,40 @@ impl Check {
                 return (findings, root);
             }
             let root = findings.sources.add(files::display_path(path), text);
-            load_modules(path, root, &mut findings);
-            self.judge(root, &mut findings);
+            self.loaded(path, root, &mut findings);
             (findings, root)
         });
         fixed.write(path, console)?;
         Ok(findings)
     }
 
-    fn judge(&self, root: SourceId, findings: &mut Findings) {
+    /// Checks a file by itself, and then with its inputs. Returns the number of diagnostics before
+    /// the second step.
+    fn judge(&self, root: SourceId, input_args: &InputArgs, findings: &mut Findings) -> usize {
         let found = kit_compiler::check_cluster(&mut findings.sources, root);
         findings.add(found);
         if self.shell {
             let found = shell_check::scripts_of(&mut findings.sources);
             findings.diagnostics.extend(found);
         }
-        if !findings.has_errors() && !self.input_args.is_empty() {
-            self.check_with_inputs(root, findings);
+        let own_diagnostics = findings.diagnostics.len();
+        if !findings.has_errors() && !input_args.is_empty() {
+            let (inputs, input_errors) = input_args.read(&mut findings.sources);
+            findings.diagnostics.extend(input_errors);
+            let found = kit_compiler::check_inputs(&mut findings.sources, root, &inputs);
+            findings.add_new(found);
         }
-    }
-
-    /// Repeats the check with the given parameters. Missing parameters are not an error here.
-    fn check_with_inputs(&self, root: SourceId, findings: &mut Findings) {
-        let (inputs, input_errors) = self.input_args.read(&mut findings.sources);
-        findings.diagnostics.extend(input_errors);
-        let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
-        findings.add_new(found);
-        if findings.has_errors() {
-            return;
-        }
-        // Some errors appear only when all values are known, such as cyclic dependencies.
-        match kit_compiler::compile(&mut findings.sources, root, &inputs) {
-            // Data sources belong to `compile`: there is no network here.
-            Step::Done(_) | Step::Need(_) => {}
-            Step::Failed(mut found) => {
-                found
-                    .diagnostics
-                    .retain(|one| one.code.as_str() != "KIT4001");
-                findings.add_new(found);
-            }
-        }
+        own_diagnostics
     }
 }
 
-/// Returns true for a file that contains only values. Only the file that takes these parameters can
-/// check them.
-fn is_of_parameters(path: &Path) -> bool {
-    let mut findings = Findings::default();
-    let Some(source) = findings.load(path) else {
-        return false;
-    };
-    let file = findings.sources.parse(source).file();
-    file.values().next().is_some() && file.declarations().next().is_none()
+/// Returns true if `source`, the text of `path`, sets parameters.
+fn is_parameter_file(path: &Path, source: SourceId, findings: &mut Findings) -> bool {
+    if is_kit(path) {
+        kit_loader::is_parameter_file(path, &findings.sources.parse(source).file())
+    } else {
+        kit_loader::is_named_as_parameters(path)
+    }
 }
 
 /// Removes repeated diagnostics: errors in a module are found again with each file that uses it.
@@ -201,27 +248,5 @@ fn remove_duplicates(all: &mut [Findings]) {
             let location = (source.name.clone(), found.span.start, found.span.end);
             reported.insert((location, found.code, found.message.clone()))
         });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parameter_file_has_only_values() {
-        let directory = tempfile::tempdir().unwrap();
-        for (text, expected) in [
-            ("size = 5\n# so\nzones = [\"a\"]\n", true),
-            ("size = 5\nlet a = 1\n", false),
-            ("let a = 1\n", false),
-            ("# nothing\n", false),
-        ] {
-            let path = directory.path().join("one.kit");
-            std::fs::write(&path, text).unwrap();
-            assert_eq!(is_of_parameters(&path), expected, "{text:?}");
-        }
-        // An unreadable file is not skipped.
-        assert!(!is_of_parameters(&directory.path().join("none.kit")));
     }
 }

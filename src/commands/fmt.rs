@@ -7,7 +7,7 @@ use clap::Args;
 use similar::{DiffOp, TextDiff};
 
 use crate::input::arguments::Expected;
-use crate::input::find_files::files_of;
+use crate::input::find_files::{files_of, is_kit};
 use crate::output::findings::Findings;
 use crate::output::formats;
 use crate::output::printable::printable;
@@ -52,7 +52,7 @@ fn lines(text: &str) -> Result<(usize, usize), Expected> {
 impl Fmt {
     /// Formats all files. Continues after a file with an error.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let files = files_of(&self.files, |_| true)?;
+        let files = files_of(&self.files, is_kit)?;
         if self.lines.is_some() && files.len() > 1 {
             return Err(Failure::wrong_usage(
                 codes::BAD_LINES,

@@ -3,6 +3,7 @@
 mod secrets;
 mod toml_files;
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use kit_compiler::{Inputs, ParameterValue, Sources};
 use kit_graph::parse_duration;
+use kit_lang::ast::{self, Decl};
 use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, SourceId, Span};
 
 use crate::input::load::load;
@@ -47,6 +49,10 @@ pub(crate) struct InputArgs {
     /// Read the answers of all data sources from a snapshot, without a network
     #[arg(long, help_heading = HEADING, value_name = "SNAPSHOT.json")]
     metadata: Option<PathBuf>,
+
+    /// The only parameters that environment variables may set. None for all.
+    #[arg(skip)]
+    declared: Option<BTreeSet<String>>,
 }
 
 /// Form that the value of an option must have.
@@ -69,7 +75,36 @@ impl InputArgs {
             && self.secret.is_empty()
             && self.params.is_empty()
             && self.metadata.is_none()
-            && variables().next().is_none()
+            && self.variables().next().is_none()
+    }
+
+    /// Returns the inputs without the environment variables for parameters that `file` does not
+    /// declare. They are for other files.
+    pub(crate) fn only_variables_of(mut self, file: &ast::File) -> Self {
+        let names = file.declarations().filter_map(|one| match one {
+            Decl::Param(param) => Some(param.name()?.text().to_owned()),
+            _ => None,
+        });
+        self.declared = Some(names.collect());
+        self
+    }
+
+    fn variables(&self) -> impl Iterator<Item = (String, OsString)> {
+        variables().filter(|(variable, _)| {
+            let declared = self.declared.as_ref();
+            declared.is_none_or(|names| names.contains(&parameter_of(variable)))
+        })
+    }
+
+    /// Returns the files of `--params`.
+    pub(crate) fn parameter_files(&self) -> &[PathBuf] {
+        &self.params
+    }
+
+    /// Returns the inputs with one more parameter file, which overrides the others.
+    pub(crate) fn with_parameter_file(mut self, path: &Path) -> Self {
+        self.params.push(path.to_owned());
+        self
     }
 
     /// Returns the inputs with another value for a parameter.
@@ -137,7 +172,7 @@ impl InputArgs {
                 }
             }
         }
-        for (variable, value) in variables() {
+        for (variable, value) in self.variables() {
             match value.into_string() {
                 Ok(value) => inputs.variable(sources, &variable, &parameter_of(&variable), &value),
                 Err(_) => {
@@ -184,7 +219,7 @@ fn options(name: &str, values: &[impl AsRef<OsStr>]) -> impl Iterator<Item = Str
 /// True if a value is a secret, or contains one.
 fn has_secret(value: &kit_graph::Value) -> bool {
     let properties = kit_graph::Properties::from_iter([(String::new(), value.clone())]);
-    let mut names = std::collections::BTreeSet::new();
+    let mut names = BTreeSet::new();
     kit_graph::secrets_in(&properties, &mut names);
     !names.is_empty()
 }

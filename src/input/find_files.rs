@@ -1,6 +1,7 @@
 //! Finds `.kit` files in directories.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -12,11 +13,11 @@ const MAX_FILES: usize = 10_000;
 /// Maximum depth of a directory tree.
 pub(crate) const MAX_DEPTH: usize = 16;
 
-/// Returns the files in `named`, in their order. Directories are replaced by the `.kit` files in
-/// them that `keep` accepts.
+/// Returns the files in `named`, in their order. Directories are replaced by the files in them
+/// that `keep` accepts.
 pub(crate) fn files_of(
     named: &[PathBuf],
-    keep: impl Fn(&Path) -> bool,
+    keep: fn(&Path) -> bool,
 ) -> Result<Vec<PathBuf>, Failure> {
     let mut all = Vec::with_capacity(named.len());
     for path in named {
@@ -24,7 +25,7 @@ pub(crate) fn files_of(
             all.push(path.clone());
             continue;
         }
-        let found = below(path)?;
+        let found = below(path, keep)?;
         if found.is_empty() {
             let what = format!(
                 "directory `{}` contains no `.kit` files",
@@ -33,21 +34,40 @@ pub(crate) fn files_of(
             return Err(Failure::new(codes::NOTHING_THERE, what)
                 .with_help("name the directory or the files of your clusters"));
         }
-        all.extend(found.into_iter().filter(|path| keep(path)));
+        all.extend(found);
     }
     Ok(all)
 }
 
-/// Returns the `.kit` files in a directory tree, sorted by name.
-pub(crate) fn below(directory: &Path) -> Result<BTreeSet<PathBuf>, Failure> {
+/// Returns true for a `.kit` file.
+pub(crate) fn is_kit(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "kit")
+}
+
+/// Returns true for a `.kit` file, and for a parameter file in another format.
+pub(crate) fn is_kit_or_parameters(path: &Path) -> bool {
+    is_kit(path) || kit_loader::is_named_as_parameters(path)
+}
+
+/// Returns true for the name of a hidden file, and for the copies of remote modules.
+pub(crate) fn is_skipped(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b".") || name == kit_loader::COPIES_NAME
+}
+
+/// Returns the files in a directory tree that `keep` accepts, sorted by name.
+pub(crate) fn below(
+    directory: &Path,
+    keep: fn(&Path) -> bool,
+) -> Result<BTreeSet<PathBuf>, Failure> {
     let mut found = BTreeSet::new();
     let mut left = MAX_FILES;
-    walk(directory, 0, &mut left, &mut found)?;
+    walk(directory, keep, 0, &mut left, &mut found)?;
     Ok(found)
 }
 
 fn walk(
     directory: &Path,
+    keep: fn(&Path) -> bool,
     depth: usize,
     left: &mut usize,
     found: &mut BTreeSet<PathBuf>,
@@ -68,10 +88,7 @@ fn walk(
                 "the directories contain more than {MAX_FILES} files"
             ))
         })?;
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        // Skip hidden files and copies of remote modules.
-        if name.starts_with('.') || name == kit_loader::COPIES_NAME {
+        if is_skipped(&entry.file_name()) {
             continue;
         }
         let path = if directory == Path::new(".") {
@@ -89,8 +106,8 @@ fn walk(
                     files::display_path(&path)
                 )));
             }
-            walk(&path, depth + 1, left, found)?;
-        } else if name.ends_with(".kit") && (kind.is_file() || leads_to_no_directory(&path)) {
+            walk(&path, keep, depth + 1, left, found)?;
+        } else if keep(&path) && (kind.is_file() || leads_to_no_directory(&path)) {
             found.insert(path);
         }
     }

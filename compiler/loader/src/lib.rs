@@ -32,6 +32,7 @@ mod lock;
 mod locked;
 #[cfg(feature = "fetch")]
 mod locking;
+mod parameter_files;
 mod remotes;
 mod test_files;
 
@@ -45,5 +46,8 @@ pub use lock::{LOCK_NAME, Lock, MAX_LOCK_BYTES, NoLock, Pin};
 pub use locked::{COPIES_NAME, Locked};
 #[cfg(feature = "fetch")]
 pub use locking::{Change, Locking, Write};
+pub use parameter_files::{
+    NoClusterFile, cluster_file_of, is_cluster_file, is_named_as_parameters, is_parameter_file,
+};
 pub use remotes::{Placed, Refusal, Remotes};
 pub use test_files::{Joined, tested, tested_file_missing, tests_of};

@@ -1,6 +1,6 @@
 //! Completion of fields in braces and after a dot.
 
-use kit_lang::Span;
+use kit_lang::{SourceId, Span};
 
 use super::describe::SymbolKind;
 use super::{Index, Target};
@@ -181,6 +181,33 @@ impl Index {
             field.is_given = gives(program, items, &field.name);
         }
         fields
+    }
+
+    /// The parameters that a parameter file can set. Empty if `source` is none.
+    #[must_use]
+    pub fn parameters_for(&self, source: SourceId) -> Vec<Field> {
+        let program = &self.program;
+        let mut files = program.params_files.iter();
+        let Some(file) = files.find(|file| program.module(file.module).source == source) else {
+            return Vec::new();
+        };
+        let fields = program.defs(0).filter_map(|(param, def)| {
+            let DefKind::Param { ty, default, .. } = &def.kind else {
+                return None;
+            };
+            Some(Field {
+                kind: SymbolKind::Parameter,
+                // Secrets usually come from elsewhere.
+                is_required: default.is_none()
+                    && !program.is_optional(ty)
+                    && !program.holds_secret(ty),
+                declared: Some(program.def_span(param)),
+                example: self.example(ty),
+                is_given: file.values.iter().any(|(name, _)| *name == def.name),
+                ..Field::built_in(program.def_name(param), program.show(ty))
+            })
+        });
+        fields.collect()
     }
 
     /// The allowed values at a place, if there are only a few.

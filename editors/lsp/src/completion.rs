@@ -5,6 +5,7 @@ mod keywords;
 
 use kit_compiler::{Completed, Field, SymbolKind};
 use kit_lang::Span;
+use kit_lang::ast::AstNode as _;
 use lsp_types::{
     CompletionItem, CompletionItemKind, CompletionParams, CompletionResponse, CompletionTextEdit,
     Documentation, InsertTextFormat, MarkupContent, MarkupKind, TextEdit,
@@ -59,10 +60,19 @@ pub(crate) fn complete(state: &mut State, params: CompletionParams) -> Reply<Com
         range,
         snippets: state.snippets,
         wants_type: context.is_type || context.wanted == Wanted::Type,
+        in_parameter_file: view.document.is_parameter_file() && !is_first_word(&view, start),
         items: Vec::new(),
     };
     list.fill(&context, here);
     Ok(Some(CompletionResponse::Array(list.items)))
+}
+
+/// Returns true for the first word of a file, unless its name says that it has parameters. That
+/// word may still become a declaration.
+fn is_first_word(view: &View, start: u32) -> bool {
+    let path = view.document.path.as_deref();
+    let mut values = view.file().values().map(|value| value.span(view.source()));
+    !path.is_some_and(kit_loader::is_named_as_parameters) && values.all(|span| span.start == start)
 }
 
 struct List<'a> {
@@ -70,6 +80,8 @@ struct List<'a> {
     range: lsp_types::Range,
     snippets: bool,
     wants_type: bool,
+    /// True if the document cannot have declarations.
+    in_parameter_file: bool,
     items: Vec<CompletionItem>,
 }
 
@@ -133,7 +145,9 @@ impl List<'_> {
                             || !name.kind.is_of_cluster())
                 });
                 self.names(values.collect(), Rank::Possible);
-                self.add("meta", CompletionItemKind::KEYWORD, Rank::Keyword);
+                if !self.view.document.is_parameter_file() {
+                    self.add("meta", CompletionItemKind::KEYWORD, Rank::Keyword);
+                }
                 self.keywords(context.wanted);
             }
             Wanted::Type => {
@@ -150,11 +164,20 @@ impl List<'_> {
                 self.names(types.collect(), Rank::Fitting);
                 self.keywords(context.wanted);
             }
-            Wanted::Declaration => self.keywords(context.wanted),
+            Wanted::Declaration => {
+                let parameters = index.parameters_for(source);
+                for parameter in parameters.iter().filter(|parameter| !parameter.is_given) {
+                    self.give(parameter);
+                }
+                self.keywords(context.wanted);
+            }
         }
     }
 
     fn keywords(&mut self, wanted: Wanted) {
+        if self.in_parameter_file && wanted == Wanted::Declaration {
+            return;
+        }
         for (word, snippet) in keywords::of(wanted) {
             let mut item = self.item(word, CompletionItemKind::KEYWORD, Rank::Keyword, None);
             if self.snippets && !snippet.is_empty() {

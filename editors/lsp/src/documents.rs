@@ -25,6 +25,12 @@ pub(crate) struct Document {
 }
 
 impl Document {
+    /// Returns true if it sets the parameters of a cluster file.
+    pub(crate) fn is_parameter_file(&self) -> bool {
+        let path = self.path.clone().unwrap_or_default();
+        kit_loader::is_parameter_file(&path, &self.parsed.file())
+    }
+
     pub(crate) fn new(
         url: Url,
         path: Option<PathBuf>,

@@ -87,6 +87,8 @@ impl Files for TrackedFiles<'_> {
     }
 
     fn names_in(&self, directory: &Path) -> Vec<String> {
+        // A new or deleted file changes the modification time of its directory.
+        self.note(directory);
         let mut names = Disk.names_in(directory);
         let open = self
             .open

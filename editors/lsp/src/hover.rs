@@ -60,7 +60,9 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
         && let Some(known) = known(view, name).filter(says_more)
     {
         let description = labels::known(&known, |span| place(view, span));
-        let by_default = named.kind == SymbolKind::Parameter && matches!(known, Known::Values(_));
+        let by_default = named.kind == SymbolKind::Parameter
+            && matches!(known, Known::Values(_))
+            && !view.document.is_parameter_file();
         parts.push(if by_default {
             description.replacen("**known**", "**known** by its default", 1)
         } else {

@@ -1,11 +1,13 @@
 //! Reads and checks a document like `kitc check`: a program with its modules, a test file with the
-//! tested file, or a parameter file.
+//! tested file, or a parameter file with its cluster file.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use kit_compiler::{Findings, IncrementalCheck, Index, Sources};
-use kit_lang::{Diagnostic, SourceId, Span};
-use kit_loader::{COPIES_NAME, Files as _, Joined, LOCK_NAME, Locked};
+use kit_lang::{Diagnostic, Label, Severity, SourceId, Span};
+use kit_loader::{COPIES_NAME, Files as _, Joined, LOCK_NAME, Loaded, Locked};
 
 use crate::documents::Document;
 use crate::files::TrackedFiles;
@@ -63,15 +65,8 @@ pub(crate) fn read(
     }
     let root = sources.add(name, &*document.text);
     sources.set_parsed(root, document.parsed.clone());
-    let file = document.parsed.file();
-    if file.values().next().is_some() && file.declarations().next().is_none() {
-        // A parameter file: its names and types can be checked only together with a program.
-        let diagnostics = document.parsed.diagnostics(root);
-        let omitted = document
-            .parsed
-            .error_count()
-            .saturating_sub(diagnostics.len());
-        return Read::without_names(root, diagnostics, omitted);
+    if document.is_parameter_file() {
+        return parameters(sources, document, root, tracked);
     }
     checked(sources, root, document.path.as_deref(), tracked, check)
 }
@@ -84,12 +79,7 @@ fn checked(
     tracked: &TrackedFiles,
     check: Option<&mut IncrementalCheck>,
 ) -> Read {
-    if let Some(directory) = path.and_then(Path::parent) {
-        tracked.note(&directory.join(LOCK_NAME));
-        tracked.note(&directory.join(COPIES_NAME));
-    }
-    let loaded =
-        kit_loader::load_with_locations(sources, root, path, tracked, &mut Locked::for_root(path));
+    let loaded = load_modules(sources, root, path, tracked);
     let mut found = loaded.found;
     let (checked, index) = match check {
         Some(check) => (check.check(sources, root), None),
@@ -108,6 +98,89 @@ fn checked(
         joined: None,
         files: loaded.files,
     }
+}
+
+fn load_modules(
+    sources: &mut Sources,
+    root: SourceId,
+    path: Option<&Path>,
+    tracked: &TrackedFiles,
+) -> Loaded {
+    if let Some(directory) = path.and_then(Path::parent) {
+        tracked.note(&directory.join(LOCK_NAME));
+        tracked.note(&directory.join(COPIES_NAME));
+    }
+    kit_loader::load_with_locations(sources, root, path, tracked, &mut Locked::for_root(path))
+}
+
+/// Checks the parameter file `file` together with its cluster file. Without one, checks its syntax.
+fn parameters(
+    sources: &mut Sources,
+    document: &Document,
+    file: SourceId,
+    tracked: &TrackedFiles,
+) -> Read {
+    let only_syntax = |warning: Option<Diagnostic>| {
+        let mut diagnostics = document.parsed.diagnostics(file);
+        let omitted = document
+            .parsed
+            .error_count()
+            .saturating_sub(diagnostics.len());
+        diagnostics.extend(warning);
+        Read::without_names(file, diagnostics, omitted)
+    };
+    let Some(path) = &document.path else {
+        return only_syntax(None);
+    };
+    let cluster = match kit_loader::cluster_file_of(path, tracked) {
+        Ok(cluster) => cluster,
+        Err(no_cluster) => return only_syntax(no_cluster.warning(file, &document.text)),
+    };
+    let bytes = tracked
+        .identity(&cluster)
+        .and_then(|cluster| tracked.read(&cluster));
+    let (text, _) = kit_lang::decode(&bytes.unwrap_or_default(), sources.next_id());
+    let root = sources.add(cluster.to_string_lossy(), text);
+    let loaded = load_modules(sources, root, Some(&cluster), tracked);
+    let mut own = kit_compiler::check(sources, root);
+    own.diagnostics.extend(loaded.found.diagnostics);
+    let is_shared = fs::metadata(path).is_ok_and(|about| about.permissions().mode() & 0o077 != 0);
+    let (mut found, index) = kit_compiler::analyse_parameter_file(sources, root, file, !is_shared);
+    if own.has_errors() {
+        found.diagnostics.retain(|one| one.span.source == file);
+        own.diagnostics
+            .retain(|one| one.severity == Severity::Error);
+        found.diagnostics.append(&mut own.diagnostics);
+    } else {
+        found
+            .diagnostics
+            .retain(|one| !own.diagnostics.contains(one));
+        for diagnostic in &mut found.diagnostics {
+            move_into(file, diagnostic);
+        }
+    }
+    Read {
+        root: file,
+        found,
+        index: Some(index),
+        joined: None,
+        files: loaded.files,
+    }
+}
+
+/// Moves a diagnostic to the parameter file that causes it, because other environments share the
+/// cluster file. A label keeps its former place.
+fn move_into(file: SourceId, diagnostic: &mut Diagnostic) {
+    if diagnostic.span.source == file {
+        return;
+    }
+    let mut labels = diagnostic.labels.iter().map(|label| label.span);
+    let value = labels.find(|span| span.source == file);
+    let place = value.unwrap_or(Span::from_bytes(file, 0..0));
+    let span = std::mem::replace(&mut diagnostic.span, place);
+    let message = "found here".to_owned();
+    diagnostic.labels.push(Label { span, message });
+    diagnostic.fix = None;
 }
 
 /// Checks a test file together with the file it tests.

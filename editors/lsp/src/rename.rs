@@ -1,7 +1,7 @@
 //! Rename, across all files.
 
+mod data_files;
 mod moves;
-mod parameter_files;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -59,15 +59,10 @@ pub(crate) fn rename(state: &mut State, params: RenameParams) -> Reply<Workspace
             .zip(view.use_at(offset))
             .and_then(|(index, name)| index.declared(&name.symbol));
         let old = declared.map_or("", |declared| view.program.text_at(declared));
-        let unchanged = if kind == SymbolKind::Parameter {
-            let files = parameter_files::rename(state, &place, old, &new);
-            for (url, edit) in files.edits {
-                changes.entry(url).or_default().push(edit);
-            }
-            files.unchanged
-        } else {
-            files_with_word(state, old)
-        };
+        let mut unchanged = files_with_word(state, old);
+        if kind == SymbolKind::Parameter {
+            unchanged.extend(data_files::with_key(state, &place, old));
+        }
         state.notices.extend(skipped_notice(old, unchanged));
     }
     for found in references_to(state, &view, &place) {
@@ -226,7 +221,7 @@ fn syntax_errors(
     })
 }
 
-/// Parameter files, which have no index, that contain a word.
+/// Parameter files without a cluster file, and so without an index, that contain a word.
 fn files_with_word(state: &mut State, name: &str) -> Vec<String> {
     let has_name = |program: &Rc<Program>| {
         let mut words = program
@@ -253,9 +248,7 @@ fn skipped_notice(old: &str, mut files: Vec<String>) -> Option<String> {
     };
     (!files.is_empty()).then(|| {
         let files = files.join(", ");
-        format!(
-            "`{old}` was not renamed in {files}{more}: these files may belong to another cluster"
-        )
+        format!("`{old}` was not renamed in {files}{more}: check these files yourself")
     })
 }
 

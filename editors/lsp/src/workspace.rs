@@ -112,7 +112,7 @@ fn references_in(program: &Program, place: &DeclarationSite) -> Vec<Reference> {
 pub(crate) fn programs(state: &mut State) -> Vec<Rc<Program>> {
     let urls = state.open.urls();
     let mut all: Vec<Rc<Program>> = urls.iter().filter_map(|url| state.program(url)).collect();
-    for path in files(state) {
+    for path in files_where(state, |name| name.ends_with(".kit")) {
         if state.open.by_path(&path).is_none() {
             all.extend(state.closed_program(&path));
         }
@@ -128,12 +128,12 @@ pub(crate) fn folder_paths(folders: &[WorkspaceFolder]) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Canonical paths of all `.kit` files in the workspace folders.
-fn files(state: &State) -> Vec<PathBuf> {
+/// Canonical paths of the files in the workspace folders whose name `keep` accepts.
+pub(crate) fn files_where(state: &State, keep: fn(&str) -> bool) -> Vec<PathBuf> {
     let mut all = Vec::new();
     for folder in &state.folders {
         if let Ok(folder) = fs::canonicalize(folder) {
-            collect_files(&folder, 0, &mut all);
+            collect_files(&folder, keep, 0, &mut all);
         }
     }
     all.sort();
@@ -141,7 +141,7 @@ fn files(state: &State) -> Vec<PathBuf> {
     all
 }
 
-fn collect_files(directory: &Path, depth: usize, all: &mut Vec<PathBuf>) {
+fn collect_files(directory: &Path, keep: fn(&str) -> bool, depth: usize, all: &mut Vec<PathBuf>) {
     let Ok(entries) = fs::read_dir(directory) else {
         return;
     };
@@ -159,8 +159,8 @@ fn collect_files(directory: &Path, depth: usize, all: &mut Vec<PathBuf>) {
             && !name.starts_with('.')
             && !SKIPPED_DIRECTORIES.contains(&name)
         {
-            collect_files(&entry.path(), depth + 1, all);
-        } else if kind.is_file() && name.ends_with(".kit") {
+            collect_files(&entry.path(), keep, depth + 1, all);
+        } else if kind.is_file() && keep(name) {
             all.push(entry.path());
         }
     }

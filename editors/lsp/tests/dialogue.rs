@@ -109,7 +109,8 @@ fn dialogue(case: &Path, asked: &mut std::collections::BTreeSet<String>) -> Vec<
     let directory = tempfile::tempdir().unwrap();
     let real = fs::canonicalize(directory.path()).unwrap();
     let work = real.join("work");
-    fs::create_dir(&work).unwrap();
+    // The search for the cluster file of a parameter file ends at a repository.
+    fs::create_dir_all(work.join(".git")).unwrap();
     let files: Vec<PathBuf> = if case.is_dir() {
         let mut files: Vec<PathBuf> = fs::read_dir(case)
             .unwrap()

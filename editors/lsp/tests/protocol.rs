@@ -488,7 +488,7 @@ fn rename_fails_on_syntax_errors_in_users() {
 }
 
 #[test]
-fn parameter_rename_edits_unambiguous_files_only() {
+fn parameter_rename_edits_the_files_of_its_cluster() {
     let (_kept, real) = directory();
     let main = real.join("main.kit");
     fs::write(
@@ -501,7 +501,11 @@ fn parameter_rename_edits_unambiguous_files_only() {
     fs::write(real.join("given.toml"), "size = 4\n").unwrap();
     fs::write(real.join("given.json"), "{\"name\": \"size\"}").unwrap();
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
-    client.open(&main, "param size: int = 3\nparam name: string = \"b\"\n");
+    let text = "param size: int = 3\nparam name: string = \"b\"\ncluster {}\n";
+    fs::create_dir_all(real.join("envs/dev")).unwrap();
+    fs::write(real.join("envs/dev/params.kit"), "size = 5\n").unwrap();
+    fs::write(real.join("envs/dev/params.toml"), "size = 5\n").unwrap();
+    client.open(&main, text);
     let changed = rename(&mut client, &main, 6, "count").unwrap();
     let changes = changed["changes"].as_object().unwrap();
     let edits = |name: &str| {
@@ -518,19 +522,15 @@ fn parameter_rename_edits_unambiguous_files_only() {
         ),
         (1, 2, 1, 0)
     );
+    assert_eq!(edits("envs/dev/params.kit"), 1);
     client.settle();
-    let stays = |files: &str| {
-        format!("`size` was not renamed in {files}: these files may belong to another cluster")
-    };
-    assert_eq!(client.shown, [stays("given.toml")]);
+    let stays =
+        |files: &str| format!("`size` was not renamed in {files}: check these files yourself");
+    assert_eq!(client.shown, [stays("envs/dev/params.toml, given.toml")]);
 
-    // A second cluster has the same parameters, so the parameter file is ambiguous.
+    // With a second cluster file, the parameter files belong to neither.
     client.shown.clear();
-    fs::write(
-        real.join("second.kit"),
-        "param size: int = 3\nparam name: string = \"b\"\n",
-    )
-    .unwrap();
+    fs::write(real.join("second.kit"), text).unwrap();
     let changed = rename(&mut client, &main, 6, "count").unwrap();
     assert_eq!(
         changed["changes"].as_object().unwrap().len(),
@@ -538,6 +538,6 @@ fn parameter_rename_edits_unambiguous_files_only() {
         "{changed}"
     );
     client.settle();
-    assert_eq!(client.shown, [stays("given.kit, given.toml")]);
+    assert_eq!(client.shown, [stays("given.kit, given.toml, params.kit")]);
     assert_eq!(client.end(), Ended::Properly);
 }

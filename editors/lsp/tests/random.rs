@@ -177,7 +177,9 @@ fn fresh(path: &Path, text: &str) -> Vec<(String, String, u32)> {
     let root = sources.add(path.to_string_lossy(), text);
     let file = sources.parse(root).file();
     if file.values().next().is_some() && file.declarations().next().is_none() {
-        let found = sources.parse(root).diagnostics(root);
+        let mut found = sources.parse(root).diagnostics(root);
+        let candidates = Vec::new();
+        found.extend(kit_loader::NoClusterFile { candidates }.warning(root, text));
         return said(found, root);
     }
     let loaded = kit_loader::load(
@@ -235,7 +237,7 @@ proptest! {
         let real = fs::canonicalize(directory.path()).unwrap();
         let work = real.join("work");
         let (path, begin) = if of_tests { (work.join("one.test.kit"), TESTS) } else { (work.join("one.kit"), BEGIN) };
-        fs::create_dir(&work).unwrap();
+        fs::create_dir_all(work.join(".git")).unwrap();
         if of_tests {
             fs::write(work.join("one.kit"), TESTED).unwrap();
         }

@@ -6,7 +6,7 @@ use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use crate::input::find_files::below;
+use crate::input::find_files::{below, is_kit};
 use crate::{Failure, files};
 
 /// A file and its tests.
@@ -25,7 +25,7 @@ pub(crate) fn units(paths: &[PathBuf]) -> Result<Vec<Unit>, Failure> {
     let mut units: Vec<Unit> = Vec::new();
     for path in paths {
         let found = if !files::is_stdio(path) && path.is_dir() {
-            below(path)?
+            below(path, is_kit)?
                 .iter()
                 .filter_map(|path| with_tests(path))
                 .collect()

@@ -16,7 +16,8 @@ pub(super) fn constant(view: &View, start: u32, end: u32) -> Option<CodeAction> 
     let lead = to_u32(selected.len() - selected.trim_start().len());
     let (start, end) = (start + lead, start + to_u32(selected.trim_end().len()));
     // Test files cannot declare constants.
-    if start >= end || view.document.parsed.has_errors() || view.program.joined.is_some() {
+    let has_no_constants = view.program.joined.is_some() || view.document.is_parameter_file();
+    if start >= end || view.document.parsed.has_errors() || has_no_constants {
         return None;
     }
     let place = TextRange::new(start.into(), end.into());
