@@ -2,6 +2,7 @@
 
 pub(crate) mod committed;
 pub(crate) mod compile;
+pub(crate) mod expect;
 pub(crate) mod hosts;
 pub(crate) mod notices;
 pub(crate) mod remote;

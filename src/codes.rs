@@ -57,6 +57,7 @@ codes! {
 
     CANNOT_LISTEN = "KIT8060", "cannot listen on the address";
     REMOTE_ADDRESS = "KIT8061", "other machines can reach the address";
+    NOT_REVIEWED = "KIT8065", "not the reviewed plan";
 }
 
 /// Returns all codes, in order.

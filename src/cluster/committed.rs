@@ -74,6 +74,8 @@ pub(crate) struct CompiledForCluster {
     kept_from: Option<RevisionId>,
     /// True if that revision records its given parameters.
     records: bool,
+    /// True if that revision has secrets.
+    has_secrets: bool,
 }
 
 /// A parameter's value and where it comes from.
@@ -133,7 +135,19 @@ impl CompiledForCluster {
             parameters,
             kept_from: committed.map(|committed| committed.revision.clone()),
             records: committed.is_none_or(|committed| committed.graph.parameters().is_some()),
+            has_secrets: committed
+                .is_some_and(|committed| !committed.graph.fingerprints.is_empty()),
         }
+    }
+
+    /// Returns the revision that was committed when the command began, if it is known.
+    pub(crate) fn committed_revision(&self) -> Option<&RevisionId> {
+        self.kept_from.as_ref()
+    }
+
+    /// Returns true if the committed revision has secrets, and so the cluster has a key.
+    pub(crate) fn has_committed_secrets(&self) -> bool {
+        self.has_secrets
     }
 
     /// Returns true if this is the committed revision.

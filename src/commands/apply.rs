@@ -25,6 +25,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
+use crate::cluster::expect::PlanId;
 use crate::cluster::{ClusterArgs, notices, remote};
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, duration};
@@ -54,6 +55,7 @@ const TIMEOUT: Duration = Duration::from_mins(30);
 #[command(after_help = "Examples:
   kitc apply cluster.kit                            show the plan, prompt, then apply it
   kitc apply cluster.kit --yes                      apply without a prompt
+  kitc apply cluster.kit --expect PLAN --yes        apply only the plan that was reviewed
   kitc apply cluster.kit --watch                    also run the controllers in this terminal
   kitc apply cluster.kit --watch --as managers.m1   run only the controller of managers.m1
   kitc apply --watch                                on a manager: run its own controller
@@ -79,6 +81,10 @@ pub(crate) struct Apply {
 
     #[command(flatten)]
     keep: RefreshArgs,
+
+    /// Refuse any other plan than this one; `kitc plan` prints the value
+    #[arg(long, value_name = "PLAN", requires = "file", conflicts_with_all = ["controller", "evict"])]
+    expect: Option<PlanId>,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -502,7 +508,7 @@ impl Apply {
         {
             // Managers without a permission may be unable to restore their quorum, and then none of
             // them answers.
-            if self.yes {
+            if self.yes && self.expect.is_none() {
                 update_iam_policy(
                     &operator,
                     revision,
@@ -523,6 +529,9 @@ impl Apply {
         }
         compiled.warn(console);
         self.show_hooks(&revision.spec, console)?;
+        if let Some(expected) = &self.expect {
+            expected.check(compiled, &planned)?;
+        }
         plan::check_allowed(&planned, self.allow_outage)?;
         let has_changes =
             !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
@@ -546,6 +555,7 @@ impl Apply {
         Ok(ConfirmedChange {
             revision,
             planned,
+            last_known: compiled.committed_revision().cloned(),
             has_changes,
             evicted,
         })
@@ -611,6 +621,11 @@ impl Apply {
         // committed since.
         let base = match &planned.base {
             Some(base) => base.clone(),
+            // Another operator may have restarted and changed the cluster.
+            None if planned.restarts && self.expect.is_some() => {
+                let last_known = change.last_known.as_ref();
+                last_known.unwrap_or(&revision.spec.revision).clone()
+            }
             None if planned.restarts || operator.has_sent_first(current) => current.clone(),
             None => revision.spec.revision.clone(),
         };
@@ -625,7 +640,9 @@ impl Apply {
                 progress.step(&format!("committed revision {new} (was {base})"));
             }
             // Another revision was committed first: a watch follows that one.
-            Err(error) if self.watch && error.code == codes::BASE_MOVED => {
+            Err(error)
+                if self.watch && self.expect.is_none() && error.code == codes::BASE_MOVED =>
+            {
                 progress.step(&error.in_one_line());
             }
             Err(error) => return Err(error),
@@ -942,6 +959,8 @@ async fn replaced() {
 struct ConfirmedChange<'a> {
     revision: &'a Revision,
     planned: DryRun,
+    /// The last revision that this command knew, also of a destroyed cluster.
+    last_known: Option<RevisionId>,
     /// False if the cluster is already up to date with `revision`.
     has_changes: bool,
     evicted: Option<Address>,

@@ -8,6 +8,7 @@ use kit_provider::Revision;
 
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::RefreshArgs;
+use crate::cluster::expect::PlanId;
 use crate::cluster::notices::{update_permissions, warn_if_on_hold};
 use crate::input::Input;
 use crate::output::progress::ProgressLine;
@@ -18,7 +19,7 @@ use crate::{Console, Exit, Failure};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc commit cluster.kit --set size=7
-  kitc commit cluster.kit --base 3f9a01 --yes      fail if the committed revision changed
+  kitc commit cluster.kit --expect PLAN --yes      commit only the plan that was reviewed
 
 `kitc commit FILE` changes a running cluster without waiting; use it in pipelines.
 `kitc apply FILE` creates or changes a cluster and waits until it is up to date.")]
@@ -32,8 +33,12 @@ pub(crate) struct Commit {
     #[command(flatten)]
     pub(crate) keep: RefreshArgs,
 
+    /// Refuse any other plan than this one; `kitc plan` prints the value
+    #[arg(long, value_name = "PLAN")]
+    pub(crate) expect: Option<PlanId>,
+
     /// Fail unless this revision is committed now; the first digits of its hash are enough
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", hide = true)]
     pub(crate) base: Option<String>,
 
     /// Allow drains that may end a service permanently, such as one with a restart limit
@@ -62,6 +67,9 @@ impl Commit {
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
         if let Some(wanted) = &self.base {
             check_base(wanted, &base)?;
+        }
+        if let Some(expected) = &self.expect {
+            expected.check(&compiled, &planned)?;
         }
         plan::check_allowed(&planned, self.allow_outage)?;
         if base == revision.spec.revision {

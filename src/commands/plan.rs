@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::{ParameterSource, RefreshArgs};
 use crate::cluster::compile::NewAnswer;
+use crate::cluster::expect::PlanId;
 use crate::input::Input;
 use crate::output::formats::{Format, write_json};
 use crate::output::plan::{json, write, write_list};
@@ -21,7 +22,9 @@ use crate::{Console, Exit, Failure};
 #[command(after_help = "Examples:
   kitc plan cluster.kit
   kitc plan cluster.kit --set size=7 --exit-code    exits with 3 if there are changes
-  kitc plan cluster.kit --format json | jq .quorum")]
+  kitc plan cluster.kit --format json | jq .quorum
+  kitc plan cluster.kit --format json | jq -r .expect
+                                                    the value for `kitc apply --expect`")]
 pub(crate) struct Plan {
     #[command(flatten)]
     input: Input,
@@ -68,6 +71,7 @@ impl Plan {
             }
             None => Vec::new(),
         };
+        let id = PlanId::new(&compiled, &plan);
         match self.format {
             Format::Human => {
                 write(&plan, &compiled.parameters, console)?;
@@ -78,6 +82,7 @@ impl Plan {
                     plan: &plan,
                     parameters: &compiled.parameters,
                     new_answers: &new_answers,
+                    expect: plan.refused.is_none().then(|| id.to_string()),
                 };
                 write_json(console.out(), &document)?;
             }
@@ -89,6 +94,10 @@ impl Plan {
                 console.out(),
                 "To make these changes, run `kitc apply` with the same options."
             )?;
+        }
+        // Also without changes: a pipeline always passes the value on.
+        if plan.refused.is_none() && self.format == Format::Human {
+            writeln!(console.out(), "To apply only this plan, use --expect {id}")?;
         }
         compiled.warn(console);
         Ok(match (&plan.refused, plan.is_empty()) {
@@ -127,4 +136,6 @@ struct JsonPlan<'p> {
     parameters: &'p [ParameterSource],
     /// Data sources whose answer changed since the commit.
     new_answers: &'p [NewAnswer],
+    /// The value of `--expect` for this plan. None if it is refused.
+    expect: Option<String>,
 }

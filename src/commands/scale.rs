@@ -126,6 +126,7 @@ impl Scale {
             input,
             cluster_args,
             keep: RefreshArgs::default(),
+            expect: None,
             base: Some(now.graph.hash),
             allow_outage,
             yes,

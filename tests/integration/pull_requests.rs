@@ -170,3 +170,88 @@ fn check_ignores_variables_for_other_files() {
     }
     assert_outcome(check("check .", "KIT_PARAM_SIZE", b"two"), 1, &["KIT4002"]);
 }
+
+/// File and options of the environment `dev`.
+const DEV: &str = "cluster.kit --params envs/dev.kit --secret token=@token";
+
+impl Repository {
+    /// Returns the value of `--expect` for a plan of `dev`.
+    fn plan(&self, options: &str) -> String {
+        let (_, text) = self.kitc(&format!("plan {DEV} {options} --format json"));
+        let plan: serde_json::Value = serde_json::from_str(&text).expect(&text);
+        plan["expect"].as_str().expect("a value").to_owned()
+    }
+
+    /// Runs `apply` or `commit` for `dev`, pinned to a plan.
+    fn pinned(&self, command: &str, options: &str, plan: &str) -> Outcome {
+        self.kitc(&format!("{command} {DEV} {options} --expect {plan} --yes"))
+    }
+
+    /// Creates `dev` by a pinned plan.
+    fn with_cluster() -> Self {
+        let repository = Self::new();
+        repository.write("token", "one");
+        let plan = repository.plan("--set size=1");
+        assert!(plan.starts_with("new.."), "{plan}");
+        let other = repository.pinned("apply", "--set size=2", &plan);
+        assert_outcome(other, 1, &["KIT8065"]);
+        assert!(!repository.path().join(".kit").exists());
+        // The second command repeats an interrupted one.
+        for _ in 0..2 {
+            let created = repository.pinned("apply --pace 20", "--set size=1", &plan);
+            assert_outcome(created, 0, &["is up to date"]);
+        }
+        repository
+    }
+}
+
+#[test]
+fn expect_refuses_another_target_or_start() {
+    let repository = Repository::with_cluster();
+    let reviewed = repository.plan("--set size=3");
+    let history = repository.kitc("history");
+    for command in ["apply", "commit"] {
+        let other_size = repository.pinned(command, "--set size=5", &reviewed);
+        assert_outcome(other_size, 1, &["KIT8065"]);
+        repository.write("token", "two");
+        let other_secret = repository.pinned(command, "--set size=3", &reviewed);
+        assert_outcome(other_secret, 1, &["KIT8065"]);
+        repository.write("token", "one");
+    }
+    assert_eq!(repository.kitc("history"), history);
+
+    let colleague = repository.plan("--set size=2");
+    let committed = repository.pinned("commit", "--set size=2", &colleague);
+    assert_outcome(committed, 0, &["committed revision"]);
+    for command in ["apply", "commit"] {
+        let outdated = repository.pinned(command, "--set size=3", &reviewed);
+        assert_outcome(outdated, 1, &["KIT8006"]);
+    }
+}
+
+#[test]
+fn only_one_of_several_pinned_commits_wins_a_race() {
+    let repository = &Repository::with_cluster();
+    let options = ["--set size=2", "--set size=3", "--set size=4"];
+    let plans = options.map(|options| (options, repository.plan(options)));
+    let outcomes = std::thread::scope(|scope| {
+        let threads = plans.map(|(options, plan)| {
+            scope.spawn(move || repository.pinned("commit", options, &plan))
+        });
+        threads.map(|thread| thread.join().expect("it ends"))
+    });
+    let (winners, losers): (Vec<_>, Vec<_>) =
+        outcomes.into_iter().partition(|(code, _)| *code == 0);
+    assert_eq!(winners.len(), 1, "{winners:?} {losers:?}");
+    for loser in losers {
+        assert_outcome(loser, 1, &["KIT8006"]);
+    }
+}
+
+#[test]
+fn empty_secret_is_an_error() {
+    let repository = Repository::new();
+    repository.write("token", "\n");
+    let plan = repository.kitc(&format!("plan {DEV}"));
+    assert_outcome(plan, 1, &["the secret `token` is empty"]);
+}

@@ -65,6 +65,7 @@ pub(super) async fn restore(
             input,
             cluster_args: cluster.cluster_args.reopened(),
             keep: RefreshArgs::default(),
+            expect: None,
             base: None,
             allow_outage: false,
             yes,
