@@ -1,11 +1,17 @@
 name: kitc check
-description: Checks files of Kit, and shows what is wrong with them at their lines.
+description: Checks files of Kit, shows their errors at their lines, and posts what a pull request changes in the clusters.
 inputs:
   files:
     description: The files to check, or directories with them, separated by spaces; patterns of the shell may be used.
     default: "*.kit"
   deny:
     description: Warnings that are errors, separated by spaces; `warnings` for all of them, or codes such as KIT6001.
+    default: ""
+  diff:
+    description: Arguments of `kitc diff`, such as `origin/main .`. The result goes into the summary of the job.
+    default: ""
+  token:
+    description: A token that may write to pull requests. With it, the result of `diff` is also a comment, which later runs update.
     default: ""
   kitc:
     description: The kitc to run. Without one it is built from this repository, with the Rust that the machine has.
@@ -18,6 +24,9 @@ runs:
       env:
         FILES: ${{ inputs.files }}
         DENY: ${{ inputs.deny }}
+        DIFF: ${{ inputs.diff }}
+        TOKEN: ${{ inputs.token }}
+        PULL_REQUEST: ${{ github.event.pull_request.number }}
         KITC: ${{ inputs.kitc }}
         SOURCE: ${{ github.action_path }}
       run: |
@@ -29,3 +38,23 @@ runs:
           KITC="$RUNNER_TEMP/kitc/bin/kitc"
         fi
         "$KITC" check --format github "${deny[@]}" -- $FILES
+        [ -n "$DIFF" ] || exit 0
+        # A refused change fails the job, but only after it is posted.
+        result=0
+        report=$("$KITC" diff --format markdown $DIFF) || result=$?
+        [ -n "$report" ] || exit "$result"
+        printf '%s\n' "$report" >>"$GITHUB_STEP_SUMMARY"
+        if [ -n "$TOKEN" ] && [ -n "$PULL_REQUEST" ]; then
+          export GH_TOKEN=$TOKEN MARKER="<!-- kitc diff: $GITHUB_JOB -->"
+          issues="repos/$GITHUB_REPOSITORY/issues"
+          post() {
+            earlier=$(gh api --paginate "$issues/$PULL_REQUEST/comments" \
+              --jq '.[] | select(.user.type == "Bot" and (.body | startswith(env.MARKER))) | .id') || return
+            request=(--method POST "$issues/$PULL_REQUEST/comments")
+            [ -z "$earlier" ] || request=(--method PATCH "$issues/comments/${earlier##*$'\n'}")
+            printf '%s\n%s\n' "$MARKER" "$report" | gh api --silent "${request[@]}" --field body=@-
+          }
+          # The token of a pull request from a fork cannot write.
+          post || echo "::warning::cannot post the comment; the summary of this job has the changes"
+        fi
+        exit "$result"

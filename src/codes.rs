@@ -54,6 +54,7 @@ codes! {
     NO_SHELL = "KIT0041", "shell not available";
 
     EDITOR_GONE = "KIT0050", "connection to the editor was lost";
+    NO_GIT_REVISION = "KIT0054", "Git revision cannot be read";
 
     CANNOT_LISTEN = "KIT8060", "cannot listen on the address";
     REMOTE_ADDRESS = "KIT8061", "other machines can reach the address";

@@ -54,6 +54,9 @@ pub(crate) enum Command {
     /// Run the tests in files
     Test(Deferred<commands::test::Test>),
 
+    /// Show the changes between two versions of the files, without a cluster
+    Diff(Deferred<commands::diff::Diff>),
+
     /// Fetch and pin the remote modules that a file uses
     #[command(hide = true)]
     Lock(Deferred<commands::lock::Lock>),
@@ -141,6 +144,7 @@ pub(crate) enum Command {
     Destroy(Deferred<commands::destroy::Destroy>),
 
     /// Remove Kit from the hosts of a cluster; the Swarm keeps running
+    #[command(hide = true)]
     Release(Deferred<commands::release::Release>),
 
     /// Install this version of kitc on all managers, one at a time
@@ -187,14 +191,14 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Files",
         &[
-            "init", "check", "fmt", "test", "import", "compile", "metadata", "explain",
+            "init", "check", "fmt", "test", "diff", "import", "compile", "metadata", "explain",
         ],
     ),
     (
         "Clusters",
         &[
             "plan", "apply", "commit", "scale", "rollback", "pause", "resume", "backup", "recover",
-            "upgrade", "destroy", "release",
+            "upgrade", "destroy",
         ],
     ),
     (
@@ -224,9 +228,10 @@ Examples:
 Other programs run `kitc lsp` (editors), `kitc inventory` (Ansible) and `kitc completions` (shells).
 `kitc lock FILE` fetches and pins the remote modules that a file uses.
 `kitc doc FILE` writes an HTML reference from the `##` comments.
+`kitc release` removes Kit from the hosts of a cluster; the Swarm keeps running.
 
 Exit codes: 0 success, 1 a problem in the input or the cluster, 2 wrong usage,
-3 changes pending (plan --exit-code), 70 a bug in kitc.
+3 changes pending (--exit-code of plan and diff), 70 a bug in kitc.
 `kitc COMMAND --help` describes a command.";
 
 /// Returns the definition of the command line. Help and shell completions use it too.

@@ -9,6 +9,7 @@ pub(crate) mod commit;
 pub(crate) mod compile;
 pub(crate) mod completions;
 pub(crate) mod destroy;
+pub(crate) mod diff;
 pub(crate) mod doc;
 pub(crate) mod drain;
 pub(crate) mod events;
@@ -59,6 +60,7 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Fmt(command) => return command.0.run(console),
         Command::Lock(command) => return command.0.run(console),
         Command::Compile(command) => return command.0.run(console),
+        Command::Diff(command) => return command.0.run(console),
         Command::Doc(command) => return command.0.run(console),
         Command::Export(command) => return command.0.run(console),
         Command::Graph(command) => return command.0.run(console),

@@ -11,7 +11,7 @@ pub(crate) enum Exit {
     Problem = 1,
     /// Invalid command line.
     WrongUsage = 2,
-    /// `plan --exit-code`: there are changes.
+    /// `--exit-code` of `plan` and `diff`: there are changes.
     Changes = 3,
     /// Bug in kitc (`EX_SOFTWARE` of sysexits.h).
     Bug = 70,

@@ -2,6 +2,7 @@
 
 pub(crate) mod confirm;
 pub(crate) mod console;
+pub(crate) mod diff;
 pub(crate) mod event_text;
 pub(crate) mod findings;
 pub(crate) mod formats;

@@ -77,6 +77,8 @@ pub struct ParameterValue {
     pub value: kit_graph::Value,
     /// Source of the value: a flag, a file or a variable. None for a default.
     pub source: Option<InputSource>,
+    /// True if its type is a secret, or contains one.
+    pub is_secret: bool,
 }
 
 /// The result of [`compile`].
@@ -221,8 +223,9 @@ pub(crate) fn evaluate_and_lower(
         return failed(program, report);
     }
     let mut needed = needed(&evaluator, &expanded);
-    // Snapshots and tests have no secrets, and no other value depends on a secret.
-    needed.retain(|lookup| !lookup.secret || (!inputs.has_snapshot && test.is_none()));
+    // Snapshots, previews and tests have no secrets, and no other value depends on a secret.
+    let has_secrets = !inputs.has_snapshot && !inputs.is_preview && test.is_none();
+    needed.retain(|lookup| !lookup.secret || has_secrets);
     if needed.is_empty() {
         return lower(evaluator, &expanded, sources, inputs);
     }
@@ -277,6 +280,7 @@ fn parameters(evaluator: &mut Evaluator<'_>, inputs: &Inputs) -> Vec<ParameterVa
             name: name.to_owned(),
             value: evaluator.to_graph(&value),
             source: inputs.params.get(name).map(|input| input.by),
+            is_secret: program.may_be_secret(name),
         }
     };
     program.params(0).map(value_of).collect()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kit_lang::{Diagnostic, Span};
 
 use crate::eval::{InputValue, ParamBinding};
-use crate::hir::{Program, Ty};
+use crate::hir::{DefKind, Program, Ty};
 use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
 use crate::report::Report;
 use crate::sources::Sources;
@@ -90,7 +90,53 @@ pub(crate) fn input_params(
             },
         );
     }
+    if inputs.is_preview {
+        add_secret_placeholders(program, &mut parameters);
+    }
     parameters
+}
+
+/// Gives each required parameter with a secret a value that has only the name of the secret.
+fn add_secret_placeholders(program: &Program, parameters: &mut BTreeMap<u32, ParamBinding>) {
+    for (param, def) in program.params(0) {
+        let DefKind::Param {
+            ty, default: None, ..
+        } = &def.kind
+        else {
+            continue;
+        };
+        if program.is_optional(ty) {
+            continue;
+        }
+        let Some(names) = secret_names(program, ty, program.def_name(param)) else {
+            continue;
+        };
+        let names = ParamValue::Data(names);
+        if let Ok(value) = convert::from_input(program, &names, ty, Origin::param(param), true) {
+            parameters.entry(param.index).or_insert(ParamBinding {
+                value: InputValue::Known(value),
+                span: program.def_span(param),
+                parts: None,
+            });
+        }
+    }
+}
+
+/// Returns the value of a secret, or of a record of secrets, as a revision stores it. None for a
+/// type with other parts, such as the keys of a map: the graph may depend on them.
+fn secret_names(program: &Program, ty: &Ty, name: &str) -> Option<kit_graph::Value> {
+    match program.strip(ty) {
+        Ty::Secret(_) => Some(kit_graph::Value::Secret(name.to_owned())),
+        Ty::Record(record) if program.holds_secret(ty) => {
+            let fields = record.fields.iter().map(|field| {
+                let key = program.names.text(field.name);
+                let value = secret_names(program, &field.ty, &format!("{name}.{key}"))?;
+                Some((key.to_owned(), value))
+            });
+            Some(kit_graph::Value::Map(fields.collect::<Option<_>>()?))
+        }
+        _ => None,
+    }
 }
 
 /// Reports a value for an unknown parameter. An environment variable may be for another file, so

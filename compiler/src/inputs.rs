@@ -110,6 +110,8 @@ pub struct Inputs {
     /// With a snapshot, no data source is queried.
     pub(crate) has_snapshot: bool,
     pub(crate) snapshot_time: Option<String>,
+    /// True if the graph is only compared, and so needs no secrets.
+    pub(crate) is_preview: bool,
 }
 
 impl Inputs {
@@ -117,6 +119,13 @@ impl Inputs {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Compiles a graph that is only compared with another one. Secrets need no values, and a
+    /// snapshot that was added need not be complete.
+    pub fn for_preview(&mut self) {
+        self.is_preview = true;
+        self.has_snapshot = false;
     }
 
     /// Adds a parameter.

@@ -68,7 +68,24 @@ pub(crate) fn assignment(text: &str) -> Result<String, Expected> {
     }
 }
 
+/// Function that reads a file into the sources, such as [`load`].
+type Load<'l> = dyn Fn(&Path, &mut Sources) -> (SourceId, Option<Diagnostic>) + 'l;
+
 impl InputArgs {
+    /// Returns the inputs of a command that has no `--secret`.
+    pub(crate) fn without_secrets(
+        set: Vec<String>,
+        params: Vec<PathBuf>,
+        metadata: Option<PathBuf>,
+    ) -> Self {
+        Self {
+            set,
+            params,
+            metadata,
+            ..Self::default()
+        }
+    }
+
     /// Returns true if neither an option nor an environment variable gives an input.
     pub(crate) fn is_empty(&self) -> bool {
         self.set.is_empty()
@@ -154,6 +171,15 @@ impl InputArgs {
     /// Reads all inputs, and returns them with their errors. Options override environment
     /// variables, which override files.
     pub(crate) fn read(&self, sources: &mut Sources) -> (Inputs, Vec<Diagnostic>) {
+        self.read_with(sources, &load)
+    }
+
+    /// Like [`Self::read`], with another function that reads the parameter files.
+    pub(crate) fn read_with(
+        &self,
+        sources: &mut Sources,
+        load: &Load<'_>,
+    ) -> (Inputs, Vec<Diagnostic>) {
         let mut inputs = Inputs::new();
         let mut found = Vec::new();
         for path in &self.params {

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use kit_compiler::Sources;
 use kit_lang::{Diagnostic, MAX_SOURCE_BYTES, SourceId, Span};
-use kit_loader::Joined;
+use kit_loader::{Files, Joined};
 
 use crate::codes;
 use crate::failure::CodedFailure;
@@ -22,9 +22,31 @@ pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diag
     } else {
         display_path(path)
     };
+    add(name, read(path), sources)
+}
+
+/// Like [`load`], for a regular file in `files`.
+pub(crate) fn load_from(
+    files: &dyn Files,
+    path: &Path,
+    sources: &mut Sources,
+) -> (SourceId, Option<Diagnostic>) {
+    let content = files.identity(path).and_then(|file| files.read(&file));
+    add(
+        display_path(path),
+        content.map_err(|error| unreadable(path, &error)),
+        sources,
+    )
+}
+
+fn add(
+    name: String,
+    content: Result<Vec<u8>, CodedFailure>,
+    sources: &mut Sources,
+) -> (SourceId, Option<Diagnostic>) {
     // ID of the source that is added below.
     let next = sources.next_id();
-    let (text, found) = match read(path) {
+    let (text, found) = match content {
         Ok(bytes) => kit_lang::decode(&bytes, next),
         Err(unreadable) => {
             let span = Span::from_bytes(next, 0..0);
@@ -178,7 +200,7 @@ fn nearest(path: &Path) -> Option<PathBuf> {
     let limit = (wanted.chars().count() / 3).max(1);
     let best = names
         .map(|name| (strsim::damerau_levenshtein(wanted, &name), name))
-        .filter(|(distance, _)| *distance <= limit)
+        .filter(|(distance, _)| (1..=limit).contains(distance))
         .min()?;
     Some(path.with_file_name(best.1))
 }

@@ -135,19 +135,22 @@ fn write_changes(
     color: bool,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    writeln!(out, "Plan: {}", counts(changes))?;
-    write_list(out, changes, |change| {
-        let (sign, _, paint) = sign_of(change.change);
-        let (paint, plain) = if color { (paint, "\x1b[0m") } else { ("", "") };
-        let already = if change.under_way {
-            " (in progress)"
-        } else {
-            ""
-        };
-        let address = printable_line(change.address.as_str());
-        let why = printable_line(&change.why);
-        format!("{paint}{sign:>3} {address:<16}{plain} {why}{already}")
-    })
+    writeln!(out, "Plan: {}", counts(changes.iter()))?;
+    write_list(out, changes, |change| change_line(change, color))
+}
+
+/// A change with its sign, on one line.
+pub(crate) fn change_line(change: &PlannedChange, color: bool) -> String {
+    let (sign, _, paint) = sign_of(change.change);
+    let (paint, plain) = if color { (paint, "\x1b[0m") } else { ("", "") };
+    let already = if change.under_way {
+        " (in progress)"
+    } else {
+        ""
+    };
+    let address = printable_line(change.address.as_str());
+    let why = printable_line(&change.why);
+    format!("{paint}{sign:>3} {address:<16}{plain} {why}{already}")
 }
 
 /// Prints what blocks the plan, and its effects on the quorum and on services.
@@ -190,7 +193,7 @@ const fn sign_of(change: ChangeKind) -> (&'static str, &'static str, &'static st
 }
 
 /// `1 to create, 9 to replace`.
-fn counts(changes: &[PlannedChange]) -> String {
+pub(crate) fn counts<'c>(changes: impl Iterator<Item = &'c PlannedChange> + Clone) -> String {
     let kinds = [
         ChangeKind::Create,
         ChangeKind::Adopt,
@@ -199,7 +202,7 @@ fn counts(changes: &[PlannedChange]) -> String {
         ChangeKind::Delete,
     ];
     let text = |kind: ChangeKind| {
-        let count = changes.iter().filter(|it| it.change == kind).count();
+        let count = changes.clone().filter(|it| it.change == kind).count();
         (count > 0).then(|| format!("{count} to {}", sign_of(kind).1))
     };
     let texts: Vec<String> = kinds.into_iter().filter_map(text).collect();

@@ -1823,6 +1823,7 @@ fn every_command_with_json_output_prints_only_json() {
         &["boot", "missing.json"],
         &["check", "wrong.kit", "--fix"],
         &["compile", FILE, "-o", "graph.json"],
+        &["diff", FILE, "tested.kit"],
         &["events"],
         &["history"],
         &["metadata", "cat", "sim.region"],

@@ -40,6 +40,11 @@ fn parameters_and_secrets() {
 }
 
 #[test]
+fn pull_requests() {
+    run("docs/pull-requests.md", "sim", &[]);
+}
+
+#[test]
 fn stateful_services() {
     run("docs/stateful.md", "sim", &[]);
 }

@@ -255,3 +255,249 @@ fn empty_secret_is_an_error() {
     let plan = repository.kitc(&format!("plan {DEV}"));
     assert_outcome(plan, 1, &["the secret `token` is empty"]);
 }
+
+impl Repository {
+    /// Returns the only cluster of a diff as JSON.
+    fn diff(&self, arguments: &str) -> serde_json::Value {
+        let (_, text) = self.kitc(&format!("diff {arguments} --format json"));
+        let mut report: serde_json::Value = serde_json::from_str(&text).expect(&text);
+        assert_eq!(
+            report["clusters"].as_array().map(Vec::len),
+            Some(1),
+            "{text}"
+        );
+        report["clusters"][0].take()
+    }
+}
+
+/// Returns `ADDRESS KIND` for each change of a plan or a diff.
+fn changes(plan: &serde_json::Value) -> Vec<String> {
+    let changes = plan["changes"].as_array().expect("a list");
+    let line =
+        |it: &serde_json::Value| format!("{} {}", it["address"], it["change"]).replace('"', "");
+    changes.iter().map(line).collect()
+}
+
+#[test]
+fn diff_agrees_with_the_plan_of_a_running_cluster() {
+    let repository = Repository::with_cluster();
+    repository.write("envs/dev.kit", "name = \"dev\"\nsize = 1\n");
+    repository.commit();
+    for (file, old, new) in [
+        ("lib/base.kit", "debian-13", "debian-14"),
+        ("envs/dev.kit", "size = 1", "size = 3"),
+        ("cluster.kit", "\"web\"", "\"api\""),
+        ("cluster.kit", "group workers", "group web"),
+        (
+            "cluster.kit",
+            "group workers",
+            "moved workers -> web\ngroup web",
+        ),
+        ("cluster.kit", "/root/token", "/root/key"),
+        ("cluster.kit", "10 + n", "20 + n"),
+        ("cluster.kit", "10.0.0.0/16", "10.0.0.0/17"),
+    ] {
+        repository.edit(file, old, new);
+        let (_, plan) = repository.kitc(&format!("plan {DEV} --format json"));
+        let plan: serde_json::Value = serde_json::from_str(&plan).expect(&plan);
+        let diff = repository.diff("main envs/dev.kit");
+        assert_eq!(diff["values"], plan["values"], "{new}");
+        assert_eq!(diff["refused"]["why"], plan["refused"]["why"], "{new}");
+        for field in ["moves", "missing_moves"] {
+            let moves = plan[field].as_array().cloned().unwrap_or_default();
+            assert_eq!(diff[field].as_array(), Some(&moves), "{new}");
+        }
+        if plan["refused"].is_null() {
+            assert_eq!(changes(&plan).is_empty(), new.starts_with("moved"), "{new}");
+            assert_eq!(changes(&diff), changes(&plan), "{new}");
+        }
+        repository.edit(file, new, old);
+    }
+}
+
+#[test]
+fn diff_compares_each_environment() {
+    let repository = Repository::new();
+    repository.edit("cluster.kit", "use std/sim", "# A comment.\nuse std/sim");
+    let unchanged = [
+        "dev: no changes",
+        "prod: no changes",
+        "secret token keeps its value",
+    ];
+    assert_outcome(repository.kitc("diff main . --exit-code"), 0, &unchanged);
+
+    repository.git(&["switch", "--create", "change"]);
+    repository.git(&["mv", "envs/prod.params.toml", "envs/live.params.toml"]);
+    repository.edit("envs/live.params.toml", "size = 3", "size = 2");
+    repository.git(&["rm", "envs/dev.kit"]);
+    repository.write("envs/test.kit", "name = \"test\"\n");
+    repository.commit();
+    let summaries = [
+        "Cluster prod: 1 to delete",
+        "Cluster test: new cluster; 6 to create",
+        "Cluster dev: its files are removed",
+    ];
+    for arguments in ["main change", "main: .", "main:cluster.kit cluster.kit"] {
+        assert_outcome(
+            repository.kitc(&format!("diff {arguments} --exit-code")),
+            3,
+            &summaries,
+        );
+    }
+    assert_eq!(
+        repository.diff("main:envs/test.kit envs/test.kit")["verdict"],
+        "new"
+    );
+    assert_eq!(repository.diff("main envs/dev.kit")["verdict"], "removed");
+}
+
+#[test]
+fn diff_reads_links_and_parameter_files_of_the_revision_from_any_directory() {
+    let repository = Repository::new();
+    repository.git(&["mv", "lib", "library"]);
+    std::os::unix::fs::symlink("library", repository.path().join("lib")).expect("a link");
+    repository.commit();
+    repository.edit("library/base.kit", "debian-13", "debian-14");
+    repository.write("envs/dev.kit", "name = \"dev\"\nsize = 3\n");
+    for arguments in [
+        "diff main dev.kit",
+        "diff main:./dev.kit dev.kit",
+        "diff main:envs/dev.kit dev.kit",
+        "diff main:cluster.kit ../cluster.kit --params dev.kit",
+    ] {
+        let mut command = repository.command(arguments);
+        let result = outcome(command.current_dir(repository.path().join("envs")));
+        assert_outcome(result, 0, &["Cluster dev: 1 to create, 5 to replace"]);
+    }
+}
+
+#[test]
+fn diff_marks_what_depends_on_a_data_source() {
+    let repository = Repository::new();
+    repository.edit("cluster.kit", "base.image", "meta.sim.image(\"debian-13\")");
+    repository.commit();
+    repository.edit("cluster.kit", "\"web\"", "\"api\"");
+    let same_query = [
+        "2 to update in place",
+        "meta.sim.image(\"debian-13\") keeps its answer",
+    ];
+    assert_outcome(repository.kitc("diff main envs/dev.kit"), 0, &same_query);
+
+    repository.edit("cluster.kit", "debian-13", "debian-*");
+    let other_query = ["up to 5 to replace", "(depends on a data source)"];
+    assert_outcome(repository.kitc("diff main envs/dev.kit"), 0, &other_query);
+    let answers = r#"{"sim.image(\"debian-13\")": "a", "sim.image(\"debian-*\")": "a"}"#;
+    repository.write("answers.json", answers);
+    let with_answers = repository.kitc("diff main envs/dev.kit --metadata answers.json");
+    assert_outcome(with_answers, 0, &["dev: 2 to update in place"]);
+
+    repository.edit(
+        "cluster.kit",
+        "Provider {}",
+        "Provider { region = meta.sim.region }",
+    );
+    assert_outcome(
+        repository.kitc("diff main envs/dev.kit"),
+        0,
+        &["may be refused"],
+    );
+    repository.edit("cluster.kit", "10 + n", "20 + n");
+    assert_outcome(
+        repository.kitc("diff main envs/dev.kit"),
+        1,
+        &["Refused: managers.m1"],
+    );
+}
+
+#[test]
+fn diff_reads_files_of_the_project_but_no_variables_or_hidden_files() {
+    let repository = Repository::new();
+    let sources =
+        "metadata env { TIER: string }\nmetadata file { text(path: string): string }\nlet node";
+    let labels = r#"a = meta.file.text("a.txt"), b = meta.file.text(".b"), c = meta.env.TIER"#;
+    repository.edit("cluster.kit", "let node", sources);
+    repository.edit("cluster.kit", "tier = \"web\"", labels);
+    repository.write("a.txt", "one");
+    repository.commit();
+    repository.write("a.txt", "two");
+    repository.write(".b", "hunter2");
+    repository.edit("cluster.kit", "b = meta", "d = meta");
+    repository.edit("cluster.kit", "c = meta", "e = meta");
+    let (code, text) = outcome(
+        repository
+            .command("diff main envs/dev.kit")
+            .env("TIER", "hunter2"),
+    );
+    assert!(!text.contains("hunter2"), "{text}");
+    assert_outcome((code, text), 0, &["label a one -> two"]);
+}
+
+#[test]
+fn diff_reports_bad_arguments_and_errors_of_one_environment() {
+    let repository = Repository::new();
+    assert_outcome(repository.kitc("diff mian ."), 1, &["KIT0054"]);
+    assert_outcome(
+        repository.kitc("diff main:clustr.kit cluster.kit"),
+        1,
+        &["KIT0001"],
+    );
+    assert_outcome(repository.kitc("diff main lib"), 1, &["KIT0027"]);
+    repository.write("envs/dev.kit", "name = 1\n");
+    let results = ["dev: not compared", "prod: no changes", "envs/dev.kit:1:8"];
+    assert_outcome(repository.kitc("diff main ."), 1, &results);
+}
+
+#[test]
+fn examples_can_be_compared_without_data_sources() {
+    for example in [
+        "swarm-docker",
+        "swarm-sim",
+        "secrets",
+        "autoscaling",
+        "etcd",
+    ] {
+        let file = crate::root().join(format!("examples/{example}.kit"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
+        assert_outcome(
+            outcome(command.arg("diff").args([&file, &file])),
+            0,
+            &["no changes"],
+        );
+    }
+}
+
+#[test]
+fn github_action_posts_a_refused_change_and_then_fails() {
+    let repository = Repository::new();
+    repository.edit("cluster.kit", "10 + n", "20 + n");
+    let action = fs::read_to_string(crate::root().join("action.yml")).expect("the action");
+    let (_, script) = action.split_once("      run: |\n").expect("a script");
+    // The function replaces GitHub's program, and lists the comment `$EARLIER`.
+    let gh = r#"gh() { if [ "$2" = --paginate ]; then echo "$EARLIER"; else echo "$*"; cat; fi; }"#;
+    for (earlier, request) in [
+        ("", "POST repos/team/infra/issues/7/comments"),
+        ("12", "PATCH repos/team/infra/issues/comments/12"),
+    ] {
+        let mut command = Command::new("bash");
+        command
+            .args(["-eo", "pipefail", "-c", &format!("{gh}\n{script}")])
+            .current_dir(repository.path())
+            .envs([
+                ("FILES", "."),
+                ("DIFF", "main ."),
+                ("TOKEN", "t"),
+                ("PULL_REQUEST", "7"),
+            ])
+            .envs([
+                ("GITHUB_REPOSITORY", "team/infra"),
+                ("GITHUB_STEP_SUMMARY", "summary"),
+            ])
+            .envs([("KITC", env!("CARGO_BIN_EXE_kitc")), ("EARLIER", earlier)]);
+        assert_outcome(outcome(&mut command), 1, &[request, "| `prod` | refused |"]);
+    }
+    let summary = fs::read_to_string(repository.path().join("summary")).expect("a summary");
+    assert!(
+        summary.contains("```diff\nFiles: main:cluster.kit"),
+        "{summary}"
+    );
+}

@@ -1,15 +1,16 @@
 //! Reads remote modules from their local copies, without network access.
 
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use kit_lang::{Code, MAX_SOURCE_BYTES};
+use kit_lang::Code;
 use url::Url;
 
 use crate::codes;
-use crate::lock::{LOCK_NAME, Lock, MAX_LOCK_BYTES, Pin};
+use crate::disk::Disk;
+use crate::files::Files;
+use crate::lock::{LOCK_NAME, Lock, Pin};
 use crate::remotes::{Placed, Refusal, Remotes};
 
 /// Name of the directory with the copies, next to the lock file. File names are hashes, so copies
@@ -17,18 +18,24 @@ use crate::remotes::{Placed, Refusal, Remotes};
 pub const COPIES_NAME: &str = "kit.modules";
 
 /// The locked remote modules. The lock file is read on first use.
-#[derive(Debug)]
-pub struct Locked {
+pub struct Locked<'f> {
+    files: &'f dyn Files,
     directory: PathBuf,
     root: String,
     lock: Option<Result<Lock, Refusal>>,
 }
 
-impl Locked {
+impl<'f> Locked<'f> {
     /// Uses the lock file in the directory of the root file, or in the current directory if the
     /// root is not a file.
     #[must_use]
     pub fn for_root(root: Option<&Path>) -> Self {
+        Self::in_files(&Disk, root)
+    }
+
+    /// Like [`Self::for_root`], but reads the lock file and the copies from `files`.
+    #[must_use]
+    pub fn in_files(files: &'f dyn Files, root: Option<&Path>) -> Self {
         let directory = root
             .and_then(Path::parent)
             .unwrap_or(Path::new(""))
@@ -38,6 +45,7 @@ impl Locked {
             |path| path.to_string_lossy().into_owned(),
         );
         Self {
+            files,
             directory,
             root,
             lock: None,
@@ -45,11 +53,11 @@ impl Locked {
     }
 }
 
-impl Remotes for Locked {
+impl Remotes for Locked<'_> {
     fn get(&mut self, url: &Url) -> Result<Vec<u8>, Refusal> {
         let command = format!("run `kitc lock {}` to download and lock it", self.root);
-        let directory = &self.directory;
-        let lock = self.lock.get_or_insert_with(|| read_lock(directory));
+        let (files, directory) = (self.files, &self.directory);
+        let lock = self.lock.get_or_insert_with(|| read_lock(files, directory));
         let lock = lock.as_ref().map_err(Clone::clone)?;
         let Some(pin) = lock.modules.get(url.as_str()) else {
             return Err(Refusal::new(
@@ -58,7 +66,7 @@ impl Remotes for Locked {
             )
             .with_help(command));
         };
-        match read_copy(directory, pin) {
+        match read_copy(files, directory, pin) {
             Ok(Some(bytes)) => Ok(bytes),
             Ok(None) => {
                 let missing = format!(
@@ -73,9 +81,9 @@ impl Remotes for Locked {
 }
 
 /// Reads the lock file in a directory. A missing file counts as empty.
-pub(crate) fn read_lock(directory: &Path) -> Result<Lock, Refusal> {
+pub(crate) fn read_lock(files: &dyn Files, directory: &Path) -> Result<Lock, Refusal> {
     let path = directory.join(LOCK_NAME);
-    let Some(bytes) = read_if_exists(&path, MAX_LOCK_BYTES, codes::INVALID_LOCK)? else {
+    let Some(bytes) = read_if_exists(files, &path, codes::INVALID_LOCK)? else {
         return Ok(Lock::default());
     };
     Lock::parse(&bytes).map_err(|no_lock| {
@@ -89,9 +97,13 @@ Refusal { placed, ..refusal }
 }
 
 /// Reads the copy of a module and checks its hash. Returns `None` if the copy does not exist.
-pub(crate) fn read_copy(directory: &Path, pin: &Pin) -> Result<Option<Vec<u8>>, Refusal> {
+pub(crate) fn read_copy(
+    files: &dyn Files,
+    directory: &Path,
+    pin: &Pin,
+) -> Result<Option<Vec<u8>>, Refusal> {
     let path = copy(directory, pin);
-    let Some(bytes) = read_if_exists(&path, MAX_SOURCE_BYTES, codes::UNREADABLE)? else {
+    let Some(bytes) = read_if_exists(files, &path, codes::UNREADABLE)? else {
         return Ok(None);
     };
     let found = Pin::of(&bytes);
@@ -112,9 +124,9 @@ pub(crate) fn copy(directory: &Path, pin: &Pin) -> PathBuf {
         .join(format!("{}.kit", pin.digits()))
 }
 
-/// Like [`read`], but returns `None` for a missing file. Other errors get `code`.
-fn read_if_exists(path: &Path, limit: usize, code: Code) -> Result<Option<Vec<u8>>, Refusal> {
-    match read(path, limit) {
+/// Reads a file. Returns `None` for a missing file. Other errors get `code`.
+fn read_if_exists(files: &dyn Files, path: &Path, code: Code) -> Result<Option<Vec<u8>>, Refusal> {
+    match files.identity(path).and_then(|file| files.read(&file)) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Refusal::new(
@@ -122,17 +134,4 @@ fn read_if_exists(path: &Path, limit: usize, code: Code) -> Result<Option<Vec<u8
             format!("{} cannot be read: {error}", path.display()),
         )),
     }
-}
-
-/// Reads at most one byte more than `limit`.
-fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
-    let metadata = std::fs::metadata(path)?;
-    if !metadata.is_file() {
-        return Err(io::Error::other("not a regular file"));
-    }
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(limit as u64 + 1)
-        .read_to_end(&mut bytes)?;
-    Ok(bytes)
 }

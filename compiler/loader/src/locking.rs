@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use url::Url;
 
 use crate::codes;
+use crate::disk::Disk;
 use crate::fetch::Fetcher;
 use crate::lock::{LOCK_NAME, Lock, Pin};
 use crate::locked::{copy, read_copy, read_lock};
@@ -68,7 +69,7 @@ impl Locking {
     /// If the existing lock file is invalid.
     pub fn for_root(root: &Path, fetcher: Option<Fetcher>) -> Result<Self, Refusal> {
         let directory = root.parent().unwrap_or(Path::new("")).to_owned();
-        let lock = read_lock(&directory)?;
+        let lock = read_lock(&Disk, &directory)?;
         Ok(Self {
             directory,
             before: lock.clone(),
@@ -180,7 +181,7 @@ impl Remotes for Locking {
             self.copies.insert(pin, bytes.clone());
             return Ok(bytes);
         };
-        let here = read_copy(&self.directory, &pin);
+        let here = read_copy(&Disk, &self.directory, &pin);
         let take_new = match &self.update {
             Update::Missing | Update::Verify => false,
             Update::All => true,

@@ -141,7 +141,7 @@ impl DryRun {
     }
 
     /// Returns the plan with the addresses of the file.
-    fn at_current_addresses(mut self, moves: &Moves) -> Self {
+    pub(crate) fn at_current_addresses(mut self, moves: &Moves) -> Self {
         if moves.is_empty() {
             return self;
         }
@@ -505,7 +505,7 @@ fn forecast_quorum(swarm: &SwarmView, spec: &Spec, changes: &[PlannedChange]) ->
     )
 }
 
-fn dry_run_of(
+pub(crate) fn dry_run_of(
     new: &Revision,
     cluster_state: Option<&ClusterState>,
     committed: Option<&Spec>,

@@ -27,6 +27,7 @@ mod change;
 mod changes;
 mod cluster_key;
 mod clusters;
+mod comparison;
 mod condition;
 mod connection;
 mod destroy;
@@ -74,6 +75,7 @@ pub use change::{Change, Changed};
 pub use changes::{ChangeKind, PlannedChange};
 pub use cluster_key::{key_of, new_key, store_key};
 pub use clusters::Clusters;
+pub use comparison::compare;
 pub use condition::{ConditionGroup, ConditionReport};
 pub use connection::{
     Connection, EngineLocation, MAX_PACE, Route, SimulatedCloud, check_pace, is_simulated, set_pace,

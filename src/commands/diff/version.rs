@@ -1,0 +1,314 @@
+//! One side of a comparison: its files, and the environments that they define.
+
+use std::collections::BTreeSet;
+use std::io::{ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+
+use itertools::Itertools as _;
+use kit_lang::SourceId;
+use kit_loader::{Disk, Files, Locked};
+
+use super::git::GitRevision;
+use super::unknown::Preview;
+use crate::files::display_path;
+use crate::input::arguments::InputArgs;
+use crate::input::find_files::{below, is_kit, is_kit_or_parameters};
+use crate::input::load::load_from;
+use crate::output::findings::Findings;
+use crate::output::printable::printable_line;
+use crate::{Console, Failure, codes};
+
+/// A file or a directory, on the disk or in a Git revision.
+pub(super) struct Version {
+    git: Option<GitRevision>,
+    /// Relative to the current directory, also in a revision.
+    path: PathBuf,
+}
+
+/// The environments of a version.
+#[derive(Default)]
+pub(super) struct Environments {
+    pub(super) environments: Vec<Environment>,
+    /// Names of the parameter files that belong to no cluster file.
+    pub(super) skipped: BTreeSet<String>,
+}
+
+/// A cluster file with one of its parameter files, or with none.
+pub(super) struct Environment {
+    /// The names of its files, for people.
+    pub(super) label: String,
+    /// The path of the parameter file, or else of the cluster file, within the version's directory.
+    pub(super) key: PathBuf,
+    /// None if it has errors.
+    pub(super) preview: Option<Preview>,
+}
+
+impl Environment {
+    /// Returns the name of its cluster.
+    pub(super) fn cluster(&self) -> Option<&str> {
+        Some(&self.preview.as_ref()?.graph.cluster.name)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileKind {
+    Cluster,
+    Parameters,
+    Other,
+}
+
+impl Version {
+    /// Opens both arguments. A path may be missing on one side if the other side has the same one.
+    pub(super) fn pair(old: &str, new: &str) -> Result<(Self, Self), Failure> {
+        let ((old_git, old_path), (new_git, new_path)) = (parse(old)?, parse(new)?);
+        let common = new_path.as_ref().or(old_path.as_ref());
+        let common = common.cloned().unwrap_or_else(|| ".".into());
+        let [old, new] = [(old_git, old_path), (new_git, new_path)].map(|(git, path)| Self {
+            git,
+            path: path.unwrap_or_else(|| common.clone()),
+        });
+        for (version, other) in [(&new, &old), (&old, &new)] {
+            let in_other = other.identity(&version.path);
+            let is_added = in_other.is_some() && in_other == other.identity(&other.path);
+            if version.identity(&version.path).is_none() && !is_added {
+                let message = format!("there is no file `{}`", version.name(&version.path));
+                return Err(Failure::new(codes::NOT_FOUND, message));
+            }
+        }
+        Ok((old, new))
+    }
+
+    fn files(&self) -> &dyn Files {
+        match &self.git {
+            Some(git) => git,
+            None => &Disk,
+        }
+    }
+
+    fn identity(&self, path: &Path) -> Option<PathBuf> {
+        self.files().identity(path).ok()
+    }
+
+    /// Formats a path with its revision.
+    fn name(&self, path: &Path) -> String {
+        match &self.git {
+            Some(git) => format!("{}:{}", printable_line(git.name()), display_path(path)),
+            None => display_path(path),
+        }
+    }
+
+    pub(super) fn is_directory(&self) -> bool {
+        let content = self
+            .identity(&self.path)
+            .map(|path| self.files().read(&path));
+        matches!(content, Some(Err(error)) if error.kind() == ErrorKind::IsADirectory)
+    }
+
+    /// Returns the error for a directory without a cluster file.
+    pub(super) fn has_no_cluster(&self) -> Failure {
+        let message = format!("`{}` has no cluster file", self.name(&self.path));
+        Failure::new(codes::NOTHING_THERE, message)
+    }
+
+    /// Finds and compiles its environments. Prints their errors.
+    pub(super) fn compile(
+        &self,
+        input_args: &InputArgs,
+        console: &mut Console,
+    ) -> Result<Environments, Failure> {
+        let mut result = Environments::default();
+        if self.identity(&self.path).is_none() {
+            return Ok(result);
+        }
+        let directory = match self.path.parent() {
+            _ if self.is_directory() => &self.path,
+            Some(parent) if parent != Path::new("") => parent,
+            _ => Path::new("."),
+        };
+        let (clusters, parameter_files) = self.select_files(directory, input_args, console)?;
+        let is_wanted = |cluster: &Path| {
+            self.kind(&self.path) != FileKind::Cluster
+                || self.identity(cluster) == self.identity(&self.path)
+        };
+        let mut sets: Vec<(PathBuf, Option<PathBuf>)> = Vec::new();
+        for path in parameter_files {
+            match kit_loader::cluster_file_of(&path, self.files()) {
+                Ok(cluster) if is_wanted(&cluster) => sets.push((cluster, Some(path))),
+                Err(error)
+                    if self.is_directory() || error.candidates.iter().any(|it| is_wanted(it)) =>
+                {
+                    result.skipped.insert(display_path(&path));
+                }
+                _ => {}
+            }
+        }
+        let used: BTreeSet<_> = sets
+            .iter()
+            .map(|(cluster, _)| self.identity(cluster))
+            .collect();
+        let unused = clusters
+            .into_iter()
+            .filter(|path| !used.contains(&self.identity(path)));
+        sets.extend(unused.map(|cluster| (cluster, None)));
+        for (cluster, parameters) in sets.into_iter().sorted() {
+            let key = parameters.as_ref().unwrap_or(&cluster);
+            let key = key.strip_prefix(directory).unwrap_or(key).to_owned();
+            let input_args = match &parameters {
+                Some(path) => input_args.clone().with_parameter_file(path),
+                None => input_args.clone(),
+            };
+            let mut label = self.name(&cluster);
+            for (index, path) in input_args.parameter_files().iter().enumerate() {
+                label += if index == 0 { " with " } else { ", " };
+                label += &display_path(path);
+            }
+            let preview = self.preview(&cluster, input_args, &label, console)?;
+            result.environments.push(Environment {
+                label,
+                key,
+                preview,
+            });
+        }
+        Ok(result)
+    }
+
+    /// Returns the cluster files to compare, and the parameter files that may belong to them.
+    fn select_files(
+        &self,
+        directory: &Path,
+        input_args: &InputArgs,
+        console: &mut Console,
+    ) -> Result<(Vec<PathBuf>, Vec<PathBuf>), Failure> {
+        let (own, has_params) = (
+            vec![self.path.clone()],
+            !input_args.parameter_files().is_empty(),
+        );
+        let of_kind = |paths: &BTreeSet<PathBuf>, kind| {
+            let paths = paths.iter().filter(|path| self.kind(path) == kind);
+            Vec::from_iter(paths.cloned())
+        };
+        if self.is_directory() {
+            let paths = self.below(directory)?;
+            let parameter_files = (!has_params).then(|| of_kind(&paths, FileKind::Parameters));
+            return Ok((
+                of_kind(&paths, FileKind::Cluster),
+                parameter_files.unwrap_or_default(),
+            ));
+        }
+        match self.kind(&self.path) {
+            FileKind::Parameters => Ok((Vec::new(), own)),
+            FileKind::Cluster if !has_params => {
+                let paths = self.below(directory).unwrap_or_else(|_| {
+                    // An error on standard error has nowhere to be reported.
+                    let _ = writeln!(
+                        console.err(),
+                        "warning: `{}` cannot be searched for parameter files; name them with --params",
+                        display_path(directory)
+                    );
+                    BTreeSet::new()
+                });
+                Ok((own, of_kind(&paths, FileKind::Parameters)))
+            }
+            // The compiler reports a file that is not a cluster file.
+            _ => Ok((own, Vec::new())),
+        }
+    }
+
+    fn below(&self, directory: &Path) -> Result<BTreeSet<PathBuf>, Failure> {
+        match &self.git {
+            Some(git) => Ok(git.below(directory, is_kit_or_parameters)),
+            None => below(directory, is_kit_or_parameters),
+        }
+    }
+
+    fn kind(&self, path: &Path) -> FileKind {
+        if !is_kit(path) && kit_loader::is_named_as_parameters(path) {
+            return FileKind::Parameters;
+        }
+        let bytes = self
+            .identity(path)
+            .and_then(|path| self.files().read(&path).ok());
+        let (text, _) = kit_lang::decode(&bytes.unwrap_or_default(), SourceId::default());
+        let parsed = kit_lang::parse(&text);
+        // A syntax error can hide the block. The cluster would then seem to be removed.
+        let may_have_cluster = parsed.has_errors() && text.contains("\ncluster ");
+        if kit_loader::is_cluster_file(&parsed.file()) || may_have_cluster {
+            FileKind::Cluster
+        } else if kit_loader::is_parameter_file(path, &parsed.file()) {
+            FileKind::Parameters
+        } else {
+            FileKind::Other
+        }
+    }
+
+    /// Compiles a cluster file. Returns none after errors, which are printed.
+    fn preview(
+        &self,
+        cluster: &Path,
+        input_args: InputArgs,
+        label: &str,
+        console: &mut Console,
+    ) -> Result<Option<Preview>, Failure> {
+        let (files, mut findings) = (self.files(), Findings::default());
+        let (root, unreadable) = load_from(files, cluster, &mut findings.sources);
+        findings.diagnostics.extend(unreadable);
+        let input_args = input_args.only_variables_of(&findings.sources.parse(root).file());
+        let mut remotes = Locked::in_files(files, Some(cluster));
+        let found = kit_loader::load(
+            &mut findings.sources,
+            root,
+            Some(cluster),
+            files,
+            &mut remotes,
+        );
+        findings.add(found);
+        let (inputs, input_errors) = input_args
+            .read_with(&mut findings.sources, &|path, sources| {
+                load_from(files, path, sources)
+            });
+        findings.diagnostics.extend(input_errors);
+        let mut placeholders = Vec::new();
+        if findings.has_errors() {
+            // This also hides the secrets in the parameter files.
+            let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
+            findings.add(found);
+        } else {
+            match Preview::compile(root, inputs, (files, cluster), &mut findings) {
+                Ok(preview) => return Ok(Some(preview)),
+                Err(keys) => placeholders = keys,
+            }
+        }
+        // An error on standard error has nowhere to be reported.
+        let _ = writeln!(console.err(), "{label} does not compile:");
+        findings.show(console);
+        if !placeholders.is_empty() {
+            let _ = writeln!(
+                console.err(),
+                "note: {} had placeholder values; --metadata SNAPSHOT.json gives the real ones",
+                printable_line(&placeholders.join(", "))
+            );
+        }
+        Ok(None)
+    }
+}
+
+/// Parses `PATH`, `REVISION:PATH` or `REVISION`. An existing path wins over a revision.
+fn parse(argument: &str) -> Result<(Option<GitRevision>, Option<PathBuf>), Failure> {
+    let path = Path::new(argument);
+    let (revision, path) = match argument.split_once(':') {
+        _ if path.exists() => return Ok((None, Some(path.to_owned()))),
+        Some((revision, path)) => (revision, Some(path)),
+        // A pull request may have deleted the file.
+        None if is_kit_or_parameters(path) => return Ok((None, Some(path.to_owned()))),
+        None => (argument, None),
+    };
+    let git = GitRevision::open(revision).map_err(|error| {
+        let (argument, revision) = (printable_line(argument), printable_line(revision));
+        let message = format!(
+            "`{argument}` is not a file, and revision `{revision}` cannot be read: {error}"
+        );
+        Failure::new(codes::NO_GIT_REVISION, message)
+    })?;
+    let path = path.map(|path| git.path_of(path));
+    Ok((Some(git), path))
+}

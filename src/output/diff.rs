@@ -1,0 +1,258 @@
+//! The result of `kitc diff` as text, Markdown and JSON.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use itertools::Itertools as _;
+use kit_operator::{ChangedValue, PlannedChange, Refusal};
+use kit_planner::Move;
+use serde::Serialize;
+
+use crate::output::plan::{
+    change_line, changed, counts, write_list, write_missing_moves, write_moves,
+};
+use crate::output::printable::printable_line;
+use crate::{Console, Failure};
+
+/// Maximum size of all details in Markdown. A comment on GitHub has at most 65,536 characters.
+const MAX_DETAIL_BYTES: usize = 50_000;
+
+/// The changes of all clusters.
+#[derive(Debug, Serialize)]
+pub(crate) struct Report {
+    pub(crate) clusters: Vec<ClusterDiff>,
+    /// Parameter files that belong to no cluster file.
+    pub(crate) skipped: BTreeSet<String>,
+}
+
+/// The changes of one cluster.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct ClusterDiff {
+    /// Its name. None if no side compiles.
+    pub(crate) cluster: Option<String>,
+    /// Its files in the old version, if that has it.
+    pub(crate) old: Option<String>,
+    /// Its files in the new version, if that has it.
+    pub(crate) new: Option<String>,
+    pub(crate) verdict: Verdict,
+    pub(crate) values: Vec<ChangedValue>,
+    /// New addresses. They change no machine.
+    pub(crate) moves: Vec<Move>,
+    /// Declarations that would keep what is deleted and created under another address.
+    pub(crate) missing_moves: Vec<Move>,
+    pub(crate) changes: Vec<Qualified<PlannedChange>>,
+    pub(crate) refused: Option<Qualified<Refusal>>,
+    pub(crate) assumptions: Vec<Assumption>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    #[default]
+    Unchanged,
+    Changed,
+    /// Only the new version has the cluster.
+    New,
+    /// Only the old version has the cluster.
+    Removed,
+    /// A commit would be refused.
+    Refused,
+    /// The files of one side have errors.
+    Failed,
+}
+
+/// A change or a refusal, with its certainty.
+#[derive(Debug, Serialize)]
+pub(crate) struct Qualified<T> {
+    #[serde(flatten)]
+    pub(crate) item: T,
+    /// True if it depends on the answer of a data source.
+    pub(crate) uncertain: bool,
+}
+
+/// A fact that the comparison cannot know. Both fields together are a sentence.
+#[derive(Debug, Serialize)]
+pub(crate) struct Assumption {
+    /// A data source, a secret or a group.
+    pub(crate) subject: String,
+    pub(crate) assumed: String,
+}
+
+impl ClusterDiff {
+    fn name(&self) -> &str {
+        self.cluster.as_deref().unwrap_or("?")
+    }
+
+    /// `main:cluster.kit -> cluster.kit`
+    fn files(&self) -> String {
+        let labels = [&self.old, &self.new].into_iter().flatten();
+        labels.map(|label| printable_line(label)).join(" -> ")
+    }
+
+    /// Returns the result in a few words. They contain no text of the files.
+    fn summary(&self) -> String {
+        let changes = || counts(self.changes.iter().map(|change| &change.item));
+        match self.verdict {
+            Verdict::Unchanged => "no changes".to_owned(),
+            Verdict::Changed if self.refused.is_some() => format!("may be refused; {}", changes()),
+            Verdict::Changed if self.changes.iter().any(|change| change.uncertain) => {
+                format!("up to {}", changes())
+            }
+            Verdict::Changed => changes(),
+            Verdict::New => format!("new cluster; {}", changes()),
+            Verdict::Removed => "its files are removed; it runs until `kitc destroy`".to_owned(),
+            Verdict::Refused => "refused".to_owned(),
+            Verdict::Failed => "not compared, because it does not compile".to_owned(),
+        }
+    }
+
+    fn write_details(&self, color: bool, out: &mut impl Write) -> Result<(), Failure> {
+        write_missing_moves(&self.missing_moves, out)?;
+        if let Some(Qualified { item, uncertain }) = &self.refused {
+            let title = if *uncertain {
+                "Refused, depending on a data source"
+            } else {
+                "Refused"
+            };
+            writeln!(
+                out,
+                "{title}: {} [{}]",
+                printable_line(&item.why),
+                item.code
+            )?;
+            if let Some(help) = &item.help {
+                writeln!(out, "  help: {}", printable_line(help))?;
+            }
+        }
+        if !self.values.is_empty() {
+            writeln!(out, "Changed values:")?;
+            write_list(out, &self.values, changed)?;
+        }
+        write_moves(&self.moves, out)?;
+        if !self.changes.is_empty() {
+            writeln!(out, "Changes:")?;
+            write_list(out, &self.changes, |Qualified { item, uncertain }| {
+                let note = if *uncertain {
+                    " (depends on a data source)"
+                } else {
+                    ""
+                };
+                format!("{}{note}", change_line(item, color))
+            })?;
+        }
+        if !self.assumptions.is_empty() {
+            writeln!(out, "Assumed:")?;
+            write_list(out, &self.assumptions, |Assumption { subject, assumed }| {
+                printable_line(&format!("{subject} {assumed}")).into_owned()
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Prints the report for a terminal.
+pub(crate) fn write_text(report: &Report, console: &mut Console) -> Result<(), Failure> {
+    let color = console.color_out();
+    let out = console.out();
+    for (index, cluster) in report.clusters.iter().enumerate() {
+        if index > 0 {
+            writeln!(out)?;
+        }
+        writeln!(out, "Cluster {}: {}", cluster.name(), cluster.summary())?;
+        writeln!(out, "Files: {}", cluster.files())?;
+        cluster.write_details(color, out)?;
+    }
+    write_skipped(report, out)
+}
+
+fn write_skipped(report: &Report, out: &mut impl Write) -> Result<(), Failure> {
+    if report.skipped.is_empty() {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "Skipped, because they belong to no cluster file [KIT6025]:"
+    )?;
+    let paths = Vec::from_iter(&report.skipped);
+    write_list(out, &paths, |path| printable_line(path).into_owned())
+}
+
+/// Prints the report for a comment on a pull request. Text of the files appears only in code blocks,
+/// so it cannot add links or mention people.
+pub(crate) fn write_markdown(report: &Report, out: &mut impl Write) -> Result<(), Failure> {
+    writeln!(
+        out,
+        "### Changes to clusters\n\n| Cluster | Result |\n|---|---|"
+    )?;
+    for cluster in &report.clusters {
+        writeln!(out, "| `{}` | {} |", cluster.name(), cluster.summary())?;
+    }
+    let has_details =
+        |it: &&ClusterDiff| it.verdict != Verdict::Unchanged || !it.assumptions.is_empty();
+    let clusters = Vec::from_iter(report.clusters.iter().filter(has_details));
+    for cluster in &clusters {
+        let mut details = format!("Files: {}\n", cluster.files()).into_bytes();
+        cluster.write_details(false, &mut details)?;
+        let open = if cluster.verdict == Verdict::Unchanged {
+            ""
+        } else {
+            " open"
+        };
+        let block = code_block(&details, MAX_DETAIL_BYTES / clusters.len());
+        writeln!(
+            out,
+            "\n<details{open}><summary>{}</summary>\n\n{block}\n\n</details>",
+            cluster.name()
+        )?;
+    }
+    let mut skipped = Vec::new();
+    write_skipped(report, &mut skipped)?;
+    if !skipped.is_empty() {
+        writeln!(out, "\n{}", code_block(&skipped, MAX_DETAIL_BYTES / 10))?;
+    }
+    Ok(())
+}
+
+/// Returns a fenced block with the lines of `text` that fit into `max_bytes`.
+fn code_block(text: &[u8], max_bytes: usize) -> String {
+    let mut block = String::new();
+    for line in String::from_utf8_lossy(text).lines() {
+        if block.len() + line.len() > max_bytes {
+            block.push_str("… (`kitc diff` prints the rest)\n");
+            break;
+        }
+        // A line gets its colour from a sign in the first column.
+        let trimmed = line.trim_start();
+        block.push_str(if trimmed.starts_with(['+', '-', '~']) {
+            trimmed
+        } else {
+            line
+        });
+        block.push('\n');
+    }
+    let backticks = block
+        .split(|character| character != '`')
+        .map(str::len)
+        .max();
+    let fence = "`".repeat(backticks.unwrap_or(0).max(2) + 1);
+    format!("{fence}diff\n{block}{fence}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_cannot_end_its_code_block() {
+        assert_eq!(
+            code_block(b"  ```\n  + a\n", 100),
+            "````diff\n  ```\n+ a\n````"
+        );
+    }
+
+    #[test]
+    fn long_block_is_cut_at_a_line() {
+        let expected = "```diff\none\n… (`kitc diff` prints the rest)\n```";
+        assert_eq!(code_block(b"one\ntwo\n", 5), expected);
+    }
+}
