@@ -5,9 +5,12 @@ mod blocks;
 mod calls;
 mod cluster_tests;
 mod components;
+mod data_files;
 mod data_sources;
 mod declarations;
 mod expressions;
+mod files;
+mod json;
 mod literals;
 mod methods;
 mod mismatch;
@@ -19,14 +22,16 @@ mod scope;
 mod scripts;
 mod secrets;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use indexmap::IndexMap;
-use kit_lang::{Diagnostic, Span};
+use kit_lang::{Diagnostic, SourceId, Span};
 
 pub(crate) use self::access::{attribute, attributes_of};
 use self::blocks::Owner;
+pub(crate) use self::files::FileUse;
+pub(crate) use self::json::JSON;
 pub(crate) use self::literals::literal_hint;
 pub(crate) use self::methods::{method_names, method_of};
 pub(crate) use self::mismatch::literal_texts;
@@ -40,6 +45,7 @@ use crate::hir::{
 use crate::names::{FxIndexMap, Name, own};
 use crate::report::Report;
 use crate::types::widen;
+use crate::value::Value;
 
 /// The maximum length of a chain of definitions and their expressions. The checker and the
 /// evaluator are recursive.
@@ -64,6 +70,12 @@ pub(crate) struct Checked {
     cyclic: BTreeSet<DefRef>,
     /// Resources that exist only under a condition.
     optional_resources: BTreeSet<DefRef>,
+    /// The meaning of each call of `file`.
+    files: FxIndexMap<(u16, ExprId), FileUse>,
+    /// The places of the values in data files.
+    pub(crate) file_spans: Vec<Span>,
+    /// Files that are read as scripts.
+    pub(crate) script_files: BTreeSet<SourceId>,
     /// Types for editors.
     pub(crate) recorded: Option<RecordedTypes>,
 }
@@ -83,6 +95,10 @@ impl Checked {
     #[inline]
     pub(crate) fn completed_by(&self, module: u16, expr: ExprId) -> Option<&Ty> {
         self.completed.get(&(module, expr))
+    }
+
+    pub(crate) fn file_use(&self, module: u16, expr: ExprId) -> Option<&FileUse> {
+        self.files.get(&(module, expr))
     }
 
     pub(crate) fn is_cyclic(&self, def: DefRef) -> bool {
@@ -199,6 +215,8 @@ pub(crate) struct Checker<'a> {
     open_components: Vec<DefRef>,
     /// Declared volumes of members, each with the module of its expression.
     paired: Vec<(u16, ExprId, Span)>,
+    /// The values of each data file, with their types.
+    decoded_files: BTreeMap<SourceId, Vec<(Ty, Value)>>,
     depth: u32,
 }
 
@@ -234,6 +252,7 @@ impl<'a> Checker<'a> {
             open_groups: Vec::new(),
             open_components: Vec::new(),
             paired: Vec::new(),
+            decoded_files: BTreeMap::new(),
             depth: 0,
         }
     }

@@ -43,6 +43,7 @@ kit_lang::declare_codes! {
         SCRIPT_VALUE = "KIT3025", "value cannot be a script variable";
         SCRIPT_NAME = "KIT3026", "invalid name of a script variable";
         SCRIPT_TEXT = "KIT3027", "unsupported script";
+        FILE_SYNTAX = "KIT3028", "data file cannot be parsed";
 
         PARAM_MISSING = "KIT4001", "missing parameter";
         PARAM_TYPE = "KIT4002", "parameter has the wrong type";

@@ -11,7 +11,7 @@ use crate::check::{Checked, Checker};
 use crate::error_regions::{ErrorRegions, misplaced_text};
 use crate::eval::expand::Expanded;
 use crate::eval::{Evaluator, Mode, RecordedValues};
-use crate::hir::{DefKind, Item, Module, Program, Target, TestDecl, TextSpan};
+use crate::hir::{Def, DefKind, Item, Module, Program, Target, TestDecl, TextSpan};
 use crate::index::Index;
 use crate::input_values::{hide_inputs, input_params};
 use crate::inputs::{InputSource, Inputs};
@@ -273,12 +273,19 @@ fn lower(
 /// The values of the parameters.
 fn parameters(evaluator: &mut Evaluator<'_>, inputs: &Inputs) -> Vec<ParameterValue> {
     let program = evaluator.program;
-    let value_of = |(param, _)| {
+    let value_of = |(param, def): (_, &Def)| {
         let value = evaluator.def_value(param);
         let name = program.def_name(param);
         ParameterValue {
             name: name.to_owned(),
-            value: evaluator.to_graph(&value),
+            value: match &def.kind {
+                DefKind::Param { ty, .. } => {
+                    crate::convert::to_stored(program, &value, ty, &|value| {
+                        evaluator.to_graph(value)
+                    })
+                }
+                _ => evaluator.to_graph(&value),
+            },
             source: inputs.params.get(name).map(|input| input.by),
             is_secret: program.may_be_secret(name),
         }
@@ -347,6 +354,7 @@ pub(crate) fn load_into(
         }
     }
     let checked = checker.finish();
+    sources.script_files.clone_from(&checked.script_files);
     (program, checked)
 }
 
@@ -424,6 +432,7 @@ pub(crate) fn read_into(
     root: SourceId,
     report: &mut Report,
 ) -> Program {
+    program.files = crate::files::text_files(sources);
     let mut known: BTreeMap<SourceId, (u16, Progress)> = BTreeMap::new();
     let mut open = vec![parse_module(
         &mut program,

@@ -7,12 +7,12 @@ use kit_lang::ast::LiteralValue;
 use kit_lang::{Code, Diagnostic, Span};
 
 use crate::examples;
-use crate::hir::{Lit, Program, Ty};
+use crate::hir::{Expr, Lit, Program, Ty};
 use crate::inputs::ParamValue;
 use crate::json_spans::{self, JsonSpans};
 use crate::report::listed;
 use crate::types::widen;
-use crate::value::{Data, Origin, Resource, RuntimeValue, Script, Value, ValueMap, show_value};
+use crate::value::{Data, Origin, Resource, RuntimeValue, Script, Value, show_value};
 
 /// The maximum number of errors in one value.
 const MAX_PROBLEMS: usize = 20;
@@ -179,10 +179,7 @@ fn read_literal(text: &str, ty: &Ty) -> Option<Data> {
 
 fn script(text: &str) -> Result<Data, Problems> {
     match kit_graph::shell_of(text) {
-        Ok(_) => Ok(Data::Script(Rc::new(Script {
-            text: text.into(),
-            variables: ValueMap::default(),
-        }))),
+        Ok(_) => Ok(Data::Script(Rc::new(Script::new(text.into())))),
         Err(reason) => Err(Problems::new(reason.to_string(), None)),
     }
 }
@@ -228,7 +225,7 @@ pub(crate) fn from_input(
 
 /// Converts JSON from a parameter file or the answer of a data source to a type. A parameter of an
 /// earlier revision can have names of secrets, and scripts with variables.
-fn from_data(
+pub(crate) fn from_data(
     program: &Program,
     value: &GraphValue,
     ty: &Ty,
@@ -260,6 +257,10 @@ fn from_data(
             Data::Str(text.as_str().into())
         }
         (Ty::Script, GraphValue::String(text)) => script(text)?,
+        // The answer of a data source, as a revision or a snapshot stores it.
+        (Ty::Script, GraphValue::Script(stored)) if stored.variables.is_empty() => {
+            script(&stored.text)?
+        }
         (Ty::Ip | Ty::Cidr | Ty::Bytes | Ty::Duration | Ty::Percent, GraphValue::String(text)) => {
             return from_text(program, text, stripped, origin);
         }
@@ -325,8 +326,8 @@ fn revision_script(script: &kit_graph::Script, origin: Origin) -> Data {
         .iter()
         .map(|(name, value)| (name.as_str().into(), Value::new(single(value), origin)));
     Data::Script(Rc::new(Script {
-        text: script.text.as_str().into(),
         variables: variables.collect(),
+        ..Script::new(script.text.as_str().into())
     }))
 }
 
@@ -349,6 +350,41 @@ fn shown(program: &Program, value: &GraphValue, ty: &Ty) -> String {
         GraphValue::Map(_) => "an object".to_owned(),
         _ if program.holds_secret(ty) => "another value".to_owned(),
         other => serde_json::to_string(other).unwrap_or_default(),
+    }
+}
+
+/// Converts a parameter or an answer of the type `ty` to the form in which a revision stores it.
+/// Unlike `to_graph`, it keeps a field that is `none` if its absence would mean a default.
+pub(crate) fn to_stored(
+    program: &Program,
+    value: &Value,
+    ty: &Ty,
+    to_graph: &dyn Fn(&Value) -> GraphValue,
+) -> GraphValue {
+    let stored = |value: &Value, ty: &Ty| to_stored(program, value, ty, to_graph);
+    match (&value.data, program.strip_optional(ty)) {
+        (Data::List(items), Ty::List(of)) => {
+            GraphValue::List(items.iter().map(|item| stored(item, of)).collect())
+        }
+        (Data::Map(entries), Ty::Map(of)) => {
+            let entries = entries.iter();
+            GraphValue::Map(
+                entries
+                    .map(|(key, entry)| (key.to_string(), stored(entry, of)))
+                    .collect(),
+            )
+        }
+        (Data::Record(fields), Ty::Record(record)) => {
+            let entry = |(name, value): &(_, Value)| {
+                let field = record.field(*name)?;
+                let default = field.default.map(|it| program.expr(it.module, it.expr));
+                let is_implied = value.is_none() && matches!(default, None | Some(Expr::None));
+                let key = program.names.text(*name).to_owned();
+                (!is_implied).then(|| (key, stored(value, &field.ty)))
+            };
+            GraphValue::Map(fields.iter().filter_map(entry).collect())
+        }
+        _ => to_graph(value),
     }
 }
 

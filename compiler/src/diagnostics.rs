@@ -33,12 +33,11 @@ fn use_instead(error: Diagnostic, name: &str) -> Diagnostic {
 // Names
 
 /// Common functions of other languages.
-const HINTS: [(&str, &str); 6] = [
+const HINTS: [(&str, &str); 5] = [
     (
-        "file",
-        "use a data source: `metadata file { name(path: string): string }`, then `meta.file.name(\"path\")`",
+        "merge",
+        "use `a + b` for maps, or `value with { name = … }`",
     ),
-    ("merge", "use `value with { name = … }`"),
     ("len", "use `.count` of a list, or `.length` of a string"),
     ("length", "use `.count` of a list, or `.length` of a string"),
     ("range", "use `1..=3`, which includes both ends"),
@@ -270,8 +269,13 @@ pub(crate) fn not_in_component(span: Span, keyword: &str) -> Diagnostic {
         span,
         format!("`{keyword}` is not allowed in a component"),
     )
-    .with_help("move it to the top level of the file")
+    .with_help(match keyword {
+        "metadata" => METADATA_PLACE,
+        _ => "move it to the top level of the file",
+    })
 }
+
+const METADATA_PLACE: &str = "only the file of the cluster can declare data sources";
 
 pub(crate) fn unknown_module<'n>(
     names: &mut Suggester,
@@ -337,7 +341,10 @@ pub(crate) fn not_in_used_module(span: Span, keyword: &str) -> Diagnostic {
         span,
         format!("`{keyword}` is not allowed in a module"),
     )
-    .with_help("move it to the file of the cluster, or into a component")
+    .with_help(match keyword {
+        "metadata" => METADATA_PLACE,
+        _ => "move it to the file of the cluster, or into a component",
+    })
 }
 
 pub(crate) fn only_in_std(span: Span, keyword: &str) -> Diagnostic {
@@ -517,6 +524,7 @@ pub(crate) fn operands(
 ) -> Diagnostic {
     let message = format!("`{operator}` does not support {left} and {right}");
     let hint = match (operator, left, right) {
+        ("+", "script", _) | ("+", _, "script") => hint,
         ("+", "string", _) | ("+", _, "string") => Some("use \"${a}${b}\"".to_owned()),
         ("+", ..) if left.starts_with("list") => {
             Some("use [for x in a { x }, for x in b { x }]".to_owned())

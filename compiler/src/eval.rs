@@ -7,7 +7,10 @@ mod collections;
 mod definitions;
 mod eval_stack;
 pub(crate) mod expand;
+mod files;
 mod instances;
+mod joined_scripts;
+mod json;
 mod lookups;
 mod loop_cache;
 mod methods;
@@ -37,17 +40,14 @@ use crate::inputs::Answer;
 use crate::json_spans::JsonSpans;
 use crate::names::FxIndexMap;
 use crate::report::{Cause, Report};
+pub(crate) use crate::value::MAX_ELEMENTS;
 use crate::value::{
-    Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Value, ValueMap, write_scalar,
+    Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Value, write_scalar,
 };
 use crate::{codes, diagnostics};
 
 /// The maximum number of evaluation steps. 10,000 members need about a million.
 const MAX_STEPS: u64 = 10_000_000;
-
-/// The maximum length of lists, maps and loops: ten times the members of the largest measured
-/// cluster.
-pub(crate) const MAX_ELEMENTS: usize = 100_000;
 
 /// The maximum number of values in a value. A value that contains another one twice doubles it, and
 /// the graph has both.
@@ -136,6 +136,8 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) base: usize,
     /// Default values of fields. They are constants.
     defaults: FxIndexMap<(u16, ExprId), Value>,
+    /// Values of data files, with the defaults of their types.
+    file_values: FxIndexMap<(u16, ExprId), Value>,
     /// Origins that are not expressions.
     pub(crate) spans: Vec<Span>,
     /// Cache of the current loop.
@@ -212,6 +214,7 @@ impl<'a> Evaluator<'a> {
             stack: Vec::new(),
             base: 0,
             defaults: FxIndexMap::default(),
+            file_values: FxIndexMap::default(),
             spans: Vec::new(),
             loop_cache: None,
             member_cache: LoopCache::default(),
@@ -397,6 +400,7 @@ impl<'a> Evaluator<'a> {
                 .get(origin.index as usize)
                 .copied()
                 .unwrap_or_default(),
+            OriginKind::File => self.checked.file_spans[origin.index as usize],
             OriginKind::Def => self.program.def_span(def),
             OriginKind::Expr | OriginKind::Default | OriginKind::Lookup => {
                 self.program.expr_span(origin.module, ExprId(origin.index))
@@ -452,13 +456,8 @@ impl<'a> Evaluator<'a> {
             Expr::Bytes(bytes) => Data::Bytes(*bytes),
             Expr::Duration(duration_ms) => Data::Duration(*duration_ms),
             Expr::Percent(percent) => Data::Percent(*percent),
-            Expr::Script(text) => {
-                let script = Script {
-                    text: text.clone(),
-                    variables: ValueMap::default(),
-                };
-                Data::Script(Rc::new(script))
-            }
+            Expr::Script(text) => Data::Script(Rc::new(Script::new(text.clone()))),
+            Expr::File(file) => return self.file(module, expr, file),
             Expr::Interpolation(pieces) => return self.interpolation(module, expr, pieces, origin),
             Expr::Local(slot) => {
                 return match self.stack.get(self.base + *slot as usize) {
@@ -485,7 +484,7 @@ impl<'a> Evaluator<'a> {
                 return self.binary(module, expr, *op, *left, *right, origin);
             }
             Expr::With { base, items } => {
-                let value = self.with(module, *base, items, origin);
+                let value = self.with(module, expr, *base, items, origin);
                 return self.limited(module, expr, value);
             }
             Expr::Record(items) => {

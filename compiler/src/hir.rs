@@ -16,6 +16,7 @@ pub(crate) use self::name_use::{BuiltIn, NameUse, Target};
 pub(crate) use self::program::{ParamsFile, Program};
 pub(crate) use self::types::{FieldTy, Lit, RecordTy, Ty};
 use crate::error_regions::ErrorRegions;
+use crate::files::TextFile;
 use crate::names::{FxIndexMap, Name};
 
 /// A definition of a module.
@@ -560,6 +561,8 @@ pub(crate) enum Expr {
     Interpolation(Box<[Piece]>),
     /// The text of a script.
     Script(Rc<str>),
+    /// `file("path")`
+    File(Rc<TextFile>),
     /// A variable: of a `for`, a function or a condition.
     Local(u32),
     Def(DefRef),

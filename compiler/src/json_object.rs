@@ -178,7 +178,7 @@ fn find_errors(text: &str, at: Span, depth: u32, errors: &mut Vec<Diagnostic>) {
 }
 
 /// The byte at a line and a column of `serde_json`. Both begin with 1.
-fn offset_of(text: &str, line: usize, column: usize) -> usize {
+pub(crate) fn offset_of(text: &str, line: usize, column: usize) -> usize {
     let start: usize = text
         .split_inclusive('\n')
         .take(line.saturating_sub(1))

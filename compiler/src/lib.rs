@@ -22,6 +22,7 @@ mod disclosure;
 mod error_regions;
 mod eval;
 mod examples;
+mod files;
 mod hir;
 mod incremental;
 mod index;
@@ -53,6 +54,7 @@ pub use compile::{
     Compiled, Findings, Identity, ParameterValue, Step, analyse, check, check_cluster, check_with,
     compile, describe, identify,
 };
+pub use files::{FilePath, file_paths, normalized_text};
 pub use incremental::IncrementalCheck;
 pub use index::{
     Access, Completed, DisplayValue, Field, GroupDescription, Index, Known, MemberDescription,

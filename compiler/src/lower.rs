@@ -305,6 +305,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
             {
                 GraphOrigin::Literal
             }
+            OriginKind::File => GraphOrigin::Literal,
             OriginKind::Expr | OriginKind::Place | OriginKind::Def => GraphOrigin::Computed,
         };
         Some(kit_graph::Origin {

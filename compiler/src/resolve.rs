@@ -6,6 +6,7 @@ mod components;
 mod data_sources;
 mod declarations;
 mod expressions;
+mod files;
 mod names;
 mod strings;
 mod types;

@@ -1,6 +1,6 @@
 //! Source texts of a compilation. Diagnostics refer to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kit_lang::{Parse, Source, SourceId, Span, to_u32};
 
@@ -10,6 +10,10 @@ pub struct Sources {
     all: Vec<Source>,
     /// The file of each `use "…"`. None if it cannot be loaded, which the loader reports.
     links: BTreeMap<(SourceId, String), Option<SourceId>>,
+    /// The same for each `file("…")`.
+    file_links: BTreeMap<(SourceId, String), Option<SourceId>>,
+    /// The files that the last check has read as scripts.
+    pub(crate) script_files: BTreeSet<SourceId>,
     /// Modules of the standard library, by path.
     standard: BTreeMap<&'static str, SourceId>,
     /// Syntax trees that the compiler has not used yet.
@@ -114,6 +118,38 @@ impl Sources {
     /// Returns the files that `use "path"` has loaded. One that is used twice appears twice.
     pub fn used_files(&self) -> impl Iterator<Item = &Source> {
         self.links.values().filter_map(|id| self.get((*id)?))
+    }
+
+    /// Sets the text of `file("path")` in the text `reader`. None if it cannot be read, which the
+    /// loader reports.
+    pub fn link_file(
+        &mut self,
+        reader: SourceId,
+        path: impl Into<String>,
+        target: Option<SourceId>,
+    ) {
+        self.file_links.insert((reader, path.into()), target);
+    }
+
+    /// Returns the text that `file("path")` reads in the text `reader`.
+    #[must_use]
+    pub fn linked_file(&self, reader: SourceId, path: &str) -> Option<SourceId> {
+        *self.file_links.get(&(reader, path.to_owned()))?
+    }
+
+    pub(crate) fn file_links(&self) -> &BTreeMap<(SourceId, String), Option<SourceId>> {
+        &self.file_links
+    }
+
+    /// Returns the files that `file("path")` reads, each once.
+    pub fn text_files(&self) -> impl Iterator<Item = &Source> {
+        let ids: BTreeSet<&SourceId> = self.file_links.values().flatten().collect();
+        ids.into_iter().filter_map(|id| self.get(*id))
+    }
+
+    /// Returns the files that the last check has read as scripts.
+    pub fn script_files(&self) -> impl Iterator<Item = &Source> {
+        self.script_files.iter().filter_map(|id| self.get(*id))
     }
 
     /// True if the file of `use "path"` is set, also to none.

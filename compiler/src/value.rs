@@ -11,6 +11,10 @@ pub(crate) use text::{show_value, write_scalar};
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Program};
 use crate::names::{FxIndexMap, Name};
 
+/// The maximum length of lists, maps and loops: ten times the members of the largest measured
+/// cluster.
+pub(crate) const MAX_ELEMENTS: usize = 100_000;
+
 /// A map in source order.
 pub(crate) type ValueMap = FxIndexMap<Rc<str>, Value>;
 
@@ -42,6 +46,8 @@ pub(crate) enum OriginKind {
     Lookup,
     /// A generated value, such as the ID of a member. `index` is its place in the evaluator.
     Place,
+    /// A value in a data file. `index` is its place in the results of the checker.
+    File,
     /// A definition, for example for the count of a group. `index` is its number.
     Def,
 }
@@ -167,6 +173,19 @@ pub(crate) struct ResourceConfig {
 pub(crate) struct Script {
     pub(crate) text: Rc<str>,
     pub(crate) variables: ValueMap,
+    /// The scripts that `+` has joined, from which the text and the variables are generated.
+    pub(crate) parts: Vec<Rc<Script>>,
+}
+
+impl Script {
+    /// A script without variables.
+    pub(crate) fn new(text: Rc<str>) -> Self {
+        Self {
+            text,
+            variables: ValueMap::default(),
+            parts: Vec::new(),
+        }
+    }
 }
 
 /// The data of a value.

@@ -2,12 +2,13 @@
 //! sources.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use itertools::Itertools as _;
 use kit_compiler::{Inputs, MAX_LOOKUP_ROUNDS, Sources, Step};
 use kit_graph::{Graph, Instance, Value};
-use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
+use kit_lang::{Source, SourceId};
 use serde::Serialize;
 
 use crate::cluster::ClusterArgs;
@@ -253,16 +254,41 @@ impl Input {
     }
 }
 
-/// Records the file and its local modules in `graph`. Files of parameters are left out, because they
-/// may have secrets.
+/// Maximum size of the files of `file("…")` that a revision stores, in bytes. It is half of the
+/// limit of a revision, so that a large inventory cannot prevent a commit.
+const MAX_STORED_FILE_BYTES: usize = 500_000;
+
+/// Records the file, its local modules and the files that they read in `graph`. Files of parameters
+/// are left out, because they may have secrets.
 fn add_source_files(graph: &mut Graph, root: SourceId, sources: &Sources) {
     graph.add_source_file("", sources.text(root));
-    let directory = Path::new(sources.name(root)).parent();
-    for module in sources.used_files().filter(|it| !it.name.contains("://")) {
-        let path = Path::new(&module.name);
-        let relative = directory.and_then(|directory| path.strip_prefix(directory).ok());
-        graph.add_source_file(&relative.unwrap_or(path).to_string_lossy(), &module.text);
+    let directory = Path::new(sources.name(root))
+        .parent()
+        .unwrap_or(Path::new(""));
+    let is_local = |source: &&Source| !source.name.contains("://");
+    let mut bytes = 0;
+    let text_files = sources.text_files().filter(is_local);
+    let text_files = text_files
+        .sorted_by_key(|file| file.text.len())
+        .take_while(|file| {
+            bytes += file.text.len();
+            bytes <= MAX_STORED_FILE_BYTES
+        });
+    for module in sources.used_files().filter(is_local).chain(text_files) {
+        let path = relative_path(directory, Path::new(&module.name));
+        graph.add_source_file(&path.to_string_lossy(), &module.text);
     }
+}
+
+/// Returns `path` relative to `directory`. Both are relative to the same directory, or absolute.
+fn relative_path(directory: &Path, path: &Path) -> PathBuf {
+    let directory = directory.strip_prefix(".").unwrap_or(directory);
+    let mut ancestors = directory.ancestors().enumerate();
+    let relative = ancestors.find_map(|(depth, ancestor)| {
+        let below = path.strip_prefix(ancestor).ok()?;
+        Some(PathBuf::from("../".repeat(depth)).join(below))
+    });
+    relative.unwrap_or_else(|| path.to_owned())
 }
 
 /// Returns the cluster that a file defines. Settings of the provider may need data sources; without

@@ -31,8 +31,8 @@ pub(crate) struct History {
     #[arg(long)]
     commands: bool,
 
-    /// Print the file of the committed revision, or one of its modules
-    #[arg(long, value_name = "MODULE", num_args = 0..=1, require_equals = true, default_missing_value = "", conflicts_with_all = ["commands", "format"])]
+    /// Print the file of the committed revision, or a module or another file that it reads
+    #[arg(long, value_name = "PATH", num_args = 0..=1, require_equals = true, default_missing_value = "", conflicts_with_all = ["commands", "format"])]
     source: Option<String>,
 
     /// Output format: human or json
@@ -152,12 +152,12 @@ async fn write_source(
             .with_help("the next `kitc apply FILE` that changes the cluster stores it")
         } else {
             let help = match &*modules {
-                "" => "it has no modules".to_owned(),
+                "" => "it has no other files".to_owned(),
                 modules => format!("it has {modules}"),
             };
             Failure::new(
                 codes::NOT_FOUND,
-                format!("revision {revision} has no module {name}"),
+                format!("revision {revision} has no file {name}"),
             )
             .with_help(help)
         });
@@ -165,7 +165,7 @@ async fn write_source(
     if name.is_empty() && !modules.is_empty() {
         writeln!(
             console.err(),
-            "the file has modules, which `--source=MODULE` prints: {modules}"
+            "the file reads other files, which `--source=PATH` prints: {modules}"
         )?;
     }
     // A file gets the exact text.

@@ -1,7 +1,7 @@
 //! Queries the data sources of a file.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kit_compiler::{Answer, Lookup, ParamValue};
@@ -13,7 +13,8 @@ use kit_sim::SimSource;
 
 use crate::codes;
 use crate::data_sources::{
-    DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, query,
+    DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, argument,
+    query,
 };
 use crate::output::timestamp::now_rfc3339;
 use crate::providers::PROVIDERS;
@@ -51,6 +52,8 @@ pub(crate) const PLACEHOLDER: &str = "a placeholder";
 pub(crate) struct DataSourceResolver {
     sources: Vec<Arc<dyn MetadataSource>>,
     unknown: Unknown,
+    /// Directory of the cluster file.
+    directory: PathBuf,
     /// Committed revision and its answers, which are not queried again.
     fixed: (String, BTreeMap<String, Value>),
     origins: BTreeMap<String, AnswerOrigin>,
@@ -84,6 +87,7 @@ impl DataSourceResolver {
         Self {
             sources,
             unknown: Unknown::Refused,
+            directory: directory.to_owned(),
             fixed: (String::new(), BTreeMap::new()),
             origins: BTreeMap::new(),
         }
@@ -137,7 +141,8 @@ impl DataSourceResolver {
         let mut open: Vec<(&Lookup, Arc<dyn MetadataSource>)> = Vec::new();
         for lookup in lookups {
             let (revision, fixed) = &self.fixed;
-            if let Some(value) = fixed.get(&lookup.key) {
+            let committed = fixed.get(&lookup.key);
+            if let Some(value) = committed.filter(|_| !self.reads_project_file(lookup)) {
                 let by = format!("{revision} (committed)");
                 let answer = Answer {
                     by,
@@ -180,6 +185,16 @@ impl DataSourceResolver {
         } else {
             Err(unanswered)
         }
+    }
+
+    /// True for `meta.file` with a relative path that exists. Such a file is part of the project,
+    /// so an edit is a change of the cluster. Without the file, as on a manager, the committed
+    /// answer counts.
+    fn reads_project_file(&self, lookup: &Lookup) -> bool {
+        lookup.path.starts_with("file.")
+            && argument(&lookup.args)
+                .map(Path::new)
+                .is_ok_and(|path| path.is_relative() && self.directory.join(path).is_file())
     }
 
     /// Records the origin of an answer, and returns the answer with its key.

@@ -12,6 +12,7 @@ mod docs;
 mod ec2;
 mod emacs;
 mod examples;
+mod files;
 mod formats;
 mod graph_format;
 mod listen;

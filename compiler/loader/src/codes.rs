@@ -20,6 +20,7 @@ kit_lang::declare_codes! {
         LOCK_MISMATCH = "KIT1107", "module does not match kit.lock";
         INVALID_LOCK = "KIT1108", "lock file cannot be read";
         DOWNLOAD_FAILED = "KIT1109", "module cannot be downloaded";
+        FILE_UNREADABLE = "KIT1110", "file of the repository cannot be read";
 
         NO_CLUSTER_FILE = "KIT6025", "parameter file belongs to no cluster file";
     }

@@ -1,5 +1,7 @@
 //! Reads all modules of a program and links them.
 
+mod text_files;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,7 +25,8 @@ pub const MAX_PROGRAM_BYTES: usize = MAX_SOURCE_BYTES;
 /// the current directory.
 ///
 /// Paths are relative to the directory of the file that contains them. Symbolic links are resolved,
-/// so a file is one module even if it is used by several paths.
+/// so a file is one module even if it is used by several paths. Also reads the file of each
+/// `file("…")`.
 pub fn load(
     sources: &mut Sources,
     root: SourceId,
@@ -80,6 +83,10 @@ struct Loader<'a> {
     directory: (PathBuf, PathBuf),
     /// Loaded modules; `None` for modules that could not be loaded.
     known: BTreeMap<Identity, Option<SourceId>>,
+    /// The same for the files of `file("…")`, by their paths as written.
+    text_files: BTreeMap<Identity, Option<SourceId>>,
+    /// Canonical paths of the local ones.
+    text_paths: Vec<(SourceId, PathBuf)>,
     open: VecDeque<Open>,
     bytes: usize,
     /// Reported errors in files that are not part of the program, such as the lock file.
@@ -131,6 +138,8 @@ impl<'a> Loader<'a> {
             remotes,
             directory: (written, real),
             known,
+            text_files: BTreeMap::new(),
+            text_paths: Vec::new(),
             open,
             bytes,
             reported_files: Vec::new(),
@@ -163,6 +172,7 @@ impl<'a> Loader<'a> {
                 };
                 self.sources.link(open.source, path, target);
             }
+            self.read_files(&open);
         }
         let omitted = self.found.dropped();
         let mut loaded = Loaded {
@@ -170,6 +180,7 @@ impl<'a> Loader<'a> {
                 diagnostics: self.found.into_sorted(),
                 omitted,
             },
+            files: self.text_paths,
             ..Loaded::default()
         };
         for (identity, source) in self.known {

@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-use crate::location::{Base, Location, locate};
-
 /// Name of the lock file, in the directory of the root file.
 pub const LOCK_NAME: &str = "kit.lock";
 
@@ -219,11 +217,15 @@ impl<'de> Visitor<'de> for Pins {
     }
 }
 
-/// Returns true if a text is a module address in normalized form.
+/// Returns true if a text is the address of a module or of one of its files, in normalized form.
 fn is_address(text: &str) -> bool {
-    let nowhere = Base::Directory(std::path::PathBuf::new());
-    let same = |url: &Url| url.as_str() == text;
-    matches!(locate(text, &nowhere), Ok(Location::Remote(url)) if same(&url))
+    Url::parse(text).is_ok_and(|url| {
+        let has_credentials = !url.username().is_empty() || url.password().is_some();
+        url.as_str() == text
+            && url.scheme() == "https"
+            && url.fragment().is_none()
+            && !has_credentials
+    })
 }
 
 #[cfg(test)]

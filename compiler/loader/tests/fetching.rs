@@ -521,3 +521,24 @@ fn invalid_lock_file_is_not_overwritten() {
         assert_eq!(directory.lock_text().as_deref(), Some(bad));
     }
 }
+
+#[test]
+fn files_of_a_remote_module_are_locked() {
+    let (authority, server) = world();
+    server.text("/kit/a.kit", "let x: int = file(\"data/x #1.json\")\n");
+    server.text("/kit/data/x%20%231.json", "1");
+    let directory = Directory::using(&[&server.url("/kit/a.kit")]);
+    let changes = directory.lock(directory.locking(&authority));
+    assert_eq!(changes.map(|changes| changes.len()), Ok(2));
+
+    server.text("/kit/data/x%20%231.json", "2");
+    assert_eq!(directory.offline(), [""; 0]);
+    assert_eq!(server.asked(), 2);
+    let errors = directory
+        .lock(directory.locking(&authority).verifying())
+        .expect_err("the file has changed");
+    assert!(
+        matches!(&errors[..], [error] if error.starts_with("KIT1107: ") && error.contains("1.json")),
+        "{errors:?}"
+    );
+}

@@ -298,3 +298,79 @@ fn standard_input_uses_current_directory() {
         "the working directory is that of the manifest"
     );
 }
+
+#[test]
+fn file_is_relative_to_the_source_that_reads_it() {
+    let program = "use \"../lib/texts.kit\"\n\
+                   require texts.motd == \"of the library\" && file(\"./motd.txt\") == \"own\" else \"read\"\n";
+    let directory = Directory::new(&[
+        ("prod/demo.kit", &using(program)),
+        ("prod/motd.txt", "own"),
+        (
+            "lib/texts.kit",
+            "let motd = file(\"texts/motd.txt\") # not file(\"a\")\n",
+        ),
+        ("lib/texts/motd.txt", "of the library"),
+    ]);
+    assert_eq!(directory.wrong("prod/demo.kit"), [""; 0]);
+}
+
+#[test]
+fn own_function_named_file_reads_nothing() {
+    let program = "fn file(name: string): string = name\nlet a = file(\"missing\")\n";
+    let directory = Directory::new(&[("demo.kit", &using(program))]);
+    assert_eq!(directory.wrong("demo.kit"), [""; 0]);
+}
+
+#[test]
+fn unreadable_file_gives_one_error() {
+    let directory = Directory::new(&[
+        ("outside.txt", ""),
+        ("prod/.env", ""),
+        ("prod/large.txt", &"a".repeat((1 << 20) + 1)),
+        ("prod/nul.txt", "a\0"),
+        ("prod/texts/a.txt", ""),
+    ]);
+    fs::write(directory.path("prod/latin.txt"), b"caf\xe9").expect("a file");
+    symlink("../outside.txt", directory.path("prod/out.txt")).expect("a link");
+    symlink("..", directory.path("prod/up")).expect("a link");
+    symlink(".env", directory.path("prod/env.txt")).expect("a link");
+    let absolute = directory.path("prod/texts/a.txt");
+    for (path, file, reason) in [
+        ("missing.txt", "demo.kit", "there is no such file"),
+        ("texts", "demo.kit", "it is a directory"),
+        ("", "demo.kit", "expected names with `/` between them"),
+        ("large.txt", "demo.kit", "it has more than 1048576 bytes"),
+        ("nul.txt", "nul.txt", "found the byte 0x00"),
+        ("latin.txt", "latin.txt", "found the byte 0xe9"),
+        ("../outside.txt", "demo.kit", "it is not in the directory"),
+        (
+            absolute.to_str().expect("UTF-8"),
+            "demo.kit",
+            "it is not in the directory",
+        ),
+        (
+            "out.txt",
+            "demo.kit",
+            "a symbolic link leads out of the directory",
+        ),
+        (
+            "up/outside.txt",
+            "demo.kit",
+            "a symbolic link leads out of the directory",
+        ),
+        (".env", "demo.kit", "can begin with a dot"),
+        ("env.txt", "demo.kit", "begins with a dot"),
+    ] {
+        let program = using(&format!(
+            "let a: map<int> = file({path:?})\nlet b = a.count\n"
+        ));
+        fs::write(directory.path("prod/demo.kit"), program).expect("a file");
+        let errors = directory.wrong("prod/demo.kit");
+        let start = format!("prod/{file} KIT1110: ");
+        assert!(
+            matches!(&errors[..], [error] if error.starts_with(&start) && error.contains(reason)),
+            "{path}: {errors:?}"
+        );
+    }
+}

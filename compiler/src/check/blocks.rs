@@ -211,7 +211,11 @@ impl Checker<'_> {
     }
 
     /// Checks the keys of a map, and calls `check` with each value.
-    fn each_map_value(&mut self, items: &[Item], mut check: impl FnMut(&mut Self, ExprId)) {
+    pub(super) fn each_map_value(
+        &mut self,
+        items: &[Item],
+        mut check: impl FnMut(&mut Self, ExprId),
+    ) {
         self.each_item(items, "in a map", &mut |checker, item| {
             match item {
                 Item::Field { value, .. } => check(checker, *value),

@@ -40,6 +40,7 @@ impl Checker<'_> {
             Expr::Duration(_) => Ty::Duration,
             Expr::Percent(_) => Ty::Percent,
             Expr::Script(_) => Ty::Script,
+            Expr::File(file) => self.infer_file(expr, file),
             Expr::Interpolation(pieces) => self.interpolation(pieces),
             Expr::Local(slot) => {
                 let ty = self.local(*slot);
@@ -127,6 +128,7 @@ impl Checker<'_> {
     fn check_inner(&mut self, expr: ExprId, wanted: &Ty, place: ValueContext) {
         let program = self.program;
         match (self.expr(expr), program.strip_optional(wanted)) {
+            (Expr::File(file), _) => self.check_file(expr, file, wanted, place),
             (Expr::Record(items), Ty::Record(record)) => self.record_fields(expr, items, record),
             (Expr::Record(items), Ty::Config(def)) => self.config_fields(items, *def),
             (Expr::Record(items), Ty::Map(value)) => self.map_entries(items, value),

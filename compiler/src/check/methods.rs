@@ -1,5 +1,6 @@
 //! Methods of built-in types.
 
+use super::json::{JSON, text_type, without_notation};
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
@@ -30,8 +31,8 @@ pub(crate) fn method_names(ty: &Ty) -> &'static [&'static str] {
             "trim",
             "upper",
         ],
-        Ty::List(_) => &["distinct", "join", "reverse"],
-        Ty::Map(_) => &["get"],
+        Ty::List(_) => &["distinct", "join", JSON, "reverse"],
+        Ty::Map(_) => &["get", JSON],
         _ => &[],
     }
 }
@@ -61,6 +62,9 @@ pub(crate) fn method_of(program: &Program, ty: &Ty, name: &str) -> Option<Method
             (vec![Ty::Str], Ty::Str)
         }
         (Ty::Map(value), "get") => (vec![Ty::Str], Ty::Opt(value.clone())),
+        (_, JSON) if without_notation(program, ty).is_none() => {
+            (vec![], text_type(program.holds_secret(ty)))
+        }
         _ => return None,
     };
     Some(Method { params, result })
@@ -78,6 +82,10 @@ impl Checker<'_> {
         let program = self.program;
         let text = program.names.text(name);
         let span = self.name_span(name, name_start);
+        if text == JSON && args.is_empty() {
+            self.record_built_in(span, BuiltIn::Method);
+            return text_type(self.encoded(receiver));
+        }
         let receiver_ty = self.infer(receiver);
         let receiver_ty = base(program.strip(&receiver_ty));
         let uses_secrets = match &receiver_ty {

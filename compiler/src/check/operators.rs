@@ -1,11 +1,15 @@
 //! Operators.
 
+use std::rc::Rc;
+
+use kit_lang::Diagnostic;
+
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item, Lit, Ty, is_comparison};
 use crate::names::own;
 use crate::types::{base, general, widen};
+use crate::{codes, diagnostics};
 
 impl Checker<'_> {
     /// True for a name with fields. Only the type of such an expression may be inferred twice: the
@@ -56,7 +60,13 @@ impl Checker<'_> {
         if matches!(a, Ty::Error) || matches!(b, Ty::Error) {
             return Ty::Error;
         }
-        if self.uses_secret(op, &left_ty, &right_ty) {
+        if op == BinaryOp::Add
+            && let Some(ty) = self.combined(expr, &a, &b)
+        {
+            return ty;
+        }
+        let merges = op == BinaryOp::Add && matches!(a, Ty::Map(_) | Ty::Record(_));
+        if !merges && self.uses_secret(op, &left_ty, &right_ty) {
             let action = if is_comparison(op) || op == BinaryOp::In {
                 "be compared"
             } else {
@@ -83,6 +93,34 @@ impl Checker<'_> {
             self.complete_compared(op, (left, &left_ty), (right, &right_ty));
         }
         result
+    }
+
+    /// Returns the type of joined scripts or merged maps. Neither reads a secret in its operands.
+    fn combined(&mut self, expr: ExprId, left: &Ty, right: &Ty) -> Option<Ty> {
+        let program = self.program;
+        if (left, right) == (&Ty::Script, &Ty::Script) {
+            // A revision stores its parameters, and has no notation for the parts of a script.
+            if program
+                .params_files
+                .iter()
+                .any(|it| it.module == self.module)
+            {
+                let message = "a parameter file cannot join scripts";
+                self.reject(expr, |span| {
+                    Diagnostic::error(codes::UNSUPPORTED, span, message)
+                });
+            }
+            return Some(Ty::Script);
+        }
+        let values = |ty: &Ty| match ty {
+            Ty::Map(values) => Some((**values).clone()),
+            Ty::Record(record) => self.common_type(record),
+            _ => None,
+        };
+        let map = Ty::Map(Rc::new(program.join(&values(left)?, &values(right)?)?));
+        self.complete(expr, left, &map);
+        self.complete(expr, right, &map);
+        Some(map)
     }
 
     /// Checks `&&` and `||`.

@@ -42,6 +42,9 @@ impl Checker<'_> {
     /// Checks that a value is scalar, or a scalar secret.
     fn script_variable(&mut self, value: ExprId) {
         let program = self.program;
+        if matches!(self.expr(value), Expr::File(_)) {
+            return self.check(value, &Ty::Str, ValueContext::Unnamed);
+        }
         let ty = self.infer(value);
         let plain = program.strip_secret(&ty);
         if matches!(plain, Ty::Error) || program.is_scalar(plain) {

@@ -55,10 +55,10 @@ impl Evaluator<'_> {
         }
         let value = answer.map(|answer| self.read_answer(module, expr, path, &key, answer, origin));
         let data = match &value {
-            Some(value) if !is_secret => value.first_unresolved().is_none().then(|| {
-                // An answer has no resources, and so no addresses.
-                convert::to_graph(program, value, &|_| String::new())
-            }),
+            Some(value) if !is_secret => value
+                .first_unresolved()
+                .is_none()
+                .then(|| convert::to_stored(program, value, ty, &|value| self.to_graph(value))),
             _ => None,
         };
         self.lookup_keys.insert((module, expr.0), key.clone());

@@ -7,6 +7,7 @@ use ipnet::IpNet;
 
 use super::operators::compare;
 use super::{Evaluator, MAX_ELEMENTS, MAX_TEXT_BYTES};
+use crate::check::JSON;
 use crate::codes;
 use crate::hir::ExprId;
 use crate::names::Name;
@@ -73,6 +74,10 @@ impl Evaluator<'_> {
         args: &[ExprId],
         origin: Origin,
     ) -> Value {
+        let text = self.program.names.text(name);
+        if text == JSON {
+            return self.json(module, expr, base);
+        }
         let value = self.eval(module, base);
         if value.is_opaque() {
             return self.undecided(module, base, value, origin);
@@ -87,7 +92,6 @@ impl Evaluator<'_> {
                 return self.undecided(module, *at, operand.clone(), origin);
             }
         }
-        let text = self.program.names.text(name);
         // `distinct` compares all pairs of elements.
         let parts = match &value.data {
             Data::List(items) if text == "distinct" => items.len().saturating_mul(items.len()),

@@ -1,12 +1,13 @@
 //! Operators, with checked arithmetic.
 
 use std::cmp::Ordering;
+use std::rc::Rc;
 
-use super::Evaluator;
+use super::{Evaluator, MAX_ELEMENTS};
 use crate::codes;
 use crate::hir::{BinaryOp, Expr, ExprId, Item, Piece, Program};
 use crate::names::own;
-use crate::value::{Data, Origin, Value};
+use crate::value::{Data, Origin, Value, ValueMap};
 
 impl Evaluator<'_> {
     pub(super) fn overflow(&mut self, module: u16, expr: ExprId) -> Value {
@@ -152,6 +153,14 @@ impl Evaluator<'_> {
                 (Data::Int(first), Data::Int(last)) => Data::Range(*first, *last),
                 _ => Data::Error,
             },
+            BinaryOp::Add
+                if let (Data::Script(first), Data::Script(second)) = (&a.data, &b.data) =>
+            {
+                return self.join_scripts(module, expr, [first, second]);
+            }
+            BinaryOp::Add if matches!(a.data, Data::Map(_) | Data::Record(_)) => {
+                return self.merged(module, expr, [&a, &b]);
+            }
             BinaryOp::Add | BinaryOp::Subtract | BinaryOp::Multiply => {
                 match arithmetic(op, &a.data, &b.data) {
                     Some(Some(data)) => data,
@@ -162,6 +171,23 @@ impl Evaluator<'_> {
             BinaryOp::And | BinaryOp::Or | BinaryOp::Coalesce => Data::Error,
         };
         Value::new(data, origin)
+    }
+
+    /// `common + own`: the entries of both maps. Of two with the same key, the later one counts.
+    fn merged(&mut self, module: u16, expr: ExprId, maps: [&Value; 2]) -> Value {
+        let origin = Origin::expr(module, expr);
+        let mut merged = ValueMap::default();
+        for map in maps {
+            match &map.data {
+                Data::Map(entries) => merged.extend((**entries).clone()),
+                Data::Record(fields) => merged.extend(self.as_entries(fields)),
+                _ => return Value::error(origin),
+            }
+        }
+        if merged.len() > MAX_ELEMENTS {
+            return self.too_many(module, expr);
+        }
+        self.limited(module, expr, Value::new(Data::Map(Rc::new(merged)), origin))
     }
 
     /// `disk in 10GiB..=1TiB`

@@ -151,6 +151,7 @@ impl<'a> Evaluator<'a> {
     pub(super) fn with(
         &mut self,
         module: u16,
+        expr: ExprId,
         base: ExprId,
         items: &'a [Item],
         origin: Origin,
@@ -173,10 +174,10 @@ impl<'a> Evaluator<'a> {
                 with_data(flow, origin, || Data::Record(Rc::new(fields)))
             }
             Data::Map(entries) => self.with_entries(module, (**entries).clone(), items, origin),
-            Data::Script(script) => match self.script_variables(module, script, items) {
-                Ok(script) => Value::new(Data::Script(Rc::new(script)), origin),
-                Err(other) => Value::new(other.data, origin),
-            },
+            Data::Script(script) => {
+                let changed = self.script_with(module, expr, script, items);
+                Value::new(changed.unwrap_or_else(|other| other.data), origin)
+            }
             _ => self.undecided(module, base, value, origin),
         }
     }

@@ -1,25 +1,38 @@
 //! Variables of scripts.
 
+use std::rc::Rc;
+
 use kit_lang::Diagnostic;
 
 use super::Evaluator;
-use crate::hir::Item;
+use crate::hir::{ExprId, Item};
 use crate::value::{Data, ResourceKind, RuntimeValue, Script, Value, ValueMap};
 use crate::{codes, diagnostics};
 
 /// The maximum number of variables of a script.
-const MAX_VARIABLES: usize = 1_000;
+pub(super) const MAX_VARIABLES: usize = 1_000;
 
 impl<'a> Evaluator<'a> {
-    /// Sets variables of a script.
-    pub(super) fn script_variables(
+    /// Sets variables of a script, or of each part of a joined script.
+    pub(super) fn script_with(
         &mut self,
         module: u16,
+        expr: ExprId,
         script: &Script,
         items: &'a [Item],
-    ) -> Result<Script, Value> {
+    ) -> Result<Data, Value> {
         let mut new = ValueMap::default();
         self.entries(module, items, &mut new)?;
+        if script.parts.is_empty() {
+            return self.set_variables(script, new).map(Data::Script);
+        }
+        let parts = script.parts.iter();
+        let parts = parts.map(|part| self.set_variables(part, new.clone()));
+        let parts: Vec<_> = parts.collect::<Result<_, _>>()?;
+        Ok(self.script_of_parts(module, expr, &parts).data)
+    }
+
+    fn set_variables(&mut self, script: &Script, new: ValueMap) -> Result<Rc<Script>, Value> {
         let mut variables = script.variables.clone();
         for (name, value) in new {
             if value.is_error() {
@@ -52,10 +65,10 @@ impl<'a> Evaluator<'a> {
             }
             variables.insert(name, value);
         }
-        Ok(Script {
-            text: script.text.clone(),
+        Ok(Rc::new(Script {
             variables,
-        })
+            ..Script::new(script.text.clone())
+        }))
     }
 }
 

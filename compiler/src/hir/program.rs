@@ -10,6 +10,7 @@ use super::{
     Binding, Def, DefKind, DefRef, Expr, ExprId, FnParam, Item, MemberId, MetaEntry, MetaKind,
     MetaPath, Module, NameUse, RecordTy, Refinement, Target, TextSpan, Ty,
 };
+use crate::files::TextFiles;
 use crate::names::{Name, Names};
 
 /// All modules of a compilation.
@@ -28,6 +29,8 @@ pub(crate) struct Program {
     pub(crate) hidden_constants: Vec<(DefRef, Span)>,
     /// Source texts, for quotes in messages.
     pub(crate) texts: BTreeMap<SourceId, Rc<str>>,
+    /// Files that `file("…")` reads.
+    pub(crate) files: TextFiles,
     /// Declarations of the first file that only declare their names, by their position in the file.
     pub(crate) skipped: Vec<bool>,
     /// All names and their targets, for editors.

@@ -4,7 +4,7 @@ use kit_lang::{SourceId, Span};
 
 use super::describe::SymbolKind;
 use super::{Index, Target};
-use crate::check::{attribute, attributes_of, method_names, method_of};
+use crate::check::{JSON, attribute, attributes_of, method_names, method_of};
 use crate::hir::{DefKind, DefRef, Expr, FieldTy, Item, Lit, RecordTy, TextSpan, Ty};
 use crate::names::own;
 use crate::types::base;
@@ -61,7 +61,14 @@ impl Index {
         let program = &self.program;
         let built_in = |name: &str, ty: &Ty| Field::built_in(name, program.show(ty));
         match program.strip(ty) {
-            Ty::Record(record) => self.all(record, Access::Read),
+            Ty::Record(record) => {
+                let mut fields = self.all(record, Access::Read);
+                fields.extend(method_of(program, ty, JSON).map(|json| Field {
+                    kind: SymbolKind::Method,
+                    ..built_in(JSON, &json.result)
+                }));
+                fields
+            }
             Ty::Config(def) => self.all(program.schema(*def), Access::Given),
             Ty::Ref(def) => {
                 let mut fields = self.all(program.schema(*def), Access::Read);

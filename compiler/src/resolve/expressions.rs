@@ -74,6 +74,7 @@ impl Resolver<'_> {
                     .map_or(Expr::Error, |op| Expr::Binary { op, left, right })
             }
             ast::Expr::Field(field) => self.field_expr(field, None, span),
+            ast::Expr::Call(call) if self.reads_file(call) => self.file(call, span),
             ast::Expr::Call(call) => self.call(call, span),
             ast::Expr::Index(index) => Expr::Index {
                 base: self.expr_or_error(index.base(), span),

@@ -87,7 +87,7 @@ fn is_fixed(program: &Program, module: u16, expr: ExprId) -> bool {
         Expr::List(items) => items
             .iter()
             .all(|item| matches!(item, Item::Element(element) if fixed(element))),
-        Expr::Script(_) | Expr::Record(_) | Expr::Construct { .. } => false,
+        Expr::Script(_) | Expr::File(_) | Expr::Record(_) | Expr::Construct { .. } => false,
         other => other.is_literal(),
     }
 }

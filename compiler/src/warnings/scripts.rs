@@ -137,6 +137,7 @@ fn base_of(program: &Program, module: u16, expr: ExprId, steps: u32) -> Base<'_>
     };
     match program.expr(module, expr) {
         Expr::Script(text) => Base::Script(module, expr, text),
+        Expr::File(file) if file.is_shell => Base::Script(module, expr, &file.text),
         Expr::Record(_) | Expr::Construct { .. } => Base::Record,
         Expr::With { base, .. } => base_of(program, module, *base, steps),
         Expr::Def(def) => match &program.def(*def).kind {

@@ -99,7 +99,7 @@ fn correct_examples_have_no_errors() {
             let Some((text, _)) = body.split_once("```") else {
                 panic!("{}: no end", path.display())
             };
-            if ["--", "`kitc "].iter().any(|word| before.contains(word)) {
+            if ["--", "`kitc "].iter().any(|word| before.contains(word)) || text.contains("file(") {
                 // Pages of the loader are tested in its crate.
                 continue;
             }

@@ -311,7 +311,8 @@ pub fn show(sources: &Sources, findings: &Findings) -> String {
 }
 
 /// Adds an example with several files. Each begins with a line `# -- net.kit` and can use the
-/// others as `./net.kit`. The last one is checked and keeps its line numbers.
+/// others as `./net.kit`, or read them with `file`. The last one is checked and keeps its line
+/// numbers.
 fn add_files(sources: &mut Sources, name: &str, text: &str) -> SourceId {
     let Some(last) = text.rfind("# -- ") else {
         return sources.add(name, text);
@@ -325,6 +326,7 @@ fn add_files(sources: &mut Sources, name: &str, text: &str) -> SourceId {
     for (user, _) in &files {
         for (target, module) in &files {
             sources.link(*user, format!("./{module}"), Some(*target));
+            sources.link_file(*user, *module, Some(*target));
         }
     }
     files[0].0

@@ -181,3 +181,27 @@ fn equal_scripts_are_not_differences() {
         "{members:?}"
     );
 }
+
+/// The text is part of the hash of a machine: another text would replace running machines.
+#[test]
+fn joined_script_keeps_its_text() {
+    let joined = TEXT.replace("setup = base }", "setup = sh\"\"\"echo 'a'\"\"\" + base }");
+    let script = setup(&compiled(&joined, "compile"));
+    let expected = r#"#!/bin/bash
+# part 1
+(
+eval 'echo '\''a'\'''
+)
+KIT_STATUS=$?; [ "$KIT_STATUS" = 0 ] || exit "$KIT_STATUS"
+# part 2
+ID="$_2_ID"
+LEVEL="$_2_LEVEL"
+NAME="$_2_NAME"
+set -eu
+eval '
+echo "${NAME}" "$ID"
+'
+"#;
+    assert_eq!(script.text, expected);
+    assert!(script.variables.keys().eq(["_2_ID", "_2_LEVEL", "_2_NAME"]));
+}

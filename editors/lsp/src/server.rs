@@ -1,9 +1,10 @@
 //! Message handling and publication of diagnostics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crossbeam_channel::Sender;
+use kit_lang::Source;
 use lsp_server::{ErrorCode, Message, Notification, Request, RequestId, Response};
 use lsp_types::notification::{
     DidChangeTextDocument, DidChangeWatchedFiles, DidChangeWorkspaceFolders, DidCloseTextDocument,
@@ -23,6 +24,7 @@ use serde_json::{Value, from_value};
 
 use crate::diagnostics;
 use crate::documents::Document;
+use crate::program::Program;
 use crate::requests;
 use crate::state::State;
 use crate::text::Encoding;
@@ -53,12 +55,18 @@ pub(crate) fn capabilities(encoding: Encoding) -> ServerCapabilities {
     }
 }
 
+/// Patterns of the files that are always watched. The last one finds most files of `file("…")` that
+/// are missing and then created.
+const WATCHED: [&str; 3] = ["**/*.kit", "**/kit.lock", "**/*.{sh,json,yaml,yml,toml}"];
+
 /// Server state and the connection to the client.
 pub(crate) struct Server {
     state: State,
     sender: Sender<Message>,
     /// Last published diagnostics of each file.
     published: BTreeMap<Url, Vec<Diagnostic>>,
+    /// Patterns of the files whose changes the client reports. None if it cannot watch files.
+    watched: Option<BTreeSet<String>>,
 }
 
 /// Error response to a request.
@@ -86,35 +94,59 @@ impl Server {
             state,
             sender,
             published: BTreeMap::new(),
+            watched: None,
         }
     }
 
-    /// Asks the client to report changes of `.kit` and `kit.lock` files on disk.
-    pub(crate) fn register_file_watchers(&self, editor: &ClientCapabilities) {
+    /// Asks the client to report changes of files on disk.
+    pub(crate) fn register_file_watchers(&mut self, editor: &ClientCapabilities) {
         let can_watch = editor
             .workspace
             .as_ref()
             .and_then(|workspace| workspace.did_change_watched_files?.dynamic_registration);
-        if can_watch != Some(true) {
+        self.watched = (can_watch == Some(true)).then(BTreeSet::new);
+        self.watch(WATCHED.map(str::to_owned).into());
+    }
+
+    /// Asks the client to report changes of the files that a program has read with `file("…")`.
+    fn watch_text_files(&mut self, program: &Program) {
+        // Patterns have no escapes, and `?` matches any character.
+        let pattern = |file: &Source| {
+            let name = file.name.rsplit('/').next().unwrap_or_default();
+            format!("**/{}", name.replace(['*', '[', ']', '{', '}'], "?"))
+        };
+        self.watch(program.sources.text_files().map(pattern).collect());
+    }
+
+    /// Registers the patterns that are not yet watched.
+    fn watch(&mut self, mut patterns: Vec<String>) {
+        let Some(watched) = &mut self.watched else {
+            return;
+        };
+        let id = match watched.len() {
+            0 => "watched-files".to_owned(),
+            count => format!("watched-files-{count}"),
+        };
+        patterns.retain(|pattern| watched.insert(pattern.clone()));
+        if patterns.is_empty() {
             return;
         }
-        let watcher = |glob: &str| FileSystemWatcher {
-            glob_pattern: GlobPattern::String(glob.to_owned()),
+        let watcher = |pattern| FileSystemWatcher {
+            glob_pattern: GlobPattern::String(pattern),
             kind: None,
         };
         let options = DidChangeWatchedFilesRegistrationOptions {
-            watchers: vec![watcher("**/*.kit"), watcher("**/kit.lock")],
+            watchers: patterns.into_iter().map(watcher).collect(),
         };
         let params = RegistrationParams {
             registrations: vec![Registration {
-                id: "watched-files".to_owned(),
+                id: id.clone(),
                 method: DidChangeWatchedFiles::METHOD.to_owned(),
                 register_options: serde_json::to_value(options).ok(),
             }],
         };
-        let id = RequestId::from("watched-files".to_owned());
         self.send(Request::new(
-            id,
+            RequestId::from(id),
             RegisterCapability::METHOD.to_owned(),
             params,
         ));
@@ -241,6 +273,7 @@ impl Server {
                 continue;
             };
             let Some(program) = program else { continue };
+            self.watch_text_files(&program);
             for (file, found) in diagnostics::by_file(&program, &mut self.state.pages) {
                 let known = all.entry(file).or_default();
                 // A module is checked with each file that uses it: remove duplicates.

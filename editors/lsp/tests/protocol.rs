@@ -217,6 +217,30 @@ fn open_documents_override_files() {
 }
 
 #[test]
+fn files_of_the_repository_are_watched_and_get_diagnostics() {
+    let (_directory, real) = directory();
+    let (main, ports) = (real.join("main.kit"), real.join("ports.yaml"));
+    fs::write(&ports, "[80]").unwrap();
+    fs::write(real.join("motd"), "hello").unwrap();
+    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    client.open(
+        &main,
+        "let ports: list<int> = file(\"ports.yaml\")\nlet motd = file(\"motd\")\n",
+    );
+    client.settle();
+    assert_eq!(messages(&client, &main), [""; 0]);
+    assert!(client.watched.contains(&"**/motd".to_owned()));
+
+    fs::write(&ports, "[80, http]").unwrap();
+    client.notify(
+        "workspace/didChangeWatchedFiles",
+        json!({ "changes": [{ "uri": url(&ports), "type": 2 }] }),
+    );
+    client.settle();
+    assert_eq!(messages(&client, &ports), ["expected int, found \"http\""]);
+}
+
+#[test]
 fn large_file_analyses_names_on_request() {
     let (_kept, real) = directory();
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);

@@ -25,12 +25,14 @@ const STEP: Duration = Duration::from_millis(1);
 /// Maximum size of a shell's output. Only the first line is used.
 const MAX_ANSWER_BYTES: u64 = 4096;
 
-/// Checks the scripts in all sources. The standard library has none.
+/// Checks the scripts in all sources, and the files that are read as scripts. The standard library
+/// has none.
 pub(crate) fn scripts_of(sources: &mut Sources) -> Vec<Diagnostic> {
     let ids: Vec<_> = sources
         .iter()
         .filter(|source| source.text.contains("sh\"\"\""))
         .map(|source| source.id)
+        .filter(|id| sources.text_files().all(|file| file.id != *id))
         .collect();
     let mut found = Vec::new();
     let until = Instant::now() + LONGEST_OF_ALL;
@@ -44,18 +46,36 @@ pub(crate) fn scripts_of(sources: &mut Sources) -> Vec<Diagnostic> {
             continue;
         };
         let scripts = parsed.syntax().descendants().filter_map(Script::cast);
-        found.extend(scripts.filter_map(|script| one(source, &script, until)));
+        found.extend(scripts.filter_map(|script| {
+            let raw = script.text()?.text_range().into();
+            let whole = Span::new(source.id, script.syntax().text_range());
+            one(source, raw, &script.content(), whole, until)
+        }));
+    }
+    for file in sources.script_files() {
+        let content = ScriptText {
+            text: kit_compiler::normalized_text(&file.text),
+            lines_before: 0,
+            indent: 0,
+        };
+        let start = Span::from_bytes(file.id, 0..0);
+        found.extend(one(file, 0..file.text.len(), &content, start, until));
     }
     found
 }
 
-fn one(source: &Source, script: &Script, until: Instant) -> Option<Diagnostic> {
-    let token = script.text()?;
-    let content = script.content();
+/// Checks the script in the bytes `raw` of `source`. `whole` is the place of an error without a
+/// line.
+fn one(
+    source: &Source,
+    raw: Range<usize>,
+    content: &ScriptText,
+    whole: Span,
+    until: Instant,
+) -> Option<Diagnostic> {
     // An unsupported interpreter was reported before.
     let (shell, _) = kit_graph::shell_of(&content.text).ok()?;
     let shell = shell.program();
-    let whole = Span::new(source.id, script.syntax().text_range());
     let answer = match run_shell(shell, &content.text, until) {
         Ok(answer) => answer,
         Err(why) => {
@@ -69,7 +89,7 @@ fn one(source: &Source, script: &Script, until: Instant) -> Option<Diagnostic> {
     };
     let (line, message) = parse_message(shell, &answer.text)?;
     let place = line
-        .and_then(|line| place(source, token.text_range().into(), &content, line))
+        .and_then(|line| place(source, raw, content, line))
         .unwrap_or(whole);
     Some(if answer.accepted {
         Diagnostic::warning(

@@ -8,7 +8,7 @@ use super::super::Evaluator;
 use crate::codes;
 use crate::hir::{DefRef, Item};
 use crate::names::own;
-use crate::value::Data;
+use crate::value::{Data, OriginKind};
 
 /// A member: its group and index.
 type Member = (DefRef, u32);
@@ -88,6 +88,7 @@ impl Evaluator<'_> {
         let population = self.population(def).ok()?;
         let entry = population.entries.get(index as usize)?;
         let written = Item::field(&entry.decl.items, own::IP)
+            .filter(|_| member.ip.origin.kind != OriginKind::File)
             .map(|ip| self.program.expr_span(def.module, ip));
         let span = written.unwrap_or_else(|| self.origin_span(member.ip.origin));
         Some((span, format!("{}.{}", self.program.path_of(def), entry.id)))

@@ -86,6 +86,13 @@ pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<Str
             {
                 return Some(Some((view.range_of(place), sibling_files(view))));
             }
+            let files = kit_compiler::file_paths(view.source(), view.text(), &view.root());
+            if let Some(file) = files.iter().find(|file| file.span == view.span_of(&text)) {
+                return Some(Some((
+                    view.range_of(place),
+                    readable_files(view, &file.path),
+                )));
+            }
             let wanted = view
                 .index()
                 .map(|index| index.values_wanted(view.span_of(&text)))
@@ -98,6 +105,27 @@ pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<Str
         }
         _ => None,
     }
+}
+
+/// The paths that `file` can read in the directory of `typed`, a path relative to the document.
+fn readable_files(view: &View, typed: &str) -> Vec<String> {
+    let Some(directory) = view.document.path.as_deref().and_then(Path::parent) else {
+        return Vec::new();
+    };
+    let prefix = &typed[..typed.rfind('/').map_or(0, |slash| slash + 1)];
+    let directory = directory.join(prefix);
+    let mut names = kit_loader::Files::names_in(&kit_loader::Disk, &directory);
+    names.retain(|name| !name.starts_with('.') && !name.ends_with(".kit"));
+    names.sort();
+    let path = |name: String| {
+        let slash = if directory.join(&name).is_dir() {
+            "/"
+        } else {
+            ""
+        };
+        format!("\"{prefix}{name}{slash}\"")
+    };
+    names.into_iter().map(path).collect()
 }
 
 /// The other `.kit` files in the document's directory, as relative `use` paths.

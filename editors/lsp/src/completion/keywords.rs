@@ -49,6 +49,7 @@ pub(crate) fn of(wanted: Wanted) -> &'static [(&'static str, &'static str)] {
             ("true", ""),
             ("false", ""),
             ("none", ""),
+            ("file", "file(\"$1\")"),
             ("sh", "sh\"\"\"\n  $0\n\"\"\""),
         ],
         Wanted::Type => &[

@@ -24,6 +24,8 @@ pub(crate) struct Client {
     pub(crate) logged: Vec<String>,
     /// Messages from `window/showMessage`.
     pub(crate) shown: Vec<String>,
+    /// Patterns of the files that the server has asked to watch.
+    pub(crate) watched: Vec<String>,
     /// Responses that arrived while waiting for another one.
     early: BTreeMap<String, Response>,
 }
@@ -42,6 +44,7 @@ impl Client {
             initialized: Value::Null,
             logged: Vec::new(),
             shown: Vec::new(),
+            watched: Vec::new(),
             early: BTreeMap::new(),
         };
         let folders: Vec<Value> = folders
@@ -56,6 +59,7 @@ impl Client {
                     "rootUri": null,
                     "workspaceFolders": folders,
                     "capabilities": {
+                        "workspace": { "didChangeWatchedFiles": { "dynamicRegistration": true } },
                         "general": { "positionEncodings": encodings },
                         "textDocument": { "completion": { "completionItem": { "snippetSupport": true } } },
                     },
@@ -105,13 +109,7 @@ impl Client {
                     self.early.insert(response.id.to_string(), response);
                 }
                 Message::Notification(notification) => self.handle_notification(notification),
-                Message::Request(request) => {
-                    let answer = Response::new_ok(request.id, ());
-                    self.connection
-                        .sender
-                        .send(Message::Response(answer))
-                        .expect("the server reads");
-                }
+                Message::Request(request) => self.handle_request(request),
             }
         }
     }
@@ -150,16 +148,22 @@ impl Client {
                         return;
                     }
                 }
-                Message::Request(request) => {
-                    let answer = Response::new_ok(request.id, ());
-                    self.connection
-                        .sender
-                        .send(Message::Response(answer))
-                        .expect("the server reads");
-                }
+                Message::Request(request) => self.handle_request(request),
                 Message::Response(_) => {}
             }
         }
+    }
+
+    fn handle_request(&mut self, request: Request) {
+        let watchers = &request.params["registrations"][0]["registerOptions"]["watchers"];
+        let patterns = watchers.as_array().into_iter().flatten();
+        self.watched
+            .extend(patterns.filter_map(|it| Some(it["globPattern"].as_str()?.to_owned())));
+        // The server may have ended.
+        let _ = self
+            .connection
+            .sender
+            .send(Response::new_ok(request.id, ()).into());
     }
 
     fn handle_notification(&mut self, notification: Notification) {

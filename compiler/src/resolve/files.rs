@@ -1,0 +1,65 @@
+//! Calls of `file`.
+
+use kit_lang::Diagnostic;
+use kit_lang::ast::{self, AstNode as _};
+
+use super::{Found, Resolver};
+use crate::files::FILE_FUNCTION;
+use crate::hir::{DeclKind, Expr, TextSpan};
+use crate::{codes, diagnostics};
+
+impl Resolver<'_> {
+    /// True for a call of `file`, unless the program has its own function with this name.
+    pub(super) fn reads_file(&self, call: &ast::CallExpr) -> bool {
+        let Some(ast::Expr::Name(callee)) = call.callee() else {
+            return false;
+        };
+        if callee
+            .name()
+            .is_none_or(|name| name.text() != FILE_FUNCTION)
+        {
+            return false;
+        }
+        let name = self.program.names.find(FILE_FUNCTION);
+        let declared = name.and_then(|name| self.find(name));
+        !matches!(
+            declared,
+            Some(Found::Def(_, DeclKind::Fn | DeclKind::Error))
+        )
+    }
+
+    pub(super) fn file(&mut self, call: &ast::CallExpr, span: TextSpan) -> Expr {
+        let args: Vec<ast::Expr> = call.args().collect();
+        let path = match &args[..] {
+            [ast::Expr::String(path)] => path.plain_text(),
+            [_] => None,
+            _ => {
+                self.error(span, |span| {
+                    diagnostics::argument_count(span, FILE_FUNCTION, ["path"], args.len())
+                });
+                return Expr::Error;
+            }
+        };
+        let Some(path) = path else {
+            let span = args[0].span(self.built.source);
+            self.report.push(|_| {
+                let message = "the path of `file` must be a string literal without `${…}`";
+                Diagnostic::error(codes::UNSUPPORTED, span, message).with_help(
+                    "Kit reads files before it computes values; choose between files with `if` or `match`",
+                )
+            });
+            return Expr::Error;
+        };
+        match self.program.files.get(&(self.built.source, path)) {
+            Some(Some(file)) => Expr::File(file.clone()),
+            Some(None) => Expr::Error,
+            None => {
+                self.error(span, |span| {
+                    let message = "`file` is supported only in the file of a cluster, its modules and its tests";
+                    Diagnostic::error(codes::UNSUPPORTED, span, message)
+                });
+                Expr::Error
+            }
+        }
+    }
+}
