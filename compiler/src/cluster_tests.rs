@@ -3,7 +3,7 @@
 use kit_lang::{Diagnostic, Severity, SourceId, Span};
 
 use crate::codes;
-use crate::compile::{Findings, Step, evaluate_and_lower, load};
+use crate::compile::{Findings, Step, evaluate_and_lower, load_with};
 use crate::hir::{Program, TestDecl};
 use crate::input_values::hide_inputs;
 use crate::inputs::{Answer, Inputs, MAX_LOOKUP_ROUNDS};
@@ -43,8 +43,8 @@ impl TestOutcome {
 
 /// Runs the tests of a file for which `wanted` returns true. It gets their names and places.
 ///
-/// Parameters that a test does not set have their defaults. Values of data sources come from
-/// `inputs` or from `answer`, which returns them by key.
+/// Parameters that a test does not set have their values in `inputs`, or their defaults. Values of
+/// data sources come from `inputs` or from `answer`, which returns them by key.
 pub fn run_tests<A: Into<Answer>>(
     sources: &mut Sources,
     root: SourceId,
@@ -53,7 +53,7 @@ pub fn run_tests<A: Into<Answer>>(
     mut answer: impl FnMut(&[Lookup]) -> Result<Vec<(String, A)>, Vec<Diagnostic>>,
 ) -> TestRun {
     let mut report = Report::default();
-    let (program, checked) = load(sources, root, &mut report);
+    let (program, checked) = load_with(sources, root, inputs, &mut report);
     hide_inputs(&program, sources, inputs);
     let findings = Findings::of(report);
     let tests = &program.module(0).tests;

@@ -24,7 +24,7 @@ use crate::report::Report;
 use crate::resolve::{Used, resolve};
 use crate::sources::Sources;
 use crate::warnings::allowances_in;
-use crate::{codes, diagnostics, stdlib, warnings};
+use crate::{any, codes, diagnostics, policies, stdlib, warnings};
 
 /// Diagnostics, sorted by place.
 #[derive(Debug, Clone, Default)]
@@ -344,7 +344,39 @@ pub(crate) fn load_into(
     inputs: &Inputs,
     report: &mut Report,
 ) -> (Program, Checked) {
-    let mut program = read_into(program, sources, root, report);
+    let program = read_into(program, sources, root, report);
+    check_types(program, sources, inputs, report)
+}
+
+/// Like [`load_with`], with the policies for the cluster of the file.
+pub(crate) fn load_with_policies(
+    sources: &mut Sources,
+    root: SourceId,
+    policies: &[SourceId],
+    inputs: &Inputs,
+    report: &mut Report,
+) -> (Program, Checked) {
+    let (mut program, mut known) = (Program::new(), BTreeMap::new());
+    let next_module = |program: &Program| u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
+    read_file(&mut program, &mut known, sources, root, report);
+    let first = next_module(&program);
+    for source in policies {
+        let policy = next_module(&program);
+        program.policies.push(policy);
+        read_file(&mut program, &mut known, sources, *source, report);
+        policies::check_declarations(&program, policy, report);
+    }
+    program.policy_modules = first..next_module(&program);
+    check_types(program, sources, inputs, report)
+}
+
+/// Adds the parameter files to a program, and checks its types.
+fn check_types(
+    mut program: Program,
+    sources: &mut Sources,
+    inputs: &Inputs,
+    report: &mut Report,
+) -> (Program, Checked) {
     crate::params_files::read(&mut program, sources, inputs, report);
     let mut checker = Checker::new(&program, report);
     for (index, module) in (0..).zip(&program.modules) {
@@ -432,11 +464,26 @@ pub(crate) fn read_into(
     root: SourceId,
     report: &mut Report,
 ) -> Program {
+    read_file(&mut program, &mut BTreeMap::new(), sources, root, report);
+    if program.root_is_policy() {
+        program.policies.push(0);
+        policies::check_declarations(&program, 0, report);
+    }
+    program
+}
+
+/// Adds a file to a program, and those of its modules that are not `known`.
+fn read_file(
+    program: &mut Program,
+    known: &mut BTreeMap<SourceId, (u16, Progress)>,
+    sources: &mut Sources,
+    root: SourceId,
+    report: &mut Report,
+) {
     program.files = crate::files::text_files(sources);
-    let mut known: BTreeMap<SourceId, (u16, Progress)> = BTreeMap::new();
     let mut open = vec![parse_module(
-        &mut program,
-        &mut known,
+        program,
+        known,
         sources,
         root,
         Rc::from(""),
@@ -445,9 +492,9 @@ pub(crate) fn read_into(
     )];
     while let Some(mut file) = open.pop() {
         let Some(declaration) = file.uses.next() else {
-            record_modules(&program, &file);
+            record_modules(program, &file);
             resolve(
-                &mut program,
+                program,
                 report,
                 &file.file,
                 file.module,
@@ -490,13 +537,13 @@ pub(crate) fn read_into(
                 let cycle = cycle_names(sources, users, source);
                 report.push(|_| diagnostics::module_cycle(span, &cycle));
             }
-            Some((_, None)) if !is_std && has_too_many_modules(&program) => {
+            Some((_, None)) if !is_std && has_too_many_modules(program) => {
                 report.push(|_| diagnostics::too_many_modules(span, MAX_MODULES));
             }
             Some((source, None)) => {
                 let begun = parse_module(
-                    &mut program,
-                    &mut known,
+                    program,
+                    known,
                     sources,
                     source,
                     Rc::from(stem),
@@ -514,7 +561,6 @@ pub(crate) fn read_into(
         open.push(file);
         open.extend(next);
     }
-    program
 }
 
 /// Returns the name that a `use` declares. `stem` is the name of the module's file.
@@ -552,7 +598,7 @@ fn has_too_many_modules(program: &Program) -> bool {
     program
         .modules
         .iter()
-        .filter(|module| !module.is_std)
+        .filter(|module| !module.is_std && !module.is_test)
         .count()
         > MAX_MODULES
 }
@@ -616,6 +662,9 @@ fn parse_module(
         }
     }
     let module = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
+    if is_std && &*name == any::MODULE {
+        program.any = Some(module);
+    }
     let mut empty = Module::empty(source, name, is_std);
     if !is_std {
         empty.allowances = allowances_in(text, &parsed);

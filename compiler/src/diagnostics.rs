@@ -347,6 +347,15 @@ pub(crate) fn not_in_used_module(span: Span, keyword: &str) -> Diagnostic {
     })
 }
 
+pub(crate) fn not_in_policy(span: Span, keyword: &str) -> Diagnostic {
+    Diagnostic::error(
+        codes::IN_MODULE,
+        span,
+        format!("`{keyword}` is not allowed in a policy"),
+    )
+    .with_help("a policy reads a cluster through its parameters, and creates nothing")
+}
+
 pub(crate) fn only_in_std(span: Span, keyword: &str) -> Diagnostic {
     Diagnostic::error(
         codes::STDLIB_ONLY,

@@ -38,7 +38,7 @@ use crate::check::{Checked, MAX_DEPENDENCY_DEPTH};
 use crate::hir::{Arm, DefKind, DefRef, Expr, ExprId, Pattern, Piece, Program, UnaryOp};
 use crate::inputs::Answer;
 use crate::json_spans::JsonSpans;
-use crate::names::FxIndexMap;
+use crate::names::{FxIndexMap, Name};
 use crate::report::{Cause, Report};
 pub(crate) use crate::value::MAX_ELEMENTS;
 use crate::value::{
@@ -65,6 +65,8 @@ pub(crate) enum Mode {
     Check,
     /// Parameters without a value are errors.
     Compile,
+    /// Required parameters without a value are unknown, and no rule of a policy may need them.
+    Policy,
 }
 
 #[derive(Debug, Clone)]
@@ -121,8 +123,8 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) answers: Option<&'a BTreeMap<String, Answer>>,
     /// Parameters of the current test, by the index of their definition.
     pub(crate) given_by_test: BTreeMap<u32, ExprId>,
-    /// In a test, secrets without a value have a placeholder.
-    pub(crate) in_test: bool,
+    /// The module of the current test.
+    pub(crate) test_body: Option<u16>,
     /// The data sources that the program uses, by key.
     pub(crate) lookups: IndexMap<String, PendingLookup>,
     /// The last key that each expression used.
@@ -131,6 +133,8 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) secrets: BTreeMap<String, SecretText>,
     pub(crate) slots: Vec<Vec<Slot>>,
     pub(crate) groups: FxIndexMap<DefRef, GroupState<'a>>,
+    /// Fields of roles that were needed before the rest of their group.
+    role_fields: FxIndexMap<(DefRef, Name), Value>,
     /// Variables. Those of the current body begin at `base`.
     pub(crate) stack: Vec<Value>,
     pub(crate) base: usize,
@@ -205,12 +209,13 @@ impl<'a> Evaluator<'a> {
             params,
             answers,
             given_by_test: BTreeMap::new(),
-            in_test: false,
+            test_body: None,
             lookups: IndexMap::new(),
             lookup_keys: BTreeMap::new(),
             secrets: BTreeMap::new(),
             slots,
             groups: FxIndexMap::default(),
+            role_fields: FxIndexMap::default(),
             stack: Vec::new(),
             base: 0,
             defaults: FxIndexMap::default(),

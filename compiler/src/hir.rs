@@ -77,8 +77,10 @@ pub(crate) struct Module {
     pub(crate) name: Rc<str>,
     /// True for modules of the standard library.
     pub(crate) is_std: bool,
-    /// True for components.
+    /// True for components, and for the bodies of tests: modules inside a file.
     pub(crate) is_component: bool,
+    /// True for the body of a test. Unlike a component, it can use all names of its file.
+    pub(crate) is_test: bool,
     pub(crate) exprs: Vec<Expr>,
     pub(crate) spans: Vec<TextSpan>,
     pub(crate) defs: Vec<Def>,
@@ -239,6 +241,8 @@ pub(crate) enum DefKind {
     },
     ExternRole {
         schema: RecordTy,
+        /// The role as a type: a record of its fields, without their defaults.
+        record: Ty,
         requires: Vec<Item>,
     },
     /// `component Name { … }`: a module, and its parameters as fields.
@@ -362,20 +366,10 @@ pub(crate) struct TestDecl {
     pub(crate) name_span: TextSpan,
     /// The parameters of the test, as fields.
     pub(crate) parameters: Vec<Item>,
-    /// The variables of the test. Their slots begin with 0.
-    pub(crate) lets: Vec<TestLet>,
-    /// Conditions, also in `for` and `if`.
-    pub(crate) items: Vec<Item>,
+    /// The module with its constants, resources, groups and conditions.
+    pub(crate) body: u16,
     /// The code of the expected error, or a part of its message.
     pub(crate) fails_with: Option<(Rc<str>, TextSpan)>,
-}
-
-/// A variable of a test.
-#[derive(Debug)]
-pub(crate) struct TestLet {
-    pub(crate) name: Name,
-    pub(crate) ty: Option<Ty>,
-    pub(crate) value: ExprId,
 }
 
 /// An item in braces or brackets.

@@ -11,6 +11,7 @@
 //! assert!(kit_compiler::check(&mut sources, root).has_errors());
 //! ```
 
+mod any;
 mod check;
 mod cluster_tests;
 mod codes;
@@ -36,6 +37,8 @@ mod metadata;
 mod names;
 mod parameter_checks;
 mod params_files;
+mod policies;
+mod policy_check;
 mod report;
 mod resolve;
 mod schema;
@@ -67,6 +70,7 @@ pub use lookups::Lookup;
 pub use metadata::{Evaluation, MetadataKind, MetadataNode, MetadataParam, evaluate, metadata};
 pub use names::{BUILT_IN_NAMES, BUILT_IN_TYPES};
 pub use parameter_checks::{analyse_parameter_file, check_inputs};
+pub use policy_check::check_policies;
 pub use schema::parameter_schema;
 pub use snapshot::Snapshot;
 pub use sources::Sources;

@@ -64,7 +64,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         let mut groups = Vec::new();
         // The modules of instances come after those of the program.
         let first = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
-        for module in std::iter::once(0).chain((first..).take(self.evaluator.instances.len())) {
+        for module in std::iter::once(0).chain((first..).take(expanded.instances)) {
             for (def, declared) in program.defs(module) {
                 match &declared.kind {
                     DefKind::Resource { .. } => self.resources(def, &mut resources),

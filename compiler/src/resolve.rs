@@ -263,7 +263,10 @@ impl Resolver<'_> {
                             | DeclKind::Fn
                             | DeclKind::Component
                     );
-                    let kind = may_be_unused.then_some(UnusedKind::Declared(kind))?;
+                    let kind = may_be_unused.then_some(match self.built.is_test {
+                        true => UnusedKind::Variable,
+                        false => UnusedKind::Declared(kind),
+                    })?;
                     (kind, self.name_spans[*index as usize].1)
                 }
             };

@@ -107,6 +107,7 @@ impl Program {
                     })
                 })
             }
+            (Ty::Config(def), Ty::Config(wanted)) => self.is_config_of(*def, *wanted),
             (a, b) => a == b,
         }
     }
@@ -274,6 +275,8 @@ impl Program {
             }
             // Defaults are added when the instance is created.
             (Ty::Config(def), _) | (_, Ty::Config(def)) if self.component(*def).is_some() => false,
+            // The values may have other fields than their type.
+            (Ty::Config(def), _) | (_, Ty::Config(def)) if self.is_any(*def) => false,
             (a, b) => self.fits(a, b) || self.fits(b, a),
         }
     }

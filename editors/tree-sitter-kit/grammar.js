@@ -189,7 +189,15 @@ module.exports = grammar({
 
     _test_block: ($) => seq("{", items($, $._test_item), "}"),
     _test_item: ($) =>
-      choice($.field, $.let_declaration, $.require, alias($._for_fields, $.for), alias($._if_fields, $.if)),
+      choice(
+        $.field,
+        $.let_declaration,
+        $.resource_declaration,
+        $.group_declaration,
+        $.require,
+        alias($._for_fields, $.for),
+        alias($._if_fields, $.if),
+      ),
 
     _for_head: ($) =>
       seq(

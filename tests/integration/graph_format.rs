@@ -45,6 +45,10 @@ fn new_fields_of_the_standard_library_have_a_format() {
         if is_provider && !FIELDS_OF_FORMAT_5.contains(&format!("{module}.Machine.")) {
             continue;
         }
+        // A graph has only the types of providers.
+        if module == "any" {
+            continue;
+        }
         for field in fields_of(text) {
             let is_old = FIELDS_OF_FORMAT_5
                 .lines()

@@ -4,10 +4,10 @@ use kit_lang::Span;
 
 use super::secrets::COMPUTED;
 use super::{Checker, MemberInfo, ValueContext};
-use crate::diagnostics;
 use crate::hir::{BuiltIn, DefRef, Expr, ExprId, Target, Ty};
 use crate::names::{Name, own};
 use crate::types::{base as base_of, general, widen};
+use crate::{codes, diagnostics};
 
 /// Fields of every member.
 const MEMBER_FIELDS: [&str; 4] = ["id", "ip", "machine", "volume"];
@@ -126,19 +126,49 @@ impl Checker<'_> {
             program.record_use(span, Target::Member { group: def, name });
             return Ty::Member(def);
         }
+        if name == own::MACHINE {
+            self.record_built_in(span, BuiltIn::FieldOfGroup);
+            return self.machine_of_group(def, span);
+        }
+        let Some(role) = program.group_role(def) else {
+            return Ty::Error;
+        };
+        let role_fields = &program.schema(role).fields;
+        if let Some(field) = program.schema(role).field(name) {
+            self.record_field(span, field);
+            return field.ty.clone();
+        }
         if !info.has_errors {
             let group = program.path_of(def);
             let members = info
                 .members
                 .keys()
                 .map(|name| program.names.text(*name))
-                .chain(["count", "members", "name"]);
+                .chain(["count", "members", "name", "machine"])
+                .chain(
+                    role_fields
+                        .iter()
+                        .map(|field| program.names.text(field.name)),
+                );
             let has_generated = info.has_generated;
             self.report.push(|names| {
                 diagnostics::unknown_member(names, span, &group, text, members, has_generated)
             });
         }
         Ty::Error
+    }
+
+    /// The type of `workers.machine`.
+    fn machine_of_group(&mut self, def: DefRef, span: Span) -> Ty {
+        if self.open_groups.contains(&def) {
+            let group = self.program.path_of(def);
+            self.report.error(codes::CYCLE, span, || {
+                format!("`{group}.machine` depends on itself")
+            });
+            return Ty::Error;
+        }
+        let machine = self.group_with_machine(def).machine;
+        machine.map_or(Ty::Error, Ty::Config)
     }
 
     fn member_field(
@@ -238,7 +268,7 @@ impl Checker<'_> {
 /// The attributes of a built-in type, which are read without a call.
 pub(crate) fn attributes_of(ty: &Ty) -> &'static [&'static str] {
     match ty {
-        Ty::Cidr => &["first", "last", "prefix"],
+        Ty::Cidr => &["count", "first", "last", "prefix"],
         Ty::List(_) => &["count", "first", "last"],
         Ty::Map(_) => &["count", "keys", "values"],
         Ty::Str => &["length"],
@@ -251,7 +281,7 @@ pub(crate) fn attributes_of(ty: &Ty) -> &'static [&'static str] {
 pub(crate) fn attribute(ty: &Ty, name: &str) -> Option<Ty> {
     Some(match (ty, name) {
         (Ty::Cidr, "first" | "last") => Ty::Ip,
-        (Ty::Cidr, "prefix") => Ty::Int,
+        (Ty::Cidr, "count" | "prefix") => Ty::Int,
         (Ty::List(_) | Ty::Map(_) | Ty::Members(_), "count") => Ty::Int,
         // `[]` has elements of no type.
         (Ty::List(element), "first" | "last") if matches!(**element, Ty::Never) => Ty::None,

@@ -13,14 +13,7 @@ impl Checker<'_> {
                 other => self.misplaced(other, "in the parameters of a test"),
             }
         }
-        let before = self.locals.len();
-        for declared in &test.lets {
-            let place = ValueContext::Named(declared.name);
-            let ty = self.declared_or_inferred(declared.ty.as_ref(), declared.value, place);
-            self.locals.push(ty);
-        }
-        self.requires(&test.items);
-        self.locals.truncate(before);
+        self.check_module(test.body);
     }
 
     /// Checks the value that a test gives to a parameter.

@@ -55,7 +55,9 @@ impl Checker<'_> {
                 Ty::Group(def)
             }
             kind @ (DefKind::ExternResource { schema, requires }
-            | DefKind::ExternRole { schema, requires }) => {
+            | DefKind::ExternRole {
+                schema, requires, ..
+            }) => {
                 if matches!(kind, DefKind::ExternRole { .. }) {
                     self.locals.extend(role_variables(program));
                 }

@@ -31,7 +31,7 @@ pub(crate) fn method_names(ty: &Ty) -> &'static [&'static str] {
             "trim",
             "upper",
         ],
-        Ty::List(_) => &["distinct", "join", JSON, "reverse"],
+        Ty::List(_) => &["distinct", "join", JSON, "reverse", "sum"],
         Ty::Map(_) => &["get", JSON],
         _ => &[],
     }
@@ -61,6 +61,7 @@ pub(crate) fn method_of(program: &Program, ty: &Ty, name: &str) -> Option<Method
         {
             (vec![Ty::Str], Ty::Str)
         }
+        (Ty::List(element), "sum") if program.fits(element, &Ty::Int) => (vec![], Ty::Int),
         (Ty::Map(value), "get") => (vec![Ty::Str], Ty::Opt(value.clone())),
         (_, JSON) if without_notation(program, ty).is_none() => {
             (vec![], text_type(program.holds_secret(ty)))
@@ -91,7 +92,7 @@ impl Checker<'_> {
         let uses_secrets = match &receiver_ty {
             Ty::Secret(_) => true,
             Ty::List(element) => {
-                matches!(text, "distinct" | "join") && program.holds_secret(element)
+                matches!(text, "distinct" | "join" | "sum") && program.holds_secret(element)
             }
             _ => false,
         };

@@ -46,7 +46,7 @@ impl Checker<'_> {
                     self.check_constant(&mut known, expr, constant, false);
                 }
             }
-            if module.is_component {
+            if module.is_component && !module.is_test {
                 for (expr, node) in (0..).map(ExprId).zip(&module.exprs) {
                     if let Expr::Def(constant) = node
                         && constant.module != index

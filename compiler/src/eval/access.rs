@@ -67,7 +67,7 @@ impl<'a> Evaluator<'a> {
                 .map_or(error, |(_, value)| value.clone()),
             Data::Config(config) => {
                 let Some(position) = program.schema(config.def).position(name) else {
-                    return error;
+                    return self.lacking_field(config.def, name, origin);
                 };
                 match &config.fields[position] {
                     value if value.is_missing() => self.unset_field(module, expr, config, name),
@@ -87,7 +87,9 @@ impl<'a> Evaluator<'a> {
                 }
                 match self.attribute(data, name, origin, value.origin) {
                     Some(value) => value,
-                    None if matches!(data, Data::Range(..)) => self.overflow(module, expr),
+                    None if matches!(data, Data::Range(..) | Data::Cidr(_)) => {
+                        self.overflow(module, expr)
+                    }
                     None => error,
                 }
             }
@@ -290,7 +292,7 @@ impl<'a> Evaluator<'a> {
 }
 
 /// True for a literal, and a list, record or configuration of literals.
-fn is_constant(program: &Program, module: u16, expr: ExprId) -> bool {
+pub(super) fn is_constant(program: &Program, module: u16, expr: ExprId) -> bool {
     let is_constant = |expr: &ExprId| is_constant(program, module, *expr);
     match program.expr(module, expr) {
         Expr::Record(items) | Expr::List(items) | Expr::Construct { items, .. } => {

@@ -6,10 +6,10 @@ use std::rc::Rc;
 
 use kit_lang::{Code, Diagnostic, Span};
 
-use super::Evaluator;
+use super::{Evaluator, Mode};
 use crate::hir::{DefKind, DefRef, ExprId, FieldTy, Lit, Program, RecordTy, Ty};
 use crate::json_spans::{self, JsonSpans};
-use crate::value::{Data, Origin, OriginKind, Value, ValueMap, show_value};
+use crate::value::{Data, Origin, OriginKind, ResourceConfig, Value, ValueMap, show_value};
 use crate::{codes, diagnostics};
 
 /// Codes and place of errors in a converted value.
@@ -89,6 +89,9 @@ impl Evaluator<'_> {
     /// Converts a value to a type.
     pub(crate) fn coerce(&mut self, value: Value, ty: &Ty, site: &ErrorSite) -> Value {
         if value.is_opaque() {
+            if self.mode == Mode::Policy {
+                self.report_skipped_rule(&value, ty);
+            }
             return value;
         }
         self.steps += 1;
@@ -102,7 +105,7 @@ impl Evaluator<'_> {
         match (ty, &value.data) {
             (Ty::Alias(def), _) => {
                 let DefKind::Type { ty, refinement } = &program.def(*def).kind else {
-                    return value;
+                    return self.coerce(value, program.alias_target(*def), site);
                 };
                 let value = self.coerce(value, ty, site);
                 self.refined(value, refinement.as_ref(), site, "")
@@ -166,6 +169,14 @@ impl Evaluator<'_> {
             (Ty::Config(def), Data::Config(config)) if config.def == *def => {
                 self.complete(&config.fields, *def, value.origin, None);
                 value
+            }
+            // The group that uses the machine checks it, with the fields of its members.
+            (Ty::Config(def), Data::Config(config)) if program.is_config_of(config.def, *def) => {
+                value
+            }
+            (Ty::Config(def), Data::Config(config)) if program.is_config_of(*def, config.def) => {
+                let value = Value::new(set_fields_of(program, config), value.origin);
+                self.coerce_config(value, *def)
             }
             (Ty::Union(alternatives), _) => {
                 match alternatives.iter().find(|one| self.is_of(&value, one)) {
@@ -313,6 +324,19 @@ impl Evaluator<'_> {
         self.complete(&fields, def, value.origin, None);
         Value::new(Data::config(def, fields), value.origin)
     }
+}
+
+/// The fields of a configuration that are not `none`, as a record.
+fn set_fields_of(program: &Program, config: &ResourceConfig) -> Data {
+    let names = program
+        .schema(config.def)
+        .fields
+        .iter()
+        .map(|field| field.name);
+    let fields = names.zip(config.fields.iter().cloned());
+    Data::Record(Rc::new(
+        fields.filter(|(_, value)| !value.is_none()).collect(),
+    ))
 }
 
 /// The entries of a map as the fields of a record.

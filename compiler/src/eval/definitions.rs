@@ -52,6 +52,9 @@ impl Evaluator<'_> {
                 if let Some(binding) = self.params.get(&def.index).filter(|_| def.module == 0) {
                     return self.param_of_input(def, binding, ty, refinement);
                 }
+                if self.mode != Mode::Check && program.policies.contains(&def.module) {
+                    return self.selected(def, ty);
+                }
                 self.unset_param(def, *default, ty, refinement)
             }
             DefKind::Let { ty, value } | DefKind::Output { ty, value } => {
@@ -117,11 +120,16 @@ impl Evaluator<'_> {
             None if self.mode == Mode::Check => {
                 return Value::new(Data::Unknown(Unknown::Param(def)), origin);
             }
-            // No value depends on a secret, so tests use placeholders.
-            None if program.is_secret(ty) && self.in_test && def.module == 0 => {
+            // No value depends on a secret, so tests and policies use placeholders.
+            None if program.is_secret(ty)
+                && (self.test_body.is_some() || self.mode == Mode::Policy) =>
+            {
                 return Value::new(Data::secret(name), origin);
             }
             None if program.is_optional(ty) => Value::new(Data::None, origin),
+            None if self.mode == Mode::Policy => {
+                return Value::new(Data::Unknown(Unknown::Param(def)), origin);
+            }
             None => {
                 self.report.push(|_| {
                     let help = if program.is_secret(ty) {
@@ -191,18 +199,22 @@ impl Evaluator<'_> {
         let Some(refinement) = refinement else {
             return value;
         };
-        if value.first_unresolved().is_some() || matches!(value.data, Data::Runtime(_)) {
+        let is_policy_rule = self.is_policy_rule(refinement);
+        if !is_policy_rule
+            && (value.first_unresolved().is_some() || matches!(value.data, Data::Runtime(_)))
+        {
             return value;
         }
         let outer = self.enter_body();
         self.stack.push(value.clone());
         let home = self.home(refinement.module);
         let outer_quiet = self.is_quiet;
-        self.is_quiet |= value.has_runtime_value();
-        let is_met = !matches!(
-            self.eval(home, refinement.condition).data,
-            Data::Bool(false)
-        );
+        self.is_quiet |= !is_policy_rule && value.has_runtime_value();
+        let verdict = self.eval(home, refinement.condition);
+        if is_policy_rule && verdict.is_opaque() {
+            self.report_undecided(&verdict, (home, refinement.condition));
+        }
+        let is_met = !matches!(verdict.data, Data::Bool(false));
         self.is_quiet = outer_quiet;
         let message = match refinement
             .message

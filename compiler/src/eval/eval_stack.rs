@@ -4,6 +4,7 @@ use super::Evaluator;
 use super::instances::OuterContext;
 use crate::cycles::{self, Step};
 use crate::hir::{DefKind, DefRef, ExprId};
+use crate::names::Name;
 use crate::value::{Resource, ResourceKind};
 
 /// A value that is evaluated once.
@@ -15,6 +16,8 @@ pub(crate) enum Task {
     Group(DefRef),
     /// The machine configuration of a group.
     Machine(DefRef),
+    /// A field of the role of a group.
+    RoleField(DefRef, Name),
     Member(DefRef, u32),
     /// The IP that is set in a member. It does not depend on the machine.
     Ip(DefRef, u32),
@@ -26,6 +29,7 @@ impl Task {
             Self::Def(def)
             | Self::Group(def)
             | Self::Machine(def)
+            | Self::RoleField(def, _)
             | Self::Member(def, _)
             | Self::Ip(def, _) => def,
         }
@@ -79,7 +83,7 @@ impl Evaluator<'_> {
         first.used = place(self.at);
         let declared = match task {
             Task::Member(def, index) | Task::Ip(def, index) => self.member_span(def, index),
-            Task::Def(_) | Task::Group(_) | Task::Machine(_) => None,
+            Task::Def(_) | Task::Group(_) | Task::Machine(_) | Task::RoleField(..) => None,
         };
         let declared = declared.unwrap_or_else(|| program.def_span(task.def()));
         let mut error = cycles::error(
@@ -105,6 +109,13 @@ impl Evaluator<'_> {
         match task {
             Task::Def(def) | Task::Group(def) => self.program.path_of(def),
             Task::Machine(def) => format!("{}.machine", self.program.path_of(def)),
+            Task::RoleField(def, name) => {
+                format!(
+                    "{}.{}",
+                    self.program.path_of(def),
+                    self.program.names.text(name)
+                )
+            }
             Task::Member(def, index) => {
                 self.address(Resource::new(ResourceKind::Member, def, index))
             }

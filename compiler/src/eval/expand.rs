@@ -6,9 +6,11 @@ mod cluster_tests;
 mod groups;
 mod members;
 mod moves;
+mod policies;
 mod requires;
 mod resource_cycles;
 mod roles;
+mod selections;
 mod state_size;
 pub(super) mod subnets;
 
@@ -94,6 +96,8 @@ pub(crate) struct Expanded {
     pub(crate) leader: Option<DefRef>,
     pub(crate) outputs: Vec<(Name, Value)>,
     pub(crate) moves: kit_graph::Moves,
+    /// The number of instances of components. Later ones belong to a test.
+    pub(crate) instances: usize,
 }
 
 impl<'a> Evaluator<'a> {
@@ -113,12 +117,12 @@ impl<'a> Evaluator<'a> {
             }
         }
         self.declarations(0, provider);
-        self.duplicate_addresses();
+        self.duplicate_addresses(0);
         self.check_state_size();
         self.check_subnets(provider);
         for (index, module) in (0..)
             .zip(&program.modules)
-            .filter(|(_, module)| !module.is_component)
+            .filter(|(index, module)| !module.is_component && !program.is_of_policy(*index))
         {
             self.requires(index, &module.requires, &[], None);
             if index > 0 && !module.is_std {
@@ -135,6 +139,7 @@ impl<'a> Evaluator<'a> {
         expanded.outputs = self.outputs(0);
         self.resource_cycles();
         expanded.moves = self.moves();
+        expanded.instances = self.instances.len();
         expanded
     }
 
@@ -281,6 +286,13 @@ impl<'a> Evaluator<'a> {
 
     /// Reports a resource of another provider, once for each provider.
     fn same_provider(&mut self, def: DefRef, origin: Origin, provider: Option<&Value>) {
+        if self.program.is_any(def) {
+            let kind = self.program.path_of(def);
+            self.fail_at(codes::FOREIGN_PROVIDER, origin, || {
+                format!("`{kind}` belongs to no provider: it is only a type for parameters")
+            });
+            return;
+        }
         // An unused component may be for another cluster.
         let Some(Value {
             data: Data::Config(config),

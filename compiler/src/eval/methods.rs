@@ -38,6 +38,9 @@ impl Evaluator<'_> {
             (Data::Cidr(net), "first") => Data::Ip(net.network()),
             (Data::Cidr(net), "last") => Data::Ip(net.broadcast()),
             (Data::Cidr(net), "prefix") => Data::Int(i64::from(net.prefix_len())),
+            (Data::Cidr(net), "count") => {
+                Data::Int(i64::try_from(span_of(net)).ok()?.checked_add(1)?)
+            }
             (Data::List(items), "count") => Data::count(items.len()),
             (Data::Range(first, last), "count") => {
                 Data::Int(last.checked_sub(*first)?.checked_add(1)?.max(0))
@@ -245,6 +248,13 @@ fn apply_to_list(
 ) -> Result<Data, Failure> {
     Ok(match (name, first) {
         ("reverse", None) => Data::list(items.iter().rev().cloned()),
+        ("sum", None) => {
+            let add = |sum: i64, item: &Value| match item.data {
+                Data::Int(number) => sum.checked_add(number).ok_or(Failure::Overflow),
+                _ => Err(Failure::NotApplicable),
+            };
+            Data::Int(items.iter().try_fold(0, add)?)
+        }
         ("distinct", None) => {
             /// Longer lists take seconds.
             const MAX_COMPARED: usize = 5_000;

@@ -47,7 +47,9 @@ impl<'a> Evaluator<'a> {
             match item {
                 Item::Field { name, value, .. } => {
                     let Some(position) = schema.position(*name) else {
-                        unknown = Some(*value);
+                        if program.common_field(def, *name).is_none() {
+                            unknown = Some(*value);
+                        }
                         continue;
                     };
                     let field = &schema.fields[position];
@@ -120,7 +122,11 @@ impl<'a> Evaluator<'a> {
 
     /// Converts a value to the type of a field.
     pub(crate) fn field_value(&mut self, value: Value, field: &FieldTy) -> Value {
-        let value = self.convert_if_needed(value, &field.ty);
+        let value = match self.program.any {
+            // The checker may know only the type of the field in `std/any`.
+            Some(_) => self.convert(value, &field.ty),
+            None => self.convert_if_needed(value, &field.ty),
+        };
         self.refined_field(value, field)
     }
 
@@ -129,6 +135,9 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         if program.component(def).is_some() {
             // The default value of a parameter can depend on other parameters.
+            if program.module(origin.module).is_test {
+                self.fill_secrets(def, fields, origin);
+            }
             return;
         }
         for (field, value) in program.schema(def).fields.iter().zip(fields.iter_mut()) {
@@ -140,6 +149,25 @@ impl<'a> Evaluator<'a> {
             } else if matches!(field.ty, Ty::Opt(_)) {
                 *value = self.absent(field, origin);
             }
+        }
+    }
+
+    /// Gives placeholders to the secret parameters of an instance in a test, which has no secrets.
+    fn fill_secrets(&self, def: DefRef, fields: &mut [Value], origin: Origin) {
+        let program = self.program;
+        for (field, value) in program.schema(def).fields.iter().zip(fields) {
+            if value.is_missing() && field.default.is_none() && program.is_secret(&field.ty) {
+                *value = Value::new(Data::secret(program.names.shared(field.name)), origin);
+            }
+        }
+    }
+
+    /// The value of a field of `std/any` that the type `def` lacks: its default, or `none`.
+    pub(super) fn lacking_field(&mut self, def: DefRef, name: Name, origin: Origin) -> Value {
+        match self.program.common_field(def, name) {
+            Some(field) if let Some(default) = field.default => self.field_default(default, field),
+            Some(_) => Value::new(Data::None, origin),
+            None => Value::error(origin),
         }
     }
 

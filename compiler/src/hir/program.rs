@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use kit_lang::{SourceId, Span};
@@ -19,6 +20,12 @@ pub(crate) struct Program {
     pub(crate) names: Names,
     /// Files and components.
     pub(crate) modules: Vec<Module>,
+    /// The module `std/any`, if a file uses it.
+    pub(crate) any: Option<u16>,
+    /// Files whose parameters are parts of a cluster. The first file can be one.
+    pub(crate) policies: Vec<u16>,
+    /// The policies that are applied to the first file, and the modules that were read for them.
+    pub(crate) policy_modules: Range<u16>,
     /// Parameter files.
     pub(crate) params_files: Vec<ParamsFile>,
     /// Instances of components. Their module numbers follow those of `modules`. They share the
@@ -409,10 +416,10 @@ impl Program {
         matches!(self.def(def).kind, DefKind::Group { .. }).then_some(def)
     }
 
-    /// The type of a `type` declaration.
+    /// The type of a `type` declaration, or the record of a role.
     pub(crate) fn alias_target(&self, def: DefRef) -> &Ty {
         match &self.def(def).kind {
-            DefKind::Type { ty, .. } => ty,
+            DefKind::Type { ty, .. } | DefKind::ExternRole { record: ty, .. } => ty,
             _ => &Ty::Error,
         }
     }

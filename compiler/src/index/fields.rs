@@ -89,7 +89,14 @@ impl Index {
                     built_in("count", &Ty::Int),
                     built_in("members", &Ty::Members(*def)),
                     built_in("name", &Ty::Str),
+                    built_in(
+                        "machine",
+                        &self.machine_of(*def).map_or(Ty::Error, Ty::Config),
+                    ),
                 ];
+                if let Some(role) = program.group_role(*def) {
+                    fields.extend(self.all(program.schema(role), Access::Read));
+                }
                 fields.extend(program.named_members(*def).map(|(name, span)| Field {
                     kind: SymbolKind::Member,
                     declared: Some(span),

@@ -32,10 +32,11 @@ impl Index {
             && let Some(file) = self.file_module(source)
         {
             let outside = self.names_of(file, true);
+            let is_test = self.program.module(module).is_test;
             all.extend(
                 outside
                     .into_iter()
-                    .filter(|name| !name.kind.is_of_cluster()),
+                    .filter(|name| is_test || !name.kind.is_of_cluster()),
             );
         }
         all

@@ -2,14 +2,17 @@
 
 use std::rc::Rc;
 
-use kit_lang::ast::{self, TestItem};
+use kit_lang::ast;
 
 use super::Resolver;
-use crate::diagnostics;
-use crate::hir::{TestDecl, TestLet, TextSpan};
+use crate::hir::{TestDecl, TextSpan};
+use crate::{codes, diagnostics};
 
 /// The only field of a test.
 const FAILS_WITH: &str = "fails_with";
+
+/// The maximum number of modules with tests. They and 10,000 instances have numbers of 16 bits.
+const MAX_INNER_MODULES: usize = 50_000;
 
 impl Resolver<'_> {
     pub(super) fn test(&mut self, test: &ast::Test) -> Option<TestDecl> {
@@ -17,31 +20,28 @@ impl Resolver<'_> {
         let name_span = Self::text_span(&written);
         let name = self.test_name(&written, name_span);
         let parameters = self.block(test.given());
-        let mut lets = Vec::new();
-        let mut items = Vec::new();
+        if self.program.modules.len() >= MAX_INNER_MODULES {
+            let message = || format!("more than {MAX_INNER_MODULES} tests and components");
+            self.report
+                .error(codes::TOO_MUCH, self.span(name_span), message);
+            return None;
+        }
         let mut fails_with = None;
-        // A test has no order: its variables come first.
-        for item in test.items() {
-            if let TestItem::Let(declared) = item {
-                lets.extend(self.test_let(&declared));
+        if !self.built.errors.touches(test) {
+            for field in test.fields() {
+                self.test_field(&field, &mut fails_with);
             }
         }
-        for item in test.items() {
-            match item {
-                TestItem::Let(_) => {}
-                TestItem::Require(require) => items.push(self.require(&require)),
-                TestItem::For(repeated) => items.push(self.for_block(&repeated)),
-                TestItem::If(conditional) => items.push(self.if_block(&conditional)),
-                TestItem::Field(_) if self.built.errors.touches(test) => {}
-                TestItem::Field(field) => self.test_field(&field, &mut fails_with),
-            }
-        }
+        let declarations: Vec<ast::Decl> = test.declarations().collect();
+        let (body, built) = self.inner_module(&declarations, true);
+        // An undefined name is reported once in a file.
+        self.built.undefined.clone_from(&built.undefined);
+        self.program.modules[body as usize] = built;
         Some(TestDecl {
             name: name?,
             name_span,
             parameters,
-            lets,
-            items,
+            body,
             fails_with,
         })
     }
@@ -57,18 +57,6 @@ impl Resolver<'_> {
             return None;
         }
         Some(Rc::from(text))
-    }
-
-    fn test_let(&mut self, declared: &ast::Let) -> Option<TestLet> {
-        let written = declared.name()?;
-        let ty = declared.ty().map(|ty| self.read_type(&ty));
-        let value = self.expr_or_error(declared.value(), Self::text_span(declared));
-        self.enter(&written);
-        Some(TestLet {
-            name: self.intern(&written),
-            ty,
-            value,
-        })
     }
 
     fn test_field(&mut self, field: &ast::Field, fails_with: &mut Option<(Rc<str>, TextSpan)>) {

@@ -20,6 +20,8 @@ pub(super) struct Outer<'a> {
     kinds: &'a [DeclKind],
     pub(super) by_name: &'a Bindings,
     used: &'a RefCell<Vec<bool>>,
+    /// True in a test, which can also use the parameters, resources and groups.
+    pub(super) sees_all: bool,
 }
 
 impl Outer<'_> {
@@ -47,6 +49,9 @@ impl Outer<'_> {
                     self.kinds[*index as usize],
                     self.name_spans[*index as usize],
                 );
+                if self.sees_all {
+                    return Some((span, None));
+                }
                 let constant = (kind == DeclKind::Let).then_some(DefRef {
                     module: self.module,
                     index: *index,
@@ -76,33 +81,48 @@ impl Resolver<'_> {
             kinds: &self.kinds,
             by_name: &self.built.by_name,
             used: &self.used,
+            sees_all: false,
         }
     }
 
-    /// Resolves a component into a module of its own.
-    pub(super) fn component(&mut self, component: &ast::Component) -> DefKind {
+    /// Resolves the declarations of a component or a test into a module of their own.
+    pub(super) fn inner_module(
+        &mut self,
+        declarations: &[ast::Decl],
+        is_test: bool,
+    ) -> (u16, Module) {
         let module = u16::try_from(self.program.modules.len()).unwrap_or(u16::MAX);
         let name = self.program.modules[self.module as usize].name.clone();
         let empty = || Module {
             is_component: true,
+            is_test,
             ..Module::empty(self.built.source, name.clone(), self.built.is_std)
         };
-        let built = Module {
+        let mut built = Module {
             errors: self.built.errors.clone(),
             ..empty()
         };
+        if is_test {
+            built.undefined.clone_from(&self.built.undefined);
+        }
         self.program.modules.push(empty());
-        let declarations: Vec<ast::Decl> = component.declarations().collect();
         let outer = Outer {
             module: self.module,
             name_spans: &self.name_spans,
             kinds: &self.kinds,
             by_name: &self.built.by_name,
             used: &self.used,
+            sees_all: is_test,
         };
         let mut inner = Resolver::new(self.program, self.report, module, built);
         inner.outer = Some(outer);
-        let mut built = inner.resolve(&declarations);
+        (module, inner.resolve(declarations))
+    }
+
+    /// Resolves a component into a module of its own.
+    pub(super) fn component(&mut self, component: &ast::Component) -> DefKind {
+        let declarations: Vec<ast::Decl> = component.declarations().collect();
+        let (module, mut built) = self.inner_module(&declarations, false);
         built.is_incomplete = self.built.errors.is_cut_short(component);
         let schema = RecordTy {
             fields: built
@@ -162,7 +182,7 @@ impl Resolver<'_> {
         if self
             .outer
             .as_ref()
-            .is_none_or(|outer| outer.module != def.module)
+            .is_none_or(|outer| outer.sees_all || outer.module != def.module)
             || !kind.is_of_cluster()
         {
             return true;

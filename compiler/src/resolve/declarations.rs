@@ -6,7 +6,8 @@ use kit_lang::ast::{self, AstNode, Decl};
 use super::Resolver;
 use crate::diagnostics;
 use crate::hir::{
-    Binding, Cluster, DeclKind, DefKind, FnParam, Item, MovedDecl, Refinement, Target, TextSpan, Ty,
+    Binding, Cluster, DeclKind, DefKind, FieldTy, FnParam, Item, MovedDecl, Refinement, Target,
+    TextSpan, Ty,
 };
 use crate::names::BUILT_IN_NAMES;
 
@@ -99,7 +100,16 @@ impl Resolver<'_> {
             }
             Decl::ExternRole(declaration) => {
                 let (schema, requires) = self.extern_body(declaration.items(), true);
-                DefKind::ExternRole { schema, requires }
+                // The defaults can use the variables of the role, which a record lacks.
+                let field = |field: &FieldTy| FieldTy {
+                    default: None,
+                    ..field.clone()
+                };
+                DefKind::ExternRole {
+                    record: Ty::record(schema.fields.iter().map(field).collect()),
+                    schema,
+                    requires,
+                }
             }
             Decl::Component(component) => self.component(component),
             Decl::Output(output) => DefKind::Output {
@@ -164,6 +174,12 @@ impl Resolver<'_> {
     /// standard library.
     pub(super) fn check_allowed_here(&mut self, declaration: &Decl) {
         let (keyword, is_allowed_in_module) = match declaration {
+            // A policy has its own rules for these.
+            Decl::Param(_) | Decl::Resource(_) | Decl::Group(_) | Decl::Output(_)
+                if self.program.policies.contains(&self.module) =>
+            {
+                return;
+            }
             Decl::ExternResource(_) => ("extern resource", self.built.is_std),
             Decl::ExternRole(_) => ("extern role", self.built.is_std),
             Decl::Param(_) => ("param", false),

@@ -218,10 +218,12 @@ impl Resolver<'_> {
             .nth(1)
             .is_some_and(|node| node.kind() == SyntaxKind::CALL_EXPR);
         let (scope, by_name, names) = (&self.scope, &self.built.by_name, &self.program.names);
+        let file = self.outer.iter().filter(|outer| outer.sees_all);
         let known = scope
             .iter()
             .map(|(name, _)| *name)
             .chain(by_name.keys().copied())
+            .chain(file.flat_map(|outer| outer.by_name.keys().copied()))
             .map(|name| names.text(name));
         let is_known = |name: &str| known.clone().any(|known| known == name);
         let (source, span, errors) = (self.built.source, self.span(span), &self.built.errors);

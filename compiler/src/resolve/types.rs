@@ -155,7 +155,7 @@ impl Resolver<'_> {
 
     fn type_of(&mut self, found: Option<(DefRef, DeclKind)>, span: TextSpan) -> Ty {
         match found {
-            Some((def, DeclKind::Type)) => Ty::Alias(def),
+            Some((def, DeclKind::Type | DeclKind::Role)) => Ty::Alias(def),
             Some((def, DeclKind::ResourceType | DeclKind::Component)) => Ty::Config(def),
             Some((def, kind)) => {
                 self.wrong_definition(span, "a type", def, kind);

@@ -7,7 +7,8 @@ use crate::hir::{Item, Program, TestDecl};
 
 /// The warning of a test that cannot fail.
 pub(crate) fn idle_test(program: &Program, module: u16, test: &TestDecl) -> Option<Diagnostic> {
-    if test.fails_with.is_some() || test.items.iter().any(|item| item.has(Item::is_require)) {
+    let rules = &program.module(test.body).requires;
+    if test.fails_with.is_some() || rules.iter().any(|item| item.has(Item::is_require)) {
         return None;
     }
     let span = program.span(module, test.name_span);

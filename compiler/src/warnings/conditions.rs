@@ -19,7 +19,9 @@ pub(super) fn find(program: &Program, index: u16, report: &mut Report) {
             _ => {}
         }
     }
-    of_items(&module.requires, &mut found);
+    if !module.is_test {
+        of_items(&module.requires, &mut found);
+    }
     for def in &module.defs {
         match &def.kind {
             DefKind::Group { items, .. } => of_items(items, &mut found),

@@ -19,6 +19,8 @@ pub struct How {
     pub secrets: Vec<String>,
     pub variables: Vec<String>,
     pub metadata: Option<String>,
+    /// The name of the policy among the files of the example.
+    pub policy: Option<String>,
     pub lookups: bool,
     /// True for a complete file.
     pub alone: bool,
@@ -54,6 +56,7 @@ impl How {
                 "secret" => how.secrets.push(value),
                 "variable" => how.variables.push(value),
                 "metadata" => how.metadata = Some(value),
+                "policy" => how.policy = Some(value),
                 other => panic!("no flag --{other} in {text:?}"),
             }
             rest = &after[end..];
@@ -93,6 +96,11 @@ pub fn framed(example: &str) -> String {
     for (sign, line) in FRAME {
         // Hosts have no network.
         let is_wanted = sign != "resource net " || !example.contains("ssh.Provider");
+        // A policy has its own `use` lines.
+        let cluster = example
+            .split_once("# -- policy.kit\n")
+            .and_then(|(_, rest)| rest.split_once("# -- "));
+        let example = cluster.map_or(example, |(_, cluster)| cluster);
         if is_wanted && !example.lines().any(|own| own.starts_with(sign)) {
             text.push_str(&line.replace("LEADER", &leader_of(example)));
         }
@@ -117,7 +125,7 @@ pub struct Outcome {
 pub fn run(name: &str, text: &str, how: &How) -> Outcome {
     let mut sources = Sources::new();
     let root = add_files(&mut sources, name, text);
-    if !how.compile && !how.test {
+    if !how.compile && !how.test && how.policy.is_none() {
         let mut findings = check(&mut sources, root);
         // Added declarations may be unused.
         let own = sources
@@ -203,6 +211,9 @@ pub fn run(name: &str, text: &str, how: &How) -> Outcome {
     if how.test {
         return run_all_tests(sources, root, &inputs, how);
     }
+    if let Some(policy) = &how.policy {
+        return apply_policy(sources, root, policy, &inputs);
+    }
     // More rounds than the compiler allows.
     for round in 0..20 {
         match compile(&mut sources, root, &inputs) {
@@ -235,6 +246,17 @@ pub fn run(name: &str, text: &str, how: &How) -> Outcome {
         }
     }
     panic!("{name}: the compiler asks without end");
+}
+
+fn apply_policy(mut sources: Sources, root: SourceId, name: &str, inputs: &Inputs) -> Outcome {
+    let policy = sources.iter().find(|source| source.name == name);
+    let policy = policy.expect("a policy").id;
+    let findings = kit_compiler::check_policies(&mut sources, root, &[policy], inputs);
+    Outcome {
+        sources,
+        findings: findings.expect("a cluster"),
+        graph: None,
+    }
 }
 
 /// The diagnostics of all tests of an example.

@@ -174,22 +174,6 @@ ast_enum! {
     }
 }
 
-ast_enum! {
-    /// An item of a `test`.
-    TestItem {
-        /// A setting of the test, such as `fails_with`.
-        Field(Field) = FIELD,
-        /// A local value.
-        Let(Let) = LET,
-        /// A condition.
-        Require(Require) = REQUIRE,
-        /// Repeated items.
-        For(For) = FOR,
-        /// Conditional items.
-        If(If) = IF,
-    }
-}
-
 impl Decl {
     /// Returns the declared name. `use`, `cluster`, `require` and `test` have none.
     pub fn name(&self) -> Option<Name> {
@@ -366,9 +350,22 @@ impl Test {
         }
     }
 
-    pub fn items(&self) -> impl Iterator<Item = TestItem> + use<> {
-        let block: Option<Block> = nth_child(self.syntax(), usize::from(self.is_given()));
-        block.into_iter().flat_map(|block| children(block.syntax()))
+    /// Returns the constants, resources, groups and conditions.
+    pub fn declarations(&self) -> impl Iterator<Item = Decl> + use<> {
+        self.body()
+            .into_iter()
+            .flat_map(|body| children(body.syntax()))
+    }
+
+    /// Returns the settings of the test, such as `fails_with`.
+    pub fn fields(&self) -> impl Iterator<Item = Field> + use<> {
+        self.body()
+            .into_iter()
+            .flat_map(|body| children(body.syntax()))
+    }
+
+    fn body(&self) -> Option<Block> {
+        nth_child(self.syntax(), usize::from(self.is_given()))
     }
 
     fn is_given(&self) -> bool {

@@ -11,7 +11,7 @@ pub use blocks::{Block, Element, ElementBlock, Field, FieldKey, For, If, Item, M
 pub use declarations::{
     Cluster, Component, Decl, DeclBlock, ExternItem, ExternResource, ExternRole, FieldDecl,
     FieldDecls, File, Fn, FnParam, Group, Let, Metadata, MetadataBlock, MetadataEntry, Moved,
-    Output, Param, Refinement, Require, Resource, Test, TestItem, TypeDecl, Use, UsePath,
+    Output, Param, Refinement, Require, Resource, Test, TypeDecl, Use, UsePath,
 };
 pub use expressions::{
     ArgList, BinaryExpr, BinaryOp, CallExpr, ConstructExpr, Expr, FieldExpr, IfExpr, IndexExpr,

@@ -14,10 +14,10 @@ use crate::value::{Data, OriginKind};
 type Member = (DefRef, u32);
 
 impl Evaluator<'_> {
-    /// Reports IP addresses of two members, in all groups together.
-    pub(super) fn duplicate_addresses(&mut self) {
+    /// Reports IP addresses of two members, in all groups after the first `skipped` together.
+    pub(super) fn duplicate_addresses(&mut self, skipped: usize) {
         let mut all: Vec<(IpAddr, Member)> = Vec::new();
-        let groups: Vec<DefRef> = self.groups.keys().copied().collect();
+        let groups: Vec<DefRef> = self.groups.keys().skip(skipped).copied().collect();
         for def in groups {
             let Ok(population) = self.population(def) else {
                 continue;

@@ -101,9 +101,9 @@ impl Evaluator<'_> {
     /// compiled.
     fn missing_cluster(&mut self) {
         let module = self.program.module(0);
-        let is_module = module.is_for_others();
+        let is_module = module.is_for_others() || self.program.policies.contains(&0);
         if module.errors.may_declare("cluster")
-            || is_module && (self.in_test || self.mode == Mode::Check)
+            || is_module && (self.test_body.is_some() || self.mode == Mode::Check)
         {
             return;
         }

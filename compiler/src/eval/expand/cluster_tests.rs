@@ -1,10 +1,9 @@
 //! Evaluation of a `test`: with its own parameters.
 
 use super::super::{ErrorSite, Evaluator};
-use super::Expanded;
+use super::{Expanded, Kind};
 use crate::codes;
 use crate::hir::{DefRef, ExprId, Item, Refinement, TestDecl, Ty};
-use crate::names::Name;
 use crate::value::Value;
 
 impl<'a> Evaluator<'a> {
@@ -13,7 +12,7 @@ impl<'a> Evaluator<'a> {
         let Some(test) = test else {
             return self.expand();
         };
-        self.in_test = true;
+        self.test_body = Some(test.body);
         let param = |item: &Item| match item {
             Item::Field { name, value, .. } => {
                 Some((self.program.find_def(0, *name)?.index, *value))
@@ -21,21 +20,28 @@ impl<'a> Evaluator<'a> {
             _ => None,
         };
         self.given_by_test = test.parameters.iter().filter_map(param).collect();
+        // The rules of a policy read the resources of the test.
+        let is_policy = self.program.policies.contains(&0);
+        if is_policy {
+            self.test_declarations(test.body);
+        }
         let expanded = self.expand();
-        self.test(test);
+        if !is_policy {
+            self.test_declarations(test.body);
+        }
+        let rules = &self.program.module(test.body).requires;
+        self.requires(test.body, rules, &[], None);
         expanded
     }
 
-    fn test(&mut self, test: &'a TestDecl) {
-        let outer = self.enter_body();
-        let mut names: Vec<Name> = Vec::with_capacity(test.lets.len());
-        for declared in &test.lets {
-            let value = self.eval_as(0, declared.value, declared.ty.as_ref());
-            self.stack.push(value);
-            names.push(declared.name);
-        }
-        self.requires(0, &test.items, &names, None);
-        self.leave_body(outer);
+    /// Evaluates the constants, resources and groups of a test. They are not part of the file's
+    /// cluster, so they can have another provider, other managers and the same addresses.
+    fn test_declarations(&mut self, body: u16) {
+        let (leads, of_cluster) = (std::mem::take(&mut self.leads), self.groups.len());
+        self.resources(body, None, Kind::ProviderResource);
+        self.declarations(body, None);
+        self.duplicate_addresses(of_cluster);
+        self.leads = leads;
     }
 
     /// The value of a parameter in a test.

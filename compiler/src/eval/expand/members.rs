@@ -204,7 +204,7 @@ impl<'a> Evaluator<'a> {
                 continue;
             };
             let Some(position) = schema.position(*name) else {
-                unknown = true;
+                unknown |= self.program.common_field(kind, *name).is_none();
                 continue;
             };
             let field = &schema.fields[position];
@@ -252,6 +252,17 @@ impl<'a> Evaluator<'a> {
                 Data::Str(program.names.shared(program.def(def).name)),
                 origin,
             )),
+            // A member with the name of a field comes first.
+            (ResourceKind::Group, _)
+                if self
+                    .group_info(def)
+                    .is_none_or(|info| !info.members.contains_key(&name)) =>
+            {
+                match name {
+                    own::MACHINE => Some(self.group_machine(def)),
+                    _ => self.role_field(def, name),
+                }
+            }
             (ResourceKind::Group, _) => match self.population(def) {
                 Ok(population) => population
                     .by_id
@@ -301,7 +312,9 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let config = self.machine_config(resource.def)?;
         let schema = program.schema(config.def);
-        let position = schema.position(name)?;
+        let Some(position) = schema.position(name) else {
+            return Some(self.lacking_field(config.def, name, origin));
+        };
         if schema.fields[position].is_runtime {
             return Some(self.runtime_field(resource, name, origin));
         }
@@ -323,7 +336,9 @@ impl<'a> Evaluator<'a> {
             return None;
         };
         let schema = program.schema(volume.def);
-        let position = schema.position(name)?;
+        let Some(position) = schema.position(name) else {
+            return Some(self.lacking_field(volume.def, name, origin));
+        };
         if schema.fields[position].is_runtime {
             return Some(self.runtime_field(resource, name, origin));
         }

@@ -17,7 +17,7 @@ pub(crate) struct Mention {
     pub(crate) text: String,
     is_default: bool,
     /// The module or instance of the value.
-    module: u16,
+    pub(super) module: u16,
 }
 
 impl<'a> Evaluator<'a> {
@@ -45,7 +45,9 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let (schema, requires, variables): (_, _, &[&str]) = match &program.def(def).kind {
             DefKind::ExternResource { schema, requires } => (schema, requires, &[]),
-            DefKind::ExternRole { schema, requires } => (schema, requires, &ROLE_VARIABLES),
+            DefKind::ExternRole {
+                schema, requires, ..
+            } => (schema, requires, &ROLE_VARIABLES),
             _ => return (&[], Vec::new()),
         };
         let variables = variables.iter().filter_map(|text| program.names.find(text));
@@ -128,13 +130,7 @@ impl<'a> Evaluator<'a> {
         if !matches!(self.eval(module, require.condition).data, Data::Bool(false)) {
             return;
         }
-        let message = match require
-            .message
-            .map(|message| self.eval(module, message).data)
-        {
-            Some(Data::Str(text)) => text.to_string(),
-            _ => "the requirement is not met".to_owned(),
-        };
+        let message = self.rule_message(module, require);
         let condition = self.program.expr_span(module, require.condition);
         let mut mentions = self.mentions(module, require.condition, names);
         // The error is at the user's own condition, or at a value that does not meet the rule: a
@@ -205,6 +201,14 @@ impl<'a> Evaluator<'a> {
             }
             diagnostic
         });
+    }
+
+    /// The message of a rule that is not met.
+    pub(super) fn rule_message(&mut self, module: u16, rule: &RequireDecl) -> String {
+        match rule.message.map(|message| self.eval(module, message).data) {
+            Some(Data::Str(text)) => text.to_string(),
+            _ => "the requirement is not met".to_owned(),
+        }
     }
 
     /// The values of the user that an expression uses.

@@ -8,6 +8,8 @@ use kit_lang::{Diagnostic, Span, to_u32};
 use super::MemberValue;
 use crate::codes;
 use crate::disclosure::sent_fields;
+use crate::eval::access::is_constant;
+use crate::eval::eval_stack::Task;
 use crate::eval::loop_cache::Invariants;
 use crate::eval::{ErrorSite, Evaluator, LeaderGroup};
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, ROLE_VARIABLES, Ty};
@@ -318,7 +320,8 @@ impl<'a> Evaluator<'a> {
             let Some(position) = schema.position(*name) else {
                 continue;
             };
-            let value = self.eval(def.module, *value);
+            let known = self.role_fields.get(&(def, *name)).cloned();
+            let value = known.unwrap_or_else(|| self.eval(def.module, *value));
             self.check_script_variables(*name, &value);
             fields[position] = self.field_value(value, &schema.fields[position]);
             if let name @ ("autoscale" | "backup") = program.names.text(*name) {
@@ -339,6 +342,48 @@ impl<'a> Evaluator<'a> {
         self.requires(role.module, requires, &names, Some(origin));
         self.leave_body(outer);
         self.state(def).role = fields;
+    }
+
+    /// A field of the role of a group. It is evaluated separately, because the other parts of the
+    /// group can use it. None if the role has no such field.
+    pub(super) fn role_field(&mut self, def: DefRef, name: Name) -> Option<Value> {
+        let program = self.program;
+        let role = program.group_role(def)?;
+        let position = program.schema(role).position(name)?;
+        let field = &program.schema(role).fields[position];
+        let known = self.state(def).role.get(position).cloned();
+        if let Some(known) = known.or_else(|| self.role_fields.get(&(def, name)).cloned()) {
+            return Some(known);
+        }
+        let (task, origin) = (Task::RoleField(def, name), Origin::def(def));
+        if self.is_open(task) {
+            self.cycle(task);
+            return Some(Value::error(origin));
+        }
+        let outer = self.begin(task);
+        let value = match (program.group_field(def, name), field.default) {
+            (Some(expr), _) => self.eval(def.module, expr),
+            (None, Some(default)) => {
+                if !is_constant(program, default.module, default.expr) {
+                    let variables = self.role_variables(def, used_variables(program, role, &[]));
+                    self.stack.extend(variables);
+                }
+                let value = self.eval(default.module, default.expr);
+                self.as_default(value)
+            }
+            (None, None) if program.is_optional(&field.ty) => Value::new(Data::None, origin),
+            (None, None) => self.fail_at(codes::MISSING_FIELD, origin, || {
+                format!(
+                    "missing field `{}` of `{}`",
+                    program.names.text(name),
+                    program.path_of(role)
+                )
+            }),
+        };
+        let value = self.field_value(value, field);
+        self.end(outer);
+        self.role_fields.insert((def, name), value.clone());
+        Some(value)
     }
 
     /// Reports secrets and runtime fields in the record `name`. Controllers read it from the
@@ -405,6 +450,10 @@ impl<'a> Evaluator<'a> {
                 Value::new(Data::Bool(true), origin)
             }
             LeaderGroup::Group(..) | LeaderGroup::None => Value::new(Data::Bool(false), origin),
+            // The groups of a test belong to no cluster.
+            LeaderGroup::Unknown if self.test_body.is_some() => {
+                Value::new(Data::Unknown(Unknown::Param(def)), origin)
+            }
             LeaderGroup::Unknown => Value::error(origin),
         };
         let machines = if is_used(MACHINES) {
@@ -524,6 +573,15 @@ impl<'a> Evaluator<'a> {
         let Some(config) = self.machine_config(def) else {
             return error();
         };
+        if program.is_any(config.def) {
+            // The provider is not known, or the machine has an error.
+            let machine = self.group_machine(def);
+            return if machine.is_unresolved() {
+                machine
+            } else {
+                error()
+            };
+        }
         let group = program.path_of(def);
         let Some(position) = program.schema(config.def).position(network) else {
             // Hosts that exist already have no declared network. The address of the first one
