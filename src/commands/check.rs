@@ -1,14 +1,17 @@
 //! `kitc check`: finds all errors in a file in one run, without a network.
 
 mod fix;
+mod policies;
 mod shell_check;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use kit_compiler::Inputs;
 use kit_lang::{Severity, SourceId, Span};
 
+use self::policies::Policies;
 use crate::input::arguments::InputArgs;
 use crate::input::find_files::{files_of, is_kit, is_kit_or_parameters};
 use crate::input::load::{load_modules, load_program, load_tests};
@@ -25,6 +28,7 @@ use crate::{Console, Exit, Failure, codes, files};
   kitc check *.kit --deny warnings --format github
   kitc check cluster.kit --format json | jq '.[].message'
   kitc check cluster.kit --shell
+  kitc check clusters --policy rules.kit
 
 Parameters without a default need no value here. Checks that depend on them run only if you set
 them.
@@ -56,11 +60,14 @@ pub(crate) struct Check {
     /// Also check the syntax of shell scripts in the files (sh -n)
     #[arg(long)]
     shell: bool,
+
+    #[command(flatten)]
+    policies: Policies,
 }
 
 impl Check {
     /// Checks each file separately.
-    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+    pub(crate) fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
         if self.fix && self.files.iter().any(|path| files::is_stdio(path)) {
             return Err(Failure::wrong_usage(
                 codes::NO_FILE_TO_FIX,
@@ -80,6 +87,7 @@ impl Check {
                 |path: &PathBuf| identity(path).is_none_or(|path| !parameter_files.contains(&path));
             files.retain(|path| self.files.contains(path) || is_other(path));
         }
+        self.policies.prepare(&files)?;
         let mut all: Vec<Findings> = Vec::with_capacity(files.len());
         for path in &files {
             let mut findings = if self.fix {
@@ -90,6 +98,7 @@ impl Check {
             self.reporting.judge(&mut findings);
             all.push(findings);
         }
+        self.policies.require_cluster(&all)?;
         remove_duplicates(&mut all);
         let exit = self.reporting.write(&all, console);
         // The process ends here; freeing the memory would only cost time.
@@ -114,7 +123,7 @@ impl Check {
         }
         let input_args = self.inputs_of(root, findings);
         load_modules(path, root, findings);
-        self.judge(root, &input_args, findings);
+        self.judge(path, root, &input_args, findings);
     }
 
     /// Returns the inputs for a file. With several files, an environment variable whose name is
@@ -143,7 +152,7 @@ impl Check {
             return;
         };
         let input_args = self.inputs_of(root, findings).with_parameter_file(path);
-        let own_diagnostics = self.judge(root, &input_args, findings);
+        let own_diagnostics = self.judge(path, root, &input_args, findings);
         let name = files::display_path(path);
         let is_in_file = |span: Span| findings.sources.name(span.source) == name;
         // Several environments share a cluster file, so an error there must name the environment.
@@ -200,9 +209,15 @@ impl Check {
         Ok(findings)
     }
 
-    /// Checks a file by itself, and then with its inputs. Returns the number of diagnostics before
-    /// the second step.
-    fn judge(&self, root: SourceId, input_args: &InputArgs, findings: &mut Findings) -> usize {
+    /// Checks a file by itself, and then with its inputs and the policies. Returns the number of
+    /// diagnostics before the second step.
+    fn judge(
+        &self,
+        path: &Path,
+        root: SourceId,
+        input_args: &InputArgs,
+        findings: &mut Findings,
+    ) -> usize {
         let found = kit_compiler::check_cluster(&mut findings.sources, root);
         findings.add(found);
         if self.shell {
@@ -215,6 +230,9 @@ impl Check {
             findings.diagnostics.extend(input_errors);
             let found = kit_compiler::check_inputs(&mut findings.sources, root, &inputs);
             findings.add_new(found);
+            self.policies.apply(path, root, &inputs, findings);
+        } else {
+            self.policies.apply(path, root, &Inputs::new(), findings);
         }
         own_diagnostics
     }

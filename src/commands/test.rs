@@ -12,8 +12,8 @@ use kit_compiler::{Inputs, TestOutcome};
 use kit_lang::{Diagnostic, Span};
 
 use crate::commands::test::test_files::Unit;
-use crate::input::arguments::read_snapshot;
-use crate::input::load::{load_program, load_tests};
+use crate::input::arguments::{read_params, read_snapshot};
+use crate::input::load::{load, load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
 use crate::output::junit::{Case, Suite};
@@ -27,6 +27,7 @@ use crate::{Console, Exit, Failure, codes, data_sources, files};
   kitc test                            all files with tests in this directory and its subdirectories
   kitc test cluster.kit                the tests in cluster.kit and in cluster.test.kit
   kitc test clusters --filter workers
+  kitc test cluster.kit --params production.kit
   kitc test cluster.kit --metadata snapshot.json --junit report.xml
   kitc test --format github            annotations on standard output
 
@@ -35,12 +36,18 @@ A test sets parameters and checks the resulting cluster:
   test \"five machines\" with { size = 5 } {
     require workers.count == 2 else \"${workers.count} workers\"
   }
-All other parameters have their defaults: options and environment variables do not apply to tests.
+All other parameters have their values in --params, or their defaults. Environment variables do not
+apply to tests.
 A test with fails_with = \"…\" passes if the only error has that code or contains that text.")]
 pub(crate) struct Test {
     /// Files or directories with tests; - reads standard input
     #[arg(value_name = "FILE", default_value = ".", hide_default_value = true)]
     files: Vec<PathBuf>,
+
+    /// Read the parameters that a test does not set from a file: .kit, .toml or .json; may be
+    /// repeated
+    #[arg(long, value_name = "FILE")]
+    params: Vec<PathBuf>,
 
     /// Read the answers of all data sources from a snapshot; without one, only `meta.sim` has
     /// answers
@@ -173,11 +180,7 @@ impl Test {
             }
             None => load_program(&unit.file, &mut findings).map(|root| (root, None)),
         };
-        let mut inputs = Inputs::new();
-        if let Some(path) = &self.metadata {
-            let errors = read_snapshot(path, &mut inputs, &mut findings.sources);
-            findings.diagnostics.extend(errors);
-        }
+        let inputs = self.inputs(&mut findings);
         let mut ran = FileResults {
             unit: unit.clone(),
             findings,
@@ -248,6 +251,17 @@ impl Test {
             ran.findings.omitted += reported.omitted;
         }
         ran
+    }
+
+    /// Reads the parameter files and the snapshot.
+    fn inputs(&self, findings: &mut Findings) -> Inputs {
+        let mut inputs = Inputs::new();
+        let mut errors = read_params(&self.params, &mut inputs, &mut findings.sources, &load);
+        if let Some(path) = &self.metadata {
+            errors.extend(read_snapshot(path, &mut inputs, &mut findings.sources));
+        }
+        findings.diagnostics.extend(errors);
+        inputs
     }
 
     /// Decides if a test has passed, and moves its diagnostics to `reported`.

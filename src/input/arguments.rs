@@ -181,23 +181,7 @@ impl InputArgs {
         load: &Load<'_>,
     ) -> (Inputs, Vec<Diagnostic>) {
         let mut inputs = Inputs::new();
-        let mut found = Vec::new();
-        for path in &self.params {
-            let (source, unreadable) = load(path, sources);
-            match unreadable {
-                Some(unreadable) => found.push(unreadable),
-                None => {
-                    let mut errors = parameters(&mut inputs, sources, path, source);
-                    // The first errors of a generated file are enough.
-                    errors.truncate(MAX_DIAGNOSTICS);
-                    if !errors.is_empty() {
-                        // The file may contain secrets, so diagnostics must not quote it.
-                        sources.hide_all(source);
-                        found.extend(errors);
-                    }
-                }
-            }
-        }
+        let mut found = read_params(&self.params, &mut inputs, sources, load);
         for (variable, value) in self.variables() {
             match value.into_string() {
                 Ok(value) => inputs.variable(sources, &variable, &parameter_of(&variable), &value),
@@ -221,6 +205,33 @@ impl InputArgs {
         }
         (inputs, found)
     }
+}
+
+/// Reads parameter files. Later ones override earlier ones. Returns their errors.
+pub(crate) fn read_params(
+    paths: &[PathBuf],
+    inputs: &mut Inputs,
+    sources: &mut Sources,
+    load: &Load<'_>,
+) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    for path in paths {
+        let (source, unreadable) = load(path, sources);
+        match unreadable {
+            Some(unreadable) => found.push(unreadable),
+            None => {
+                let mut errors = parameters(inputs, sources, path, source);
+                // The first errors of a generated file are enough.
+                errors.truncate(MAX_DIAGNOSTICS);
+                if !errors.is_empty() {
+                    // The file may contain secrets, so diagnostics must not quote it.
+                    sources.hide_all(source);
+                    found.extend(errors);
+                }
+            }
+        }
+    }
+    found
 }
 
 /// Reads the answers of data sources from a snapshot. Returns its errors.
