@@ -50,6 +50,11 @@ fn stateful_services() {
 }
 
 #[test]
+fn team_example() {
+    run("examples/team/README.md", "sim", &[]);
+}
+
+#[test]
 fn day_two() {
     run("docs/operations.md", "sim", &[]);
 }

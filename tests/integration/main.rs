@@ -25,6 +25,7 @@ mod pull_requests;
 mod secrets;
 mod shell;
 mod simulate;
+mod team;
 mod tools;
 mod wrong;
 

@@ -11,7 +11,7 @@ use crate::frame::{How, run};
 const EXAMPLES: [&str; 4] = [
     "swarm-sim.kit",
     "swarm-docker.kit",
-    "swarm-generated.kit",
+    "swarm-zones.kit",
     "swarm-aws.kit",
 ];
 

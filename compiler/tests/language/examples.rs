@@ -15,12 +15,12 @@ mod golden;
 const EXAMPLES: [(&str, &str); 5] = [
     ("swarm-sim.kit", "compile"),
     ("swarm-docker.kit", "compile"),
-    ("swarm-generated.kit", "compile"),
+    ("swarm-zones.kit", "compile"),
     (
         "swarm-aws.kit",
         r#"compile --params {"ssh_key": "ops", "admins": "198.51.100.0/24"} --metadata {"aws.region": "eu-west-1", "aws.image(\"debian-13-amd64-*\", owner = \"136693071363\")": "ami-0a1b2c3d"}"#,
     ),
-    ("swarm-zones.kit", "compile"),
+    ("one-node.kit", "compile"),
 ];
 
 fn root() -> PathBuf {
@@ -167,12 +167,12 @@ fn address_is_explained() {
     }
     golden("swarm-sim.explained", &text);
     assert!(graph.explain("managers.m9").is_empty());
-    let generated = compiled("swarm-generated.kit", "compile").explain("managers.m2.ip");
+    let generated = compiled("swarm-zones.kit", "compile").explain("managers.m2.ip");
     let origin = generated
         .first()
         .and_then(|one| one.origin.as_ref())
         .map(|origin| (origin.line, origin.column));
-    assert_eq!(origin, Some((37, 16)), "{generated:?}");
+    assert_eq!(origin, Some((44, 27)), "{generated:?}");
 }
 
 #[test]

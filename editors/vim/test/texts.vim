@@ -72,7 +72,7 @@ if synIDattr(synID(4, 1, 0), 'name') !=# 'kitDeclaration'
 endif
 bwipeout!
 
-let s:files = glob(s:root . '/examples/*.kit', 0, 1) + glob(s:root . '/examples/parts/*.kit', 0, 1)
+let s:files = glob(s:root . '/examples/*.kit', 0, 1) + glob(s:root . '/examples/team/**/*.kit', 0, 1)
       \ + glob(s:root . '/runtime/providers/*/schema.kit', 0, 1)
       \ + glob(s:root . '/stdlib/std/*.kit', 0, 1) + [s:root . '/lang/tests/syntax.kit']
 let s:seen = 0

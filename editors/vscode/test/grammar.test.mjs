@@ -68,7 +68,7 @@ const shown = (text) =>
 const syntax = join(root, "lang/tests/syntax.kit");
 const files = [
   ...readdirSync(join(root, "examples")).filter((name) => name.endsWith(".kit")).map((name) => join(root, "examples", name)),
-  join(root, "examples/parts/ensemble.kit"),
+  join(root, "examples/team/lib/shop.kit"),
   syntax,
 ];
 

@@ -1,0 +1,62 @@
+name: Kit
+on:
+  pull_request:
+  push:
+    branches: [main]
+permissions:
+  contents: read
+defaults:
+  run:
+    shell: bash # with pipefail
+env:
+  CLUSTER: envs/production
+jobs:
+  # Needs neither credentials nor secrets. The variable KITC_URL names a release of kitc, and KITC_SHA256 has its hash.
+  check:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          fetch-depth: 2 # the merge commit, and the target branch as its first parent
+      - name: Install kitc
+        env:
+          URL: ${{ vars.KITC_URL }}
+          SHA256: ${{ vars.KITC_SHA256 }}
+        run: |
+          curl -fsSL -o "$RUNNER_TEMP/kitc" "$URL"
+          echo "$SHA256  $RUNNER_TEMP/kitc" | sha256sum --check
+          sudo install "$RUNNER_TEMP/kitc" /usr/local/bin
+      - run: kitc fmt --check .
+      - run: kitc check . --policy policies --shell --deny warnings --format github
+      - run: kitc test --format github
+      - if: github.event_name == 'pull_request'
+        run: kitc diff HEAD^ . --format markdown >>"$GITHUB_STEP_SUMMARY"
+
+  # These runners have kitc, credentials for AWS, the SSH key, and an address in `admins`.
+  plan:
+    if: github.event_name == 'push'
+    needs: check
+    runs-on: [self-hosted, deploy]
+    env:
+      KIT_PARAM_WEBHOOK: ${{ secrets.WEBHOOK }}
+    outputs:
+      expect: ${{ steps.plan.outputs.expect }}
+    steps:
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+      - id: plan
+        run: |
+          kitc plan "$CLUSTER/cluster.kit" --params "$CLUSTER/params.kit" | tee plan.txt
+          sed -n 's/.*--expect /expect=/p' plan.txt >>"$GITHUB_OUTPUT"
+
+  # Give the environment `production` required reviewers. They read the plan, and apply refuses any other one.
+  apply:
+    needs: plan
+    runs-on: [self-hosted, deploy]
+    environment: production
+    concurrency: production
+    env:
+      KIT_PARAM_WEBHOOK: ${{ secrets.WEBHOOK }}
+      EXPECT: ${{ needs.plan.outputs.expect }}
+    steps:
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+      - run: kitc apply "$CLUSTER/cluster.kit" --params "$CLUSTER/params.kit" --expect "$EXPECT" --yes
