@@ -145,7 +145,8 @@ impl Input {
         for ParameterValue {
             name,
             value,
-            source: given,
+            source,
+            ..
         } in parameters
         {
             let compile = |text: &str| {
@@ -172,7 +173,7 @@ impl Input {
                     .iter()
                     .any(|other| it.conflicts_with(other))
             });
-            if given.is_some() || parameter.is_some() {
+            if source.is_some() || parameter.is_some() {
                 recorded.insert(name, value);
             }
             stack_parameters.extend(parameter);
