@@ -7,6 +7,9 @@ inputs:
   deny:
     description: Warnings that are errors, separated by spaces; `warnings` for all of them, or codes such as KIT6001.
     default: ""
+  policy:
+    description: Policy files, or directories with them, separated by spaces.
+    default: ""
   diff:
     description: Arguments of `kitc diff`, such as `origin/main .`. The result goes into the summary of the job.
     default: ""
@@ -24,20 +27,22 @@ runs:
       env:
         FILES: ${{ inputs.files }}
         DENY: ${{ inputs.deny }}
+        POLICY: ${{ inputs.policy }}
         DIFF: ${{ inputs.diff }}
         TOKEN: ${{ inputs.token }}
         PULL_REQUEST: ${{ github.event.pull_request.number }}
         KITC: ${{ inputs.kitc }}
         SOURCE: ${{ github.action_path }}
       run: |
-        deny=()
-        for one in $DENY; do deny+=(--deny "$one"); done
+        options=()
+        for one in $DENY; do options+=(--deny "$one"); done
+        for one in ${POLICY:-}; do options+=(--policy "$one"); done
         if [ -z "$KITC" ]; then
           # From its own directory, whose file says which Rust it is built with.
           (cd "$SOURCE" && cargo install --quiet --locked --path . --root "$RUNNER_TEMP/kitc")
           KITC="$RUNNER_TEMP/kitc/bin/kitc"
         fi
-        "$KITC" check --format github "${deny[@]}" -- $FILES
+        "$KITC" check --format github "${options[@]}" -- $FILES
         [ -n "$DIFF" ] || exit 0
         # A refused change fails the job, but only after it is posted.
         result=0
