@@ -204,8 +204,13 @@ impl<'s> Planner<'s> {
             .priority(&it.address)
             .map(|priority| (priority, &it.address));
         for (address, operation) in self.other_operations(&it.address) {
-            let is_idle =
-                self.is_waiting(address, operation) || (!answers && self.is_held_up(address));
+            // The update or repair of a removed manager that answers ends with its demotion, which
+            // waits for all voters that are down.
+            let is_abandoned = operation.kind != OperationKind::Remove
+                && !input.spec.members.contains_key(address)
+                && input.observed.member(address).has_healthy_voter();
+            let is_idle = self.is_waiting(address, operation)
+                || (!answers && (is_abandoned || self.is_held_up(address)));
             let is_first = own.is_none_or(|own| {
                 self.priority(address)
                     .is_some_and(|priority| (priority, address) < own)
