@@ -141,8 +141,12 @@ impl Check {
         let cluster = match kit_loader::cluster_file_of(path, &kit_loader::Disk) {
             Ok(cluster) => cluster,
             Err(no_cluster) => {
-                let warning = no_cluster.warning(source, findings.sources.text(source));
-                findings.diagnostics.extend(warning);
+                let text = findings.sources.text(source);
+                findings.diagnostics.extend(match self.policies.is_empty() {
+                    true => no_cluster.warning(source, text),
+                    // Otherwise an environment could evade the policies.
+                    false => Some(no_cluster.error(source)),
+                });
                 // The file may contain secrets.
                 return findings.sources.hide_all(source);
             }

@@ -501,3 +501,16 @@ fn github_action_posts_a_refused_change_and_then_fails() {
         "{summary}"
     );
 }
+
+#[test]
+fn no_environment_is_skipped_by_policies_or_by_a_diff() {
+    let repository = Repository::new();
+    repository.write("envs/dev.kit", "name: \"dev\"\n");
+    assert_outcome(repository.kitc("diff main ."), 1, &["dev.kit"]);
+
+    repository.write("envs/dev.kit", "# allow KIT6025\nname = \"dev\"\n");
+    repository.write("other.kit", CLUSTER);
+    repository.write("rules/all.kit", "require 1 < 2 else \"never\"\n");
+    let outcome = repository.kitc("check envs/dev.kit --policy rules");
+    assert_outcome(outcome, 1, &["this parameter file is skipped"]);
+}

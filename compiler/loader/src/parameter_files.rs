@@ -3,7 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use kit_lang::ast::{self, Decl};
-use kit_lang::{Diagnostic, SourceId, Span};
+use kit_lang::{Diagnostic, Severity, SourceId, Span};
 
 use crate::codes;
 use crate::files::Files;
@@ -45,9 +45,16 @@ impl NoClusterFile {
     #[must_use]
     pub fn warning(&self, source: SourceId, text: &str) -> Option<Diagnostic> {
         let comment = format!("# allow {}", codes::NO_CLUSTER_FILE);
-        if text.lines().any(|line| line.starts_with(&comment)) {
-            return None;
-        }
+        let is_allowed = text.lines().any(|line| line.starts_with(&comment));
+        (!is_allowed).then(|| Diagnostic {
+            severity: Severity::Warning,
+            ..self.error(source)
+        })
+    }
+
+    /// Returns the error for the parameter file `source`, if it must not be skipped.
+    #[must_use]
+    pub fn error(&self, source: SourceId) -> Diagnostic {
         let names = Vec::from_iter(self.candidates.iter().map(|path| file_name(path)));
         let (reason, help) = match names.first() {
             None => (
@@ -64,7 +71,7 @@ impl NoClusterFile {
         };
         let message = format!("this parameter file is skipped: {reason}");
         let start = Span::from_bytes(source, 0..0);
-        Some(Diagnostic::warning(codes::NO_CLUSTER_FILE, start, message).with_help(help))
+        Diagnostic::error(codes::NO_CLUSTER_FILE, start, message).with_help(help)
     }
 }
 

@@ -115,6 +115,10 @@ impl Evaluator<'_> {
     ) -> Value {
         let program = self.program;
         let (name, origin) = (program.def_name(def), Origin::def(def));
+        // A check has no secrets, but the apply may have this one.
+        if self.mode == Mode::Policy && program.is_optional(ty) && program.holds_secret(ty) {
+            return Value::new(Data::Unknown(Unknown::Param(def)), origin);
+        }
         let value = match default {
             Some(default) => self.eval_as(def.module, default, Some(ty)),
             None if self.mode == Mode::Check => {

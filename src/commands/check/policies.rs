@@ -35,6 +35,10 @@ pub(super) struct Policies {
 }
 
 impl Policies {
+    pub(super) fn is_empty(&self) -> bool {
+        self.paths.is_empty()
+    }
+
     /// Replaces each directory by its policies, and finds the parameter files among `checked`.
     pub(super) fn prepare(&mut self, checked: &[PathBuf]) -> Result<(), Failure> {
         self.paths = files_of(&self.paths, |path| {

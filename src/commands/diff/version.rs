@@ -232,9 +232,12 @@ impl Version {
         let parsed = kit_lang::parse(&text);
         // A syntax error can hide the block. The cluster would then seem to be removed.
         let may_have_cluster = parsed.has_errors() && text.contains("\ncluster ");
+        // So would an environment.
+        let is_broken_parameter_file = parsed.file().values().next().is_some()
+            || parsed.has_errors() && parsed.file().declarations().next().is_none();
         if kit_loader::is_cluster_file(&parsed.file()) || may_have_cluster {
             FileKind::Cluster
-        } else if kit_loader::is_parameter_file(path, &parsed.file()) {
+        } else if kit_loader::is_parameter_file(path, &parsed.file()) || is_broken_parameter_file {
             FileKind::Parameters
         } else {
             FileKind::Other
