@@ -107,6 +107,8 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
 
 fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Failure> {
     let (Compiled { graph, .. }, origins) = input.compile_offline(console)?;
+    let moves = graph.moves();
+    let address = &moves.current(&moves.first(address));
     let graph = graph.as_written();
     let mut found = graph.explain(address);
     found.extend(of_the_group(&graph, address, &found));

@@ -81,6 +81,13 @@ impl History {
                         .unwrap_or_default();
                     let line = format!("{mark} {}  {when:<17}  {asks}{by}", entry.revision.short());
                     writeln!(console.out(), "{}", printable_line(&line))?;
+                    for moved in &entry.moves {
+                        writeln!(
+                            console.out(),
+                            "      {}",
+                            printable_line(&moved.to_string())
+                        )?;
+                    }
                     for value in entry.changed.iter().take(MAX_CHANGES) {
                         writeln!(console.out(), "      {}", changed(value))?;
                     }

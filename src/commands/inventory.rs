@@ -44,7 +44,7 @@ impl Inventory {
         let mut groups: BTreeMap<String, Vec<String>> = spec
             .groups
             .keys()
-            .map(|it| (group_name(it), Vec::new()))
+            .map(|it| (group_name(&spec.moves.current(it)), Vec::new()))
             .collect();
         let mut hosts = BTreeMap::new();
         for host in &running {

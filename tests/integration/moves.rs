@@ -2,7 +2,7 @@
 
 use kit_compiler::{Inputs, Sources, Step};
 use kit_model::{ClusterState, ClusterUid, Spec};
-use kit_planner::{commit_revision, missing_moves, moves_between};
+use kit_planner::{addresses_in_plan, commit_revision, missing_moves, moves_between};
 
 const BEFORE: &str = r#"
 use std/aws
@@ -116,7 +116,7 @@ fn plan_suggests_only_lines_that_the_file_lacks() {
     needs(
         &before,
         &before.replace("db1", "pg1"),
-        &["moved dbs.db1 -> data.pg1"],
+        &["moved data.db1 -> data.pg1"],
     );
     let other = BEFORE.replace(
         "workers: swarm.Worker { machine = node",
@@ -157,6 +157,98 @@ fn lines_that_do_not_fit_the_cluster_are_refused() {
     ));
     assert_eq!(
         refusal(&spec(BEFORE), &new).as_deref(),
-        Some("`moved workers -> spare` would turn a group into a resource")
+        Some("workers is a group and cannot move to spare, which is a resource")
+    );
+}
+
+#[test]
+fn suggested_lines_continue_those_of_the_file() {
+    let with_member = |id: &str| {
+        let member = format!("if true {{ member {id} {{ ip = 172.31.16.111 }} }}");
+        let others = BEFORE.split("group dbs").next().expect("the start");
+        format!(
+            "{others}group dbs: swarm.Worker {{ machine = node, {member} }}\nmoved dbs.db1 -> dbs.pg1\n"
+        )
+    };
+    needs(
+        &with_member("pg1"),
+        &with_member("pg2"),
+        &["moved dbs.pg1 -> dbs.pg2"],
+    );
+
+    let library = in_component(&format!(
+        "{}moved workers -> web\n",
+        BEFORE.replace("workers", "web")
+    ));
+    needs(
+        &library,
+        &library.replace("core", "base"),
+        &["moved core -> base"],
+    );
+}
+
+#[test]
+fn plan_names_a_deleted_member_as_the_status_does() {
+    let committed = spec(&format!(
+        "{}moved dbs.db1 -> dbs.pg1\n",
+        BEFORE.replace("db1", "pg1")
+    ));
+    let addresses = addresses_in_plan(&committed, &spec(&BEFORE.replace("db1", "db2")));
+    assert_eq!(addresses.current("dbs.db1"), "dbs.pg1");
+}
+
+#[test]
+fn line_that_skips_the_first_address_is_refused() {
+    let with = |name: &str, line: &str| format!("{}{line}\n", BEFORE.replace("workers", name));
+    let (before, after) = (
+        with("web", "moved workers -> web"),
+        with("www", "moved web -> www"),
+    );
+    assert_eq!(
+        refusal(&spec(&before), &spec(&after)).as_deref(),
+        Some("the cluster has `moved workers -> web`, but the file does not")
+    );
+    needs(&before, &after, &["moved workers -> web"]);
+}
+
+#[test]
+fn group_and_component_instance_are_two_kinds() {
+    let others = BEFORE.split("group workers").next().expect("the start");
+    let instance = format!(
+        "{others}component Pool {{ param machine: aws.Machine, group nodes: swarm.Worker {{ machine = machine, count = 2 }} }}
+        resource pool = Pool {{ machine = node }}\n"
+    );
+    assert_eq!(
+        refusal(
+            &spec(BEFORE),
+            &spec(&format!("{instance}moved workers -> pool\n"))
+        )
+        .as_deref(),
+        Some(
+            "workers is a group and cannot move to pool.nodes, which is a part of a component instance"
+        )
+    );
+    assert_eq!(
+        refusal(
+            &spec(&instance),
+            &spec(&format!("{BEFORE}moved pool -> workers\n"))
+        )
+        .as_deref(),
+        Some("pool is a component instance and cannot move to workers, which is a group")
+    );
+}
+
+#[test]
+fn renamed_groups_are_paired_by_their_counts() {
+    let groups = |small: &str, large: &str| {
+        format!(
+            "{}group {large}: swarm.Worker {{ machine = node, count = 9 }}\n",
+            BEFORE.replace("workers", small)
+        )
+    };
+    needs(
+        &groups("a", "b"),
+        &groups("z", "y"),
+        &["moved a -> z", "moved b -> y"],
     );
 }

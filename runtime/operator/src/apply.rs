@@ -817,7 +817,8 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
         ),
         ChangeRefused::Pairing { .. } | ChangeRefused::IpCrossed { .. } => (
             codes::CHANGE_REFUSED,
-            "remove the member in one commit, and add one with another ID in the next",
+            "write the committed value again. A member with another ID starts with an empty volume; to give it this IP \
+             address, remove the former member in one commit, and add it in the next",
         ),
         ChangeRefused::ServiceSize { .. } => (
             codes::CHANGE_REFUSED,

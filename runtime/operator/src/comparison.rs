@@ -61,7 +61,7 @@ pub fn compare(
     for change in plan.changes.iter_mut().filter(|_| has_hosts) {
         change.why = Wording::Hosts.translate(&change.why);
     }
-    Ok(plan.at_current_addresses(&revision.spec.moves))
+    Ok(plan.at_current_addresses())
 }
 
 /// Returns the listing of a cluster that is up to date with `spec`. Each ID is an address.

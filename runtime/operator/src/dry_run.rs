@@ -48,6 +48,9 @@ pub struct DryRun {
     /// Declarations that would keep what the plan deletes and creates under another address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing_moves: Vec<Move>,
+    /// Current addresses, also of what the plan deletes.
+    #[serde(skip)]
+    addresses: Moves,
     /// All changes, in order of address.
     pub changes: Vec<PlannedChange>,
     /// First steps.
@@ -137,11 +140,12 @@ impl DryRun {
     /// Returns the plan for a cluster that does not exist yet.
     #[must_use]
     pub fn of_nothing(new: &Revision) -> Self {
-        Self::of_unclaimed(new, false).at_current_addresses(&new.spec.moves)
+        Self::of_unclaimed(new, false).at_current_addresses()
     }
 
     /// Returns the plan with the addresses of the file.
-    pub(crate) fn at_current_addresses(mut self, moves: &Moves) -> Self {
+    pub(crate) fn at_current_addresses(mut self) -> Self {
+        let moves = &std::mem::take(&mut self.addresses);
         if moves.is_empty() {
             return self;
         }
@@ -198,7 +202,7 @@ impl Operator {
     pub async fn dry_run(&self, new: &Revision) -> Result<DryRun, OperatorError> {
         let planned = self.plan_commit(new).await?;
         let planned = self.with_checked_machines(planned, &new.spec).await;
-        Ok(planned.at_current_addresses(&new.spec.moves))
+        Ok(planned.at_current_addresses())
     }
 
     /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot
@@ -338,7 +342,7 @@ impl Operator {
             ..dry_run_of(new, None, None, &inventory, plan, self.has_hosts())
         };
         let planned = self.with_checked_machines(planned, &new.spec).await;
-        Ok(planned.at_current_addresses(&new.spec.moves))
+        Ok(planned.at_current_addresses())
     }
 
     /// Returns the changed values. Empty if the committed revision cannot be read.
@@ -521,6 +525,7 @@ pub(crate) fn dry_run_of(
         revision: new.spec.revision.clone(),
         paused: None,
         values: Vec::new(),
+        addresses: kit_planner::addresses_in_plan(committed.unwrap_or(&new.spec), &new.spec),
         moves: committed.map_or_else(Vec::new, |it| kit_planner::moves_between(it, &new.spec)),
         missing_moves: committed
             .map_or_else(Vec::new, |it| kit_planner::missing_moves(it, &new.spec)),
@@ -545,7 +550,10 @@ pub(crate) fn dry_run_of(
 /// Returns the values that differ between two graphs, in order of address, and then the changed
 /// secrets.
 pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue> {
-    let moves = after.moves();
+    let moves = match [before, after].map(Spec::from_graph) {
+        [Ok(before), Ok(after)] => kit_planner::addresses_in_plan(&before, &after),
+        _ => after.moves(),
+    };
     let [old, new] = [before, after].map(|it| leaves(&it.clone().at_current_addresses(&moves)));
     let addresses = old.keys().merge(new.keys()).dedup();
     let mut changed = Vec::new();

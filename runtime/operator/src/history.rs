@@ -30,6 +30,9 @@ pub struct HistoryEntry {
     /// Values that differ from the previous revision. Empty for the first one, or if one of the two
     /// cannot be read.
     pub changed: Vec<ChangedValue>,
+    /// Addresses that differ from the previous revision.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<kit_planner::Move>,
 }
 
 impl Operator {
@@ -52,6 +55,9 @@ impl Operator {
                 .and_then(|bytes| Graph::from_bytes(bytes).ok());
             if let (Some(entry), Some(before), Some(after)) = (entries.last_mut(), &graph, &after) {
                 entry.changed = changed_values(before, after);
+                if let (Some(before), Ok(after)) = (&spec, kit_model::Spec::from_graph(after)) {
+                    entry.moves = kit_planner::moves_between(before, &after);
+                }
             }
             after = graph;
             let commit = cluster_state.commits.get(revision);
@@ -71,6 +77,7 @@ impl Operator {
                     .map(|(name, group)| (moves.current(&name), group.count))
                     .collect(),
                 changed: Vec::new(),
+                moves: Vec::new(),
             });
         }
         Ok(entries)

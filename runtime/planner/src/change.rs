@@ -124,7 +124,7 @@ pub enum ChangeRefused {
         new: String,
     },
     /// A `moved` declaration connects two kinds of things, such as a group and a resource.
-    #[error("`moved {from} -> {to}` would turn a {former_kind} into a {kind}")]
+    #[error("{from} is a {former_kind} and cannot move to {to}, which is a {kind}")]
     MovedKind {
         from: String,
         former_kind: &'static str,

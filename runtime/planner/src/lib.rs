@@ -53,7 +53,7 @@ pub use join::{
     redeem, tokens_rotated, tokens_to_rotate,
 };
 pub use lease_guard::{LeaseGuard, Refusal};
-pub use moves::{Move, missing_moves, moves_between};
+pub use moves::{Move, addresses_in_plan, missing_moves, moves_between};
 pub use observed::Specs;
 pub use operator::{
     ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster,

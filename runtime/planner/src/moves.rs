@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use kit_graph::{Instance, Value, address_below, address_prefixes};
+use kit_graph::{Instance, Moves, Value, address_below, address_prefixes};
 use kit_model::{GroupSpec, MemberSpec, ResourceSpec, Spec};
 use serde::Serialize;
 
@@ -38,29 +38,46 @@ pub(crate) fn check_moves(committed: &Spec, new: &Spec) -> Result<(), ChangeRefu
     if committed.moves.is_empty() && new.moves.is_empty() {
         return Ok(());
     }
-    let before = kinds(committed);
-    for (first, kind) in kinds(new) {
+    let (before, after) = (kinds(committed), kinds(new));
+    let is_deleted = |first: &str| before.contains_key(first) && !after.contains_key(first);
+    for (&first, &kind) in &after {
         let address = new.moves.current(first);
-        let committed_first = committed.moves.first(&address);
-        let has_address = committed.moves.current(&committed_first) == address;
-        if committed_first != first && has_address && before.contains_key(&*committed_first) {
-            return Err(ChangeRefused::OtherFirstAddress {
-                address,
-                committed: committed_first,
-                new: first.to_owned(),
-            });
+        // The file gives it an address of something that the cluster knows by another first one.
+        for known in [address.as_str(), first] {
+            let committed_first = committed.moves.first(known);
+            if is_deleted(&committed_first)
+                && before.get(&*committed_first) == Some(&kind)
+                && committed.moves.current(&committed_first) == known
+            {
+                return Err(ChangeRefused::OtherFirstAddress {
+                    address: known.to_owned(),
+                    committed: committed_first,
+                    new: first.to_owned(),
+                });
+            }
         }
-        if let Some(former_kind) = before
-            .get(first)
-            .filter(|it| **it != kind && address != first)
-        {
-            return Err(ChangeRefused::MovedKind {
-                from: first.to_owned(),
-                former_kind,
-                to: address,
-                kind,
-            });
+        if address == first || kind == "member" {
+            continue;
         }
+        let around = address_prefixes(first).skip(1).find(|it| is_deleted(it));
+        let has_parts = || {
+            before
+                .keys()
+                .any(|it| is_deleted(it) && address_below(it, first).is_some())
+        };
+        let (from, former_kind, kind) = match (before.get(first), around) {
+            (Some(&former_kind), _) if former_kind == kind => continue,
+            (Some(&former_kind), _) => (first, former_kind, kind),
+            (None, Some(around)) => (around, before[around], "part of a component instance"),
+            (None, _) if has_parts() => (first, "component instance", kind),
+            (None, _) => continue,
+        };
+        return Err(ChangeRefused::MovedKind {
+            from: from.to_owned(),
+            former_kind,
+            to: address,
+            kind,
+        });
     }
     Ok(())
 }
@@ -96,7 +113,9 @@ pub fn missing_moves(committed: &Spec, new: &Spec) -> Vec<Move> {
     let (deleted, created) = (resources(committed, new), resources(new, committed));
     let same_resource =
         |one: &ResourceSpec, other: &ResourceSpec| is_alike(&one.instance, &other.instance);
-    for (old, new) in paired(deleted.iter(), created.iter(), same_resource) {
+    for (old, new) in paired(deleted.iter(), created.iter(), same_resource, |it| {
+        it.address.within_group()
+    }) {
         renamed.insert(old.address.to_string(), new.address.to_string());
     }
     let deleted = committed
@@ -113,16 +132,20 @@ pub fn missing_moves(committed: &Spec, new: &Spec) -> Vec<Move> {
         .groups
         .values()
         .filter_map(|it| Some((it, new.groups.get(&it.name)?)));
-    for (old, group) in paired(deleted, created, same_group)
-        .into_iter()
-        .chain(unchanged)
+    for (old, group) in paired(deleted, created, same_group, |it| {
+        (it.count, &it.labels, it.tasks)
+    })
+    .into_iter()
+    .chain(unchanged)
     {
         renamed.insert(old.name.clone(), group.name.clone());
         let deleted =
             members_of(committed, old).filter(|it| !new.members.contains_key(&it.address));
         let created =
             members_of(new, group).filter(|it| !committed.members.contains_key(&it.address));
-        for (old, member) in paired(deleted, created, is_same_member) {
+        for (old, member) in paired(deleted, created, is_same_member, |it| {
+            it.address.within_group()
+        }) {
             renamed.insert(old.address.to_string(), member.address.to_string());
         }
     }
@@ -133,44 +156,56 @@ pub fn missing_moves(committed: &Spec, new: &Spec) -> Vec<Move> {
     let unchanged = kinds(committed)
         .into_keys()
         .filter(|it| after.contains_key(it));
-    let mut pairs: BTreeMap<String, String> =
-        unchanged.map(|it| (it.to_owned(), it.to_owned())).collect();
-    pairs.extend(renamed);
-    pairs
-        .values_mut()
-        .for_each(|address| *address = new.moves.current(address));
-    // The file has the declarations for all else.
-    let mut moves = fewest_moves(&pairs);
-    moves.retain(|it| !is_declared(it, &pairs, new));
-    moves
+    // A line must continue those that the file has: after them if they lead away from the deleted
+    // address, and otherwise before them.
+    let in_file = |(old, created): (String, String)| match new.moves.current(&old) {
+        current if current != old => (current, new.moves.current(&created)),
+        _ => (old, created),
+    };
+    let unchanged = unchanged.map(|it| (it.to_owned(), it.to_owned()));
+    fewest_moves(&unchanged.chain(renamed).map(in_file).collect())
 }
 
-/// True if the file already moves all that `moved` would.
-fn is_declared(moved: &Move, pairs: &BTreeMap<String, String>, new: &Spec) -> bool {
-    let mut below = pairs
-        .iter()
-        .filter(|(first, _)| address_below(first, &moved.from).is_some());
-    below
-        .next()
-        .is_some_and(|(first, current)| new.moves.first(current) == *first)
+/// Returns the addresses for a plan: those of `new`, and of `committed` for what `new` deletes.
+#[must_use]
+pub fn addresses_in_plan(committed: &Spec, new: &Spec) -> Moves {
+    if committed.moves.is_empty() {
+        return Moves::clone(&new.moves);
+    }
+    let current = |spec: &Spec| -> Vec<(String, String)> {
+        let firsts = kinds(spec).into_keys();
+        firsts
+            .map(|it| (it.to_owned(), spec.moves.current(it)))
+            .collect()
+    };
+    let by_first = BTreeMap::from_iter(current(committed).into_iter().chain(current(new)));
+    by_first.into_iter().collect()
 }
 
 fn members_of<'s>(spec: &'s Spec, group: &'s GroupSpec) -> impl Iterator<Item = &'s MemberSpec> {
     group.members.iter().filter_map(|it| spec.members.get(it))
 }
 
-/// Pairs each deleted thing with the first created one that is the same.
-fn paired<'s, T>(
+/// Pairs deleted things with created ones that are the same. Pairs that also have equal `details`
+/// come first.
+fn paired<'s, T, D: PartialEq>(
     deleted: impl Iterator<Item = &'s T>,
     created: impl Iterator<Item = &'s T>,
     is_same: impl Fn(&T, &T) -> bool,
+    details: impl Fn(&'s T) -> D,
 ) -> Vec<(&'s T, &'s T)> {
-    let mut created: Vec<&T> = created.collect();
-    let pair = |old: &'s T| {
-        let index = created.iter().position(|new| is_same(old, new))?;
-        Some((old, created.remove(index)))
-    };
-    deleted.filter_map(pair).collect()
+    let (mut deleted, mut created) = (Vec::from_iter(deleted), Vec::from_iter(created));
+    let mut pairs = Vec::new();
+    for is_exact in [true, false] {
+        deleted.retain(|&old| {
+            let fits =
+                |&new: &&'s T| (!is_exact || details(old) == details(new)) && is_same(old, new);
+            let index = created.iter().position(fits);
+            pairs.extend(index.map(|index| (old, created.remove(index))));
+            index.is_none()
+        });
+    }
+    pairs
 }
 
 /// True if two configurations differ at most in the addresses that they refer to.

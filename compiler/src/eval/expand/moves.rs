@@ -279,11 +279,15 @@ impl<'m> Resolver<'m> {
             }
             things.insert(first, (current, *kind, steps));
         }
-        let mut unapplied = self
-            .by_target
-            .iter()
-            .filter(|(to, _)| !applied.contains(*to));
-        unapplied.try_for_each(|(_, moved)| self.check_missing_target(moved))?;
+        // A cluster may still have what these parameters do not create, and its plan names it.
+        let mut pairs = BTreeMap::new();
+        for moved in self.by_target.values() {
+            if !applied.contains(moved.to.as_str()) {
+                let target = self.absent_target(moved)?;
+                let (first, _) = Self::follow(&self.by_target, &target, |moved| &moved.from)?;
+                pairs.insert(first, target);
+            }
+        }
         for (first, (current, kind, steps)) in &things {
             let group = first
                 .rsplit_once('.')
@@ -297,14 +301,14 @@ impl<'m> Resolver<'m> {
                 )?;
             }
         }
-        let pairs = things.into_iter();
-        Ok(pairs
-            .map(|(first, (current, ..))| (first, current.to_owned()))
-            .collect())
+        let things = things.into_iter();
+        pairs.extend(things.map(|(first, (current, ..))| (first, current.to_owned())));
+        Ok(pairs.into_iter().collect())
     }
 
-    /// Fails unless other parameters may create the target.
-    fn check_missing_target(&self, moved: &Move) -> Checked<()> {
+    /// Returns the current address of a target that does not exist. Fails unless other parameters
+    /// may create it.
+    fn absent_target(&self, moved: &Move) -> Checked<String> {
         let (target, _) = Self::follow(&self.by_source, &moved.to, |moved| &moved.to)?;
         let Addresses { kinds, open } = self.addresses;
         let known = |prefix: &&str| kinds.contains_key(*prefix) || open.contains(*prefix);
@@ -312,12 +316,12 @@ impl<'m> Resolver<'m> {
             .find(known)
             .is_some_and(|nearest| open.contains(nearest))
         {
-            return Ok(());
+            return Ok(target);
         }
         Err(wrong_move(
             moved,
             format!("the file has no group, member or resource `{target}`"),
-            "write the current address after `->`; if the cluster no longer has it, remove the line",
+            "if it has moved again, write its current address after `->`; if you have deleted it, remove the line",
         ))
     }
 }
