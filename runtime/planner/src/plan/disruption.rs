@@ -205,9 +205,10 @@ impl<'s> Planner<'s> {
             .map(|priority| (priority, &it.address));
         for (address, operation) in self.other_operations(&it.address) {
             // The update or repair of a removed manager that answers ends with its demotion, which
-            // waits for all voters that are down.
+            // waits for the demotion of removed ones that are down.
             let is_abandoned = operation.kind != OperationKind::Remove
                 && !input.spec.members.contains_key(address)
+                && !input.spec.members.contains_key(&it.address)
                 && input.observed.member(address).has_healthy_voter();
             let is_idle = self.is_waiting(address, operation)
                 || (!answers && (is_abandoned || self.is_held_up(address)));
