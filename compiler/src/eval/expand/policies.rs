@@ -107,7 +107,10 @@ impl<'a> Evaluator<'a> {
             Unknown::Param(def) => (
                 codes::PARAM_MISSING,
                 program.def_span(def),
-                format!("use --set {}=…, or --params FILE", program.def_name(def)),
+                match program.def_name(def) {
+                    name if program.may_be_secret(name) => format!("use --secret {name}=@FILE"),
+                    name => format!("use --set {name}=…, or --params FILE"),
+                },
             ),
             Unknown::Lookup(module, expr) => (
                 codes::NEEDED_EARLIER,
