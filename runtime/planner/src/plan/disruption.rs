@@ -592,8 +592,12 @@ impl<'s> Planner<'s> {
                 .failures
                 .get(address)
                 .map_or(0, |failures| failures.count);
+            // A person may turn a paused machine off. One that runs can be cut off like the others.
+            let is_running = |machine: &Machine| machine.state == MachineState::Running;
+            let is_turned_off = input.state.paused_members.contains_key(address)
+                && !input.observed.member(address).live().any(is_running);
             failures >= input.policy.max_failures
-                || input.state.paused_members.contains_key(address)
+                || is_turned_off
                 || match input.state.intent(address).map(|intent| intent.kind) {
                     None | Some(OperationKind::Repair) => false,
                     Some(OperationKind::Create) => input.observed.member(address).nodes.is_empty(),
