@@ -30,6 +30,7 @@ use tracing::{Instrument as _, debug, info_span};
 
 use crate::hook;
 use crate::hook::Hooks;
+use crate::paced_listing::{PacedListing, SwarmFingerprint};
 use crate::request_log::logged;
 use crate::revision::{RevisionError, spec_of};
 use crate::state_directory::StateDirectory;
@@ -258,7 +259,7 @@ impl Controller {
                 continue;
             };
             let reconcile = info_span!("reconcile", trigger = trigger(&event));
-            let effects = reconcile.in_scope(|| reconciler.handle(event, self.context.clock.now()));
+            let effects = reconcile.in_scope(|| executor.handle(&mut reconciler, event));
             reconcile.in_scope(|| debug!(effects = effects.len(), "reconciled"));
             // Before any effect starts, because this gate admits the requests.
             executor.publish(reconciler.lease_guard());
@@ -466,6 +467,9 @@ pub(crate) struct Executor {
     cached: Mutex<Option<StateVersion>>,
     /// The cluster's ID, once it is known.
     uid: Mutex<Option<ClusterUid>>,
+    listing: PacedListing,
+    /// The effect of the last observation, if that has an earlier listing.
+    with_earlier_listing: Mutex<Option<Effect>>,
 }
 
 impl Executor {
@@ -484,6 +488,36 @@ impl Executor {
             ips: Mutex::new(BTreeSet::new()),
             cached: Mutex::new(None),
             uid: Mutex::new(uid),
+            listing: PacedListing::default(),
+            with_earlier_listing: Mutex::new(None),
+        }
+    }
+
+    /// Passes an event to the reconciler. An earlier listing may only show that there is nothing to
+    /// do: otherwise the reconciler stays as it was, and the observation is repeated with a new one.
+    fn handle(&self, reconciler: &mut Reconciler, event: Event) -> Vec<Effect> {
+        let now = self.context.clock.now();
+        let is_observation = matches!(event, Event::Observed(..));
+        let Some(observe) = self.with_earlier_listing.lock().take_if(|_| is_observation) else {
+            return reconciler.handle(event, now);
+        };
+        let mut trial = reconciler.clone();
+        let effects = trial.handle(event, now);
+        let changes_nothing = |effect: &Effect| {
+            matches!(
+                effect,
+                Effect::WakeAt { .. }
+                    | Effect::Observe { .. }
+                    | Effect::RunHook { .. }
+                    | Effect::LoadRevision { .. }
+            )
+        };
+        if effects.iter().all(changes_nothing) {
+            *reconciler = trial;
+            effects
+        } else {
+            self.listing.forget();
+            vec![observe]
         }
     }
 
@@ -528,9 +562,8 @@ impl Executor {
             .unwrap_or_else(|why| Leadership::Unknown(why.into()));
         // Without a leader, the Swarm answers no request, and waiting for it would delay the next
         // observation.
-        let leaderless = leadership.why_no_leader().map(str::to_owned);
-        let read = match &leaderless {
-            Some(why) => Err(StoreError::Unavailable(why.clone())),
+        let read = match leadership.why_no_leader() {
+            Some(why) => Err(StoreError::Unavailable(why.to_owned())),
             None => self
                 .in_time("the Swarm", self.context.store.cluster_state())
                 .await
@@ -557,44 +590,60 @@ impl Executor {
             cluster_claim: None,
         };
         if full {
-            let request = self.context.provider.cluster_claim(&self.context.cluster);
-            let cluster_claim = self.answer_of("the provider", request).await;
-            let unclaimed = match &cluster_claim {
-                Ok(_) => format!("cluster {} does not exist", self.context.cluster),
-                Err(why) => format!(
-                    "cannot check if cluster {} exists: {why}",
-                    self.context.cluster
-                ),
-            };
-            observation.cluster_claim = cluster_claim.ok().flatten();
-            let uid = match &observation.cluster_state {
-                Ok(Some(cluster_state)) => Some(cluster_state.value.uid.clone()),
-                _ => observation
-                    .cluster_claim
-                    .as_ref()
-                    .map(|cluster_claim| cluster_claim.uid.clone()),
-            };
-            if uid.is_some() {
-                uid.clone_into(&mut self.uid.lock());
+            let is_paced = self.context.provider.listing_pace().is_limited();
+            if is_paced && let Ok(Some(cluster_state)) = &observation.cluster_state {
+                let (uid, version) = (&cluster_state.value.uid, cluster_state.version);
+                *self.uid.lock() = Some(uid.clone());
+                let swarm = self.nodes(tasks).await;
+                let fingerprint = |swarm| SwarmFingerprint::new(uid, version, swarm);
+                let fingerprint = swarm.as_deref().ok().map(fingerprint);
+                let inventory = self.list(uid, fingerprint).await;
+                let is_earlier = inventory.as_ref().is_ok_and(|it| it.at.boot < begun.boot);
+                *self.with_earlier_listing.lock() =
+                    is_earlier.then_some(Effect::Observe { id, full, tasks });
+                (observation.inventory, observation.swarm) = (Some(inventory), Some(swarm));
+            } else {
+                self.add_machines_and_nodes(&mut observation, tasks).await;
             }
-            let (inventory, swarm) = tokio::join!(
-                async {
-                    match &uid {
-                        Some(uid) => self.list(uid).await,
-                        None => Err(unclaimed.into()),
-                    }
-                },
-                async {
-                    match leaderless {
-                        Some(why) => Err(why.into()),
-                        None => self.nodes(tasks).await,
-                    }
-                },
-            );
-            observation.inventory = Some(inventory);
-            observation.swarm = Some(swarm);
         }
         Event::Observed(id, Box::new(observation))
+    }
+
+    /// Adds the claim, a new listing and the nodes to an observation.
+    async fn add_machines_and_nodes(&self, observation: &mut Observation, tasks: bool) {
+        let cluster = &self.context.cluster;
+        let request = self.context.provider.cluster_claim(cluster);
+        let cluster_claim = self.answer_of("the provider", request).await;
+        let unclaimed = match &cluster_claim {
+            Ok(_) => format!("cluster {cluster} does not exist"),
+            Err(why) => format!("cannot check if cluster {cluster} exists: {why}"),
+        };
+        observation.cluster_claim = cluster_claim.ok().flatten();
+        let uid = match &observation.cluster_state {
+            Ok(Some(cluster_state)) => Some(cluster_state.value.uid.clone()),
+            _ => observation
+                .cluster_claim
+                .as_ref()
+                .map(|cluster_claim| cluster_claim.uid.clone()),
+        };
+        if uid.is_some() {
+            uid.clone_into(&mut self.uid.lock());
+        }
+        let (inventory, swarm) = tokio::join!(
+            async {
+                match &uid {
+                    Some(uid) => self.list(uid, None).await,
+                    None => Err(unclaimed.into()),
+                }
+            },
+            async {
+                match observation.leadership.why_no_leader() {
+                    Some(why) => Err(why.to_owned().into()),
+                    None => self.nodes(tasks).await,
+                }
+            },
+        );
+        (observation.inventory, observation.swarm) = (Some(inventory), Some(swarm));
     }
 
     /// Waits for the answer of `who` until the time limit.
@@ -606,10 +655,19 @@ impl Executor {
         self.in_time(who, request).await?.map_err(EffectError::new)
     }
 
-    async fn list(&self, uid: &ClusterUid) -> Result<Arc<Inventory>, EffectError> {
+    async fn list(
+        &self,
+        uid: &ClusterUid,
+        swarm: Option<SwarmFingerprint>,
+    ) -> Result<Arc<Inventory>, EffectError> {
         let ips: Vec<IpAddr> = self.ips.lock().iter().copied().collect();
-        let request = self.context.provider.list(uid, &ips);
-        self.answer_of("the provider", request).await.map(Arc::new)
+        let Context {
+            provider, clock, ..
+        } = &self.context;
+        let request = self.answer_of("the provider", provider.list(uid, &ips));
+        self.listing
+            .list((provider.listing_pace(), clock.now()), swarm, request)
+            .await
     }
 
     async fn nodes(&self, with_tasks: bool) -> Result<Arc<SwarmView>, EffectError> {

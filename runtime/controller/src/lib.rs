@@ -23,6 +23,7 @@ mod join_service;
 #[path = "../tests/support/memory_store.rs"]
 mod memory_store;
 mod monitor;
+mod paced_listing;
 mod request_log;
 mod revision;
 mod revision_cache;
@@ -34,6 +35,7 @@ pub use controller::{Context, Controller, ControllerExit, IfRunning};
 pub use hook::Hooks;
 pub use join_service::JoinService;
 pub use monitor::{Monitor, PublishedMonitor};
+pub use paced_listing::{PacedListing, SwarmFingerprint};
 pub use request_log::{describe_failure, logged};
 pub use revision::{RevisionError, spec_of};
 pub use revision_cache::{RevisionCache, envelope, open_envelope};

@@ -29,6 +29,7 @@ mod guarded_call;
 mod identity;
 mod inventory;
 mod last_good;
+mod listing_pace;
 mod maintenance;
 mod metadata;
 mod monitoring;
@@ -83,6 +84,7 @@ pub use inventory::{
 };
 pub use ipnet::IpNet;
 pub use last_good::LastGood;
+pub use listing_pace::ListingPace;
 pub use maintenance::{
     Maintenance, MaintenanceCause, MaintenanceOrder, MaintenanceReport, MaintenanceWindow,
     RebootPolicy, WindowState,

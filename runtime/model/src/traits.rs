@@ -135,6 +135,11 @@ pub trait Provider: Send + Sync {
         None
     }
 
+    /// Returns how often it may be listed now, if it limits requests. Sends no request.
+    fn listing_pace(&self) -> crate::ListingPace {
+        crate::ListingPace::default()
+    }
+
     /// Lists all resources with the tags of `uid`, and unmanaged resources at `ips`.
     async fn list(
         &self,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kit_model::{Address, Inventory, Machine, MachineState, Role, Spec};
 use kit_provider::Revision;
 use kit_system::{OperatorError, codes};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::follow::targets_of;
 use crate::lost::Lost;
@@ -154,7 +154,7 @@ impl Operator {
                 return Err(OperatorError::new(codes::NOT_CONVERGED, why)
                     .with_help("the managers continue; `kitc status` shows the reason"));
             }
-            sleep(POLL_INTERVAL).await;
+            self.wait_to_list(POLL_INTERVAL).await;
         }
     }
 }

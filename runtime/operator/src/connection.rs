@@ -237,10 +237,12 @@ impl Connection {
 
     /// Returns the time between two observations while an operator creates or recovers the cluster.
     pub(crate) fn poll_interval(&self) -> Duration {
-        match self.route() {
-            // The managers share the request limits of a cloud's account.
-            Route::ProviderOnly => Duration::from_secs(2),
-            _ => Duration::from_millis(500),
+        let pace = self.provider.listing_pace();
+        // The managers share the request limits of a cloud's account.
+        if pace.is_limited() || self.route() == Route::ProviderOnly {
+            pace.shortest.max(Duration::from_secs(2))
+        } else {
+            Duration::from_millis(500)
         }
     }
 

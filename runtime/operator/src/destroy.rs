@@ -162,7 +162,7 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(not_all_is_seen(self.cluster(), &inventory.unclear));
             }
-            sleep(POLL_INTERVAL).await;
+            self.wait_to_list(POLL_INTERVAL).await;
         }
     }
 
@@ -292,7 +292,7 @@ impl Operator {
                 .with_causes(last_error.into_iter().collect())
                 .with_help(CONTINUE));
             }
-            sleep(POLL_INTERVAL).await;
+            self.wait_to_list(POLL_INTERVAL).await;
         }
     }
 
@@ -428,7 +428,9 @@ impl Operator {
                     .await
                 {
                     Ok(()) => break,
-                    Err(error) if may_retry && !error.is_permanent => sleep(POLL_INTERVAL).await,
+                    Err(error) if may_retry && !error.is_permanent => {
+                        self.wait_to_list(POLL_INTERVAL).await
+                    }
                     Err(error) => {
                         let why = format!(
                             "the deletion of volume {} is not confirmed: {error}",

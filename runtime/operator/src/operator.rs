@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
+use kit_controller::PacedListing;
 use kit_model::{ClusterClaim, ClusterUid, Inventory, Provider, ProviderError, Spec};
 use kit_system::{OperatorError, codes};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{Connection, Route};
 
@@ -16,6 +17,8 @@ use crate::{Connection, Route};
 pub struct Operator {
     /// Access to the cluster.
     pub connection: Arc<Connection>,
+    /// The listing of the last view.
+    pub(crate) listing: Arc<PacedListing>,
 }
 
 /// Receiver of progress messages.
@@ -36,6 +39,7 @@ impl Operator {
     pub fn new(connection: Connection) -> Self {
         Self {
             connection: Arc::new(connection),
+            listing: Arc::default(),
         }
     }
 
@@ -81,6 +85,11 @@ impl Operator {
 
     pub(crate) fn time_limit(&self) -> Duration {
         self.connection.policy().call_timeout
+    }
+
+    /// Waits before the next listing: for `interval`, or longer if the provider's budget is low.
+    pub(crate) async fn wait_to_list(&self, interval: Duration) {
+        sleep(interval.max(self.provider().listing_pace().shortest)).await;
     }
 
     /// Returns how long the machine of a manager may take to boot.

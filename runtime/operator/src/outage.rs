@@ -7,7 +7,7 @@ use std::time::Duration;
 use kit_model::{Address, Approval, BootInstant, ClusterState, Spec};
 use kit_planner::{Resume, RetryTracker};
 use kit_system::{OperatorError, codes};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::apply::check_not_fatal;
 use crate::boots::BootWatch;
@@ -111,7 +111,7 @@ impl Operator {
                     "run the same command again; if no manager runs, run `kitc recover`",
                 ));
             }
-            sleep(POLL_INTERVAL).await;
+            self.wait_to_list(POLL_INTERVAL).await;
         }
     }
 

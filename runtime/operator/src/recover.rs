@@ -550,7 +550,7 @@ impl Operator {
                 )
                 .with_help("`kitc status` shows the state of each manager; run the same command again to continue"));
             }
-            sleep(POLL_INTERVAL).await;
+            self.wait_to_list(POLL_INTERVAL).await;
         }
     }
 

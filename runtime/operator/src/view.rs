@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_controller::{
-    MEMORY, PublishedState, PublishedStatus, STATUS, StateDirectory, memory_in, spec_of, status_in,
+    MEMORY, PublishedState, PublishedStatus, STATUS, StateDirectory, SwarmFingerprint, memory_in,
+    spec_of, status_in,
 };
 use kit_model::{
     Address, BlockedCondition, ClusterClaim, ClusterState, ClusterUid, Condition, EffectError,
@@ -162,16 +163,21 @@ impl Operator {
     /// If the provider does not answer.
     pub async fn view(&self, spec: Option<&Spec>) -> Result<ClusterView, OperatorError> {
         let at = self.connection.clock_now();
-        let cluster_claim = self.cluster_claim().await?;
+        let pace = self.provider().listing_pace().for_display();
+        let (cluster_claim, recent) = match self.listing.recent(pace, at) {
+            Some((cluster_claim, inventory)) => (Some(cluster_claim), Some(inventory)),
+            None => (self.cluster_claim().await?, None),
+        };
         let Some(claimed) = &cluster_claim else {
             return Ok(self.view_of_unclaimed(at));
         };
         // The cluster state before the machines, as in a controller.
-        let first = match spec {
-            Some(_) => None,
-            None => self.list(&claimed.uid, None).await.ok(),
+        let first = match (spec, recent) {
+            (Some(_), _) => None,
+            (None, None) => self.list(&claimed.uid, None).await.ok().map(Arc::new),
+            (None, recent) => recent,
         };
-        let candidates = self.candidates(&claimed.uid, spec, first.as_ref()).await;
+        let candidates = self.candidates(&claimed.uid, spec, first.as_deref()).await;
         let reached = self.reach_any_manager(&candidates).await;
         let mut specs = Specs::new();
         let mut swarm = Err(reached
@@ -198,7 +204,11 @@ impl Operator {
             .as_ref()
             .and_then(|cluster_state| specs.get(&cluster_state.value.revision))
             .map(Arc::as_ref);
-        let inventory = self.list(&claimed.uid, committed.or(spec)).await;
+        let fingerprint = (cluster_state.as_ref().zip(swarm.as_ref().ok()))
+            .map(|(state, swarm)| SwarmFingerprint::new(&claimed.uid, state.version, swarm));
+        let request = self.list(&claimed.uid, committed.or(spec));
+        let inventory = self.listing.list((pace, at), fingerprint, request).await;
+        let inventory = inventory.map(Arc::unwrap_or_clone);
         if let (Ok(nodes), Ok(inventory)) = (&mut swarm, &inventory) {
             *nodes = identify_nodes(nodes, inventory);
         }

@@ -83,6 +83,11 @@ pub trait Cloud: Send + Sync {
         None
     }
 
+    /// Returns how often it may be listed now, if it limits requests. Sends no request.
+    fn listing_pace(&self) -> kit_model::ListingPace {
+        kit_model::ListingPace::default()
+    }
+
     /// Returns the serial number under which a machine sees its volume. None if the cloud mounts
     /// the volume: at [`kit_system::machine::PROVIDED_VOLUME`], or at [`Launch::mount_point`] if
     /// its images start no Docker before `kitc boot`.

@@ -30,7 +30,7 @@ pub(crate) async fn until_over(operator: &Operator, spec: &Spec) -> DestroyOutco
                 }
             }
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(POLL_INTERVAL.max(operator.provider().listing_pace().longest)).await;
     }
 }
 

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use kit_model::{
     Action, Address, Admission, Authority, BootDocument, BootInstant, BootReport, CaDigest, CallId,
     ClusterClaim, ContentHash, EffectError, Epoch, Generation, JoinCredentials, LeaderDetector,
-    Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket, TicketKey,
-    Timestamp, Token, VolumeId,
+    Lease, ListingPace, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket,
+    TicketKey, Timestamp, Token, VolumeId,
 };
 
 use super::*;
@@ -36,6 +36,9 @@ pub(crate) struct World {
     pub(crate) entry: Option<JoinCredentials>,
     /// Boot document of the last request for a machine.
     pub(crate) told: Mutex<Option<BootDocument>>,
+    /// With a limit, the provider and the Swarm answer, and are empty.
+    pub(crate) pace: Mutex<ListingPace>,
+    pub(crate) listings: AtomicUsize,
 }
 
 impl Clock for World {
@@ -68,7 +71,20 @@ impl Provider for World {
     }
 
     async fn list(&self, _: &ClusterUid, _: &[IpAddr]) -> Result<Inventory, ProviderError> {
-        Err(ProviderError::new("Throttled", "slower"))
+        if !self.listing_pace().is_limited() {
+            return Err(ProviderError::new("Throttled", "slower"));
+        }
+        self.listings.fetch_add(1, Ordering::SeqCst);
+        Ok(Inventory {
+            complete: true,
+            strong: true,
+            at: self.now(),
+            ..Inventory::default()
+        })
+    }
+
+    fn listing_pace(&self) -> ListingPace {
+        *self.pace.lock()
     }
 
     async fn send(&self, _: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
@@ -119,7 +135,10 @@ impl SwarmControl for World {
     }
 
     async fn nodes(&self) -> Result<SwarmView, EffectError> {
-        Err(EffectError::new("no quorum"))
+        let answers = self.listing_pace().is_limited();
+        answers
+            .then(SwarmView::default)
+            .ok_or_else(|| EffectError::new("no quorum"))
     }
 
     async fn send(&self, _: &Call, _: Admission<'_>) -> Outcome {
@@ -560,4 +579,68 @@ async fn only_one_controller_runs_for_a_member() {
         first.await.unwrap().unwrap(),
         ControllerExit::Stopped
     ));
+}
+
+/// Lets the reconciler observe for `seconds`, and returns the number of listings.
+async fn listings_during(
+    world: &World,
+    executor: &Executor,
+    reconciler: &mut Reconciler,
+    seconds: u64,
+) -> usize {
+    for _ in 0..seconds {
+        world.now_ms.fetch_add(1000, Ordering::SeqCst);
+        let mut effects = executor.handle(reconciler, Event::Tick);
+        while let Some(effect) = effects.pop() {
+            let event = match effect {
+                Effect::Observe { id, full, tasks } => executor.observe(id, full, tasks).await,
+                Effect::LoadRevision { id, revision } => executor.load(id, revision).await,
+                _ => continue,
+            };
+            effects.extend(executor.handle(reconciler, event));
+        }
+    }
+    world.listings.swap(0, Ordering::SeqCst)
+}
+
+#[tokio::test]
+async fn leader_with_a_budget_waits_on_an_earlier_listing_and_acts_on_a_new_one() {
+    let (directory, world) = (tempfile::tempdir().unwrap(), Arc::new(World::default()));
+    *world.pace.lock() = ListingPace::of_budget(3600, 3600);
+    let executor = executor(&world, directory.path());
+    let (store, graph) = (&executor.context.store, crate::join_service::tests::graph());
+    let revision = RevisionId::new(graph.hash.as_str());
+    store
+        .put_revision(&revision, &graph.to_canonical_bytes())
+        .await
+        .unwrap();
+    let resumed = ClusterState::first("u".into(), revision);
+    let paused = ClusterState {
+        paused: Some("a test".to_owned()),
+        ..resumed.clone()
+    };
+    let CommitResult::Committed(version) = store.create_state(&paused).await else {
+        panic!("the store is empty");
+    };
+    let identity = ControllerIdentity {
+        member: "managers.m1".into(),
+        boot_id: "boot-1".into(),
+        uid: None,
+    };
+    let reconciler = &mut Reconciler::new(identity, Policy::default());
+    let mut listings_in =
+        async |seconds| listings_during(&world, &executor, reconciler, seconds).await;
+    listings_in(1800).await;
+    assert_eq!(listings_in(960).await, 4);
+
+    // Without a budget, a change in the Swarm causes no listing for 30 s, unless it has an effect.
+    executor.listing.forget();
+    *world.pace.lock() = ListingPace::of_budget(3600, 0);
+    assert_eq!(listings_in(6).await, 1);
+    let CommitResult::Committed(version) = store.update_state(version, &paused).await else {
+        panic!("the controller has written nothing");
+    };
+    assert_eq!(listings_in(6).await, 0);
+    store.update_state(version, &resumed).await;
+    assert_eq!(listings_in(6).await, 1);
 }

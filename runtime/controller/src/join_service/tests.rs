@@ -213,7 +213,7 @@ impl Tokens for World {
 
 /// Three managers at 127.0.0.101 and the following addresses, and workers whose `setup` reads the
 /// secret `token`.
-fn graph() -> Graph {
+pub(crate) fn graph() -> Graph {
     let instance = |kind: &str| Instance {
         kind: kind.to_owned(),
         properties: Properties::new(),

@@ -11,9 +11,9 @@ use itertools::Itertools as _;
 use kit_graph::{Graph, Script, Secrets};
 use kit_join::{Answer, JoinGrant, Request};
 use kit_model::{
-    Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership,
-    Level, Machine, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport,
-    Spec, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
+    Address, BootReport, BootStage, ClusterState, ClusterUid, CommitResult, Generation, Inventory,
+    Leadership, Level, Machine, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders,
+    ServiceReport, Spec, StateVersion, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
     JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck,
@@ -28,6 +28,7 @@ use super::error::JoinServiceError;
 use super::refusals::Refusals;
 use super::{EventReporter, JoinService, Tokens};
 use crate::controller::Context;
+use crate::paced_listing::{PacedListing, SwarmFingerprint};
 
 /// Pause between batches, so that more requests share one write, and the controller can write the
 /// cluster state in between.
@@ -90,6 +91,7 @@ pub(crate) struct JoinWorker {
     key: Option<TicketKey>,
     /// The last sender of a report for each slot that a listing has confirmed.
     listed_senders: BTreeMap<Address, (Generation, IpAddr)>,
+    listing: PacedListing,
 }
 
 impl JoinWorker {
@@ -107,6 +109,7 @@ impl JoinWorker {
             boot_reports: service.findings.clone(),
             key: None,
             listed_senders: BTreeMap::new(),
+            listing: PacedListing::default(),
             spec_read: Instant::now(),
         }
     }
@@ -650,7 +653,7 @@ impl JoinWorker {
         {
             return Ok(());
         }
-        let (_, nodes) = self.observe(&cluster_state).await?;
+        let nodes = self.poll_nodes(&cluster_state.uid, version).await?;
         let roles = tokens_to_rotate(
             &cluster_state,
             &nodes,
@@ -727,6 +730,33 @@ impl JoinWorker {
         }
         let nodes = identify_nodes(&nodes.map_err(JoinServiceError::Nodes)?, &inventory);
         Ok((inventory, nodes))
+    }
+
+    /// Returns the identified nodes, for a check that is repeated until machines have joined.
+    async fn poll_nodes(
+        &self,
+        uid: &ClusterUid,
+        version: StateVersion,
+    ) -> Result<SwarmView, JoinServiceError> {
+        let Context {
+            provider,
+            swarm,
+            clock,
+            ..
+        } = &self.context;
+        let poll = async {
+            let nodes = swarm.nodes().await.map_err(JoinServiceError::Nodes)?;
+            let fingerprint = SwarmFingerprint::new(uid, version, &nodes);
+            let pace = (provider.listing_pace(), clock.now());
+            let inventory = self
+                .listing
+                .list(pace, Some(fingerprint), provider.list(uid, &[]))
+                .await?;
+            Ok(identify_nodes(&nodes, &inventory))
+        };
+        timeout(self.policy.call_timeout, poll)
+            .await
+            .map_err(|_| JoinServiceError::ProviderTimeout)?
     }
 
     async fn spec_of(&mut self, revision: &RevisionId) -> Result<Arc<Spec>, JoinServiceError> {

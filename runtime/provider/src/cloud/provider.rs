@@ -314,6 +314,10 @@ impl Provider for CloudProvider {
         self.cloud.snapshots().map(|_| self as _)
     }
 
+    fn listing_pace(&self) -> kit_model::ListingPace {
+        self.cloud.listing_pace()
+    }
+
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         Ok(self.inventory(uid, ips).await?)
     }
