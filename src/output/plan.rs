@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use kit_graph::{Properties, Value};
-use kit_operator::{ChangeKind, ChangedValue, DryRun, PlannedChange};
+use kit_operator::{ChangeKind, ChangedValue, CostForecast, DryRun, PlannedChange};
 use kit_planner::Move;
 use similar::{ChangeTag, TextDiff};
 
@@ -50,6 +50,9 @@ pub(crate) fn write(
     }
     write_values(plan, parameters, out)?;
     write_moves(&plan.moves, out)?;
+    if let Some(cost) = &plan.monthly_cost {
+        writeln!(out, "{}", printable_line(&describe_cost(cost)))?;
+    }
     if plan.changes.is_empty()
         && plan.steps.is_empty()
         && !plan
@@ -71,6 +74,14 @@ pub(crate) fn write(
     }
     write_changes(&plan.changes, color, out)?;
     write_forecast(plan, out)
+}
+
+fn describe_cost(CostForecast { before, after }: &CostForecast) -> String {
+    let before = before.iter().filter(|before| *before != after);
+    let before: String = before.map(|before| format!("{before} -> ")).collect();
+    format!(
+        "Monthly cost: {before}{after}, without taxes, extra traffic and the volumes of former members"
+    )
 }
 
 /// Prints all lines, so that they can be pasted.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use itertools::Itertools as _;
 use kit_graph::{Explained, Graph, Moves, OriginKind, Value};
 use kit_model::{
-    Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory, Now, Plan,
-    RevisionId, Spec, SwarmView,
+    Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory,
+    MonthlyCost, Now, Plan, RevisionId, Spec, SwarmView,
 };
 use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker, ServiceForecast, Specs};
 use kit_provider::Revision;
@@ -63,11 +63,23 @@ pub struct DryRun {
     /// node is replaced or removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub services: Option<ServiceForecast>,
+    /// Cost of the declared machines, volumes and resources, if the provider has prices.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub monthly_cost: Option<CostForecast>,
     /// Warnings that require no action.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Why the commit would be refused.
     pub refused: Option<Refusal>,
+}
+
+/// Monthly cost before and after a commit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct CostForecast {
+    /// Cost of the committed revision. None for a cluster that does not run.
+    pub before: Option<MonthlyCost>,
+    /// Cost of the planned revision.
+    pub after: MonthlyCost,
 }
 
 /// A value that differs between the committed revision and the planned one.
@@ -229,6 +241,9 @@ impl Operator {
                 .warnings
                 .extend(self.provider().warnings(spec, None).await);
         }
+        if planned.base.is_none() {
+            self.add_cost(&mut planned, None, spec).await;
+        }
         let checked = match self.check_machines(spec, &planned.changes).await {
             Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
             Err(error) => Err(error),
@@ -308,6 +323,8 @@ impl Operator {
         if let Some(committed) = view.committed() {
             plan.warnings
                 .extend(self.provider().warnings(&new.spec, Some(committed)).await);
+            let [before, after] = [committed, &new.spec].map(|spec| spec.scaled(cluster_state));
+            self.add_cost(&mut plan, Some(&before), &after).await;
         }
         if cluster_state.revision != new.spec.revision {
             plan.values = self
@@ -343,6 +360,22 @@ impl Operator {
         };
         let planned = self.with_checked_machines(planned, &new.spec).await;
         Ok(planned.at_current_addresses())
+    }
+
+    /// Adds the monthly cost to a plan, or a warning if the provider's prices cannot be read.
+    async fn add_cost(&self, planned: &mut DryRun, before: Option<&Spec>, after: &Spec) {
+        let cost_of = async |spec: Option<&Spec>| match spec {
+            Some(spec) => self.call_provider(self.provider().monthly_cost(spec)).await,
+            None => Ok(None),
+        };
+        match tokio::try_join!(cost_of(before), cost_of(Some(after))) {
+            Ok((before, after)) => {
+                planned.monthly_cost = after.map(|after| CostForecast { before, after })
+            }
+            Err(error) => planned
+                .warnings
+                .push(format!("the monthly cost is unknown: {}", error.message)),
+        }
     }
 
     /// Returns the changed values. Empty if the committed revision cannot be read.
@@ -542,6 +575,7 @@ pub(crate) fn dry_run_of(
         conditions: plan.blocked.iter().map(ConditionReport::from).collect(),
         quorum: None,
         services: None,
+        monthly_cost: None,
         warnings: Vec::new(),
         refused: None,
     }

@@ -82,7 +82,7 @@ pub use connection::{
 };
 pub use destroy::{DestroyPlan, Destroyed};
 pub use destroyed::DestroyOutcome;
-pub use dry_run::{ChangedValue, DryRun, PlannedStep, Refusal};
+pub use dry_run::{ChangedValue, CostForecast, DryRun, PlannedStep, Refusal};
 pub use encryption::open_backup;
 pub use evict::check_eviction;
 pub use expired::Recovery;

@@ -310,6 +310,13 @@ impl Provider for CloudProvider {
         self.cloud.warnings(spec).await
     }
 
+    async fn monthly_cost(
+        &self,
+        spec: &Spec,
+    ) -> Result<Option<kit_model::MonthlyCost>, ProviderError> {
+        Ok(read("read prices", self.cloud.monthly_cost(spec)).await?)
+    }
+
     fn snapshots(&self) -> Option<&dyn Snapshots> {
         self.cloud.snapshots().map(|_| self as _)
     }
