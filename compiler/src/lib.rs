@@ -74,3 +74,6 @@ pub use policy_check::check_policies;
 pub use schema::parameter_schema;
 pub use snapshot::Snapshot;
 pub use sources::Sources;
+
+/// Error code for a file that is used as a cluster file, and has no `cluster` block.
+pub const NO_CLUSTER_BLOCK: kit_lang::Code = codes::CLUSTER_COUNT;

@@ -13,7 +13,7 @@ use kit_lang::{Severity, SourceId, Span};
 
 use self::policies::Policies;
 use crate::input::arguments::InputArgs;
-use crate::input::find_files::{files_of, is_kit, is_kit_or_parameters};
+use crate::input::find_files::{files_of, is_kit_or_parameters};
 use crate::input::load::{load_modules, load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
@@ -118,7 +118,7 @@ impl Check {
 
     /// Checks the source `root`, which has the text of `path`.
     fn loaded(&self, path: &Path, root: SourceId, findings: &mut Findings) {
-        if is_parameter_file(path, root, findings) {
+        if findings.is_parameter_file(path, root) {
             return self.parameters(path, root, findings);
         }
         let input_args = self.inputs_of(root, findings);
@@ -195,7 +195,7 @@ impl Check {
         let Some(root) = findings.load(path) else {
             return Ok(self.one(path));
         };
-        if is_parameter_file(path, root, &mut findings) {
+        if findings.is_parameter_file(path, root) {
             return Ok(self.one(path));
         }
         let text = findings.sources.text(root).to_owned();
@@ -239,15 +239,6 @@ impl Check {
             self.policies.apply(path, root, &Inputs::new(), findings);
         }
         own_diagnostics
-    }
-}
-
-/// Returns true if `source`, the text of `path`, sets parameters.
-fn is_parameter_file(path: &Path, source: SourceId, findings: &mut Findings) -> bool {
-    if is_kit(path) {
-        kit_loader::is_parameter_file(path, &findings.sources.parse(source).file())
-    } else {
-        kit_loader::is_named_as_parameters(path)
     }
 }
 

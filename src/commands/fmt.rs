@@ -70,7 +70,10 @@ impl Fmt {
 
     fn one(&self, path: &Path, console: &mut Console) -> Result<Exit, Failure> {
         let mut findings = Findings::default();
-        let Some(source) = findings.load(path).and_then(|id| findings.sources.get(id)) else {
+        let Some((id, source)) = findings
+            .load(path)
+            .and_then(|id| Some((id, findings.sources.get(id)?)))
+        else {
             findings.show(console);
             return Ok(Exit::Problem);
         };
@@ -81,6 +84,10 @@ impl Fmt {
             },
             Err(found) => {
                 findings.diagnostics.extend(found);
+                if findings.is_parameter_file(path, id) {
+                    // It may contain secrets.
+                    findings.sources.hide_all(id);
+                }
                 findings.show(console);
                 return Ok(Exit::Problem);
             }

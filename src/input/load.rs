@@ -12,6 +12,7 @@ use kit_loader::{Files, Joined};
 use crate::codes;
 use crate::failure::CodedFailure;
 use crate::files::{display_path, is_stdio};
+use crate::input::find_files::is_kit;
 use crate::output::findings::Findings;
 
 /// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be
@@ -67,12 +68,43 @@ impl Findings {
         self.diagnostics.extend(unreadable);
         is_read.then_some(source)
     }
+
+    /// Returns true if `source`, the text of `path`, sets parameters, or seems to despite errors.
+    pub(crate) fn is_parameter_file(&mut self, path: &Path, source: SourceId) -> bool {
+        if is_kit(path) {
+            let parsed = self.sources.parse(source);
+            kit_loader::may_be_parameter_file(
+                path,
+                self.sources.text(source),
+                &parsed,
+                &kit_loader::Disk,
+            )
+        } else {
+            kit_loader::is_named_as_parameters(path)
+        }
+    }
 }
 
 /// Reads a file and all modules that it uses. Errors are added to `findings`. None if the file
-/// itself could not be read.
+/// itself could not be read, or is a parameter file.
 pub(crate) fn load_program(path: &Path, findings: &mut Findings) -> Option<SourceId> {
     let root = findings.load(path)?;
+    if findings.is_parameter_file(path, root)
+        && let Ok(cluster) = kit_loader::cluster_file_of(path, &kit_loader::Disk)
+    {
+        // It may contain secrets.
+        findings.sources.hide_all(root);
+        let [path, cluster] = [path, &cluster].map(display_path);
+        let message = format!("expected a file with declarations, found values for {cluster}");
+        let error = Diagnostic::error(
+            kit_compiler::NO_CLUSTER_BLOCK,
+            Span::from_bytes(root, 0..0),
+            message,
+        );
+        let help = format!("name both files: `{cluster} --params {path}`");
+        findings.diagnostics.push(error.with_help(help));
+        return None;
+    }
     load_modules(path, root, findings);
     Some(root)
 }

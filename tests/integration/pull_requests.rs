@@ -152,6 +152,26 @@ fn check_warns_about_a_parameter_file_without_a_cluster_file() {
 }
 
 #[test]
+fn malformed_parameter_file_is_never_quoted() {
+    let repository = Repository::new();
+    for content in ["token: \"hunter2\"\n", "token = \"hunter2\n"] {
+        repository.write("envs/dev.kit", content);
+        for command in ["check .", "fmt --check .", "compile envs/dev.kit"] {
+            let (code, text) = repository.kitc(command);
+            assert!(!text.contains("hunter2"), "{command}: {text}");
+            assert_outcome((code, text), 1, &["envs/dev.kit:1:"]);
+        }
+    }
+}
+
+#[test]
+fn parameter_file_in_place_of_the_cluster_file_is_one_error() {
+    let outcome = Repository::new().kitc("compile envs/dev.kit");
+    assert!(!outcome.1.contains("KIT4017"), "{}", outcome.1);
+    assert_outcome(outcome, 1, &["`cluster.kit --params envs/dev.kit`"]);
+}
+
+#[test]
 fn check_ignores_variables_for_other_files() {
     use std::os::unix::ffi::OsStrExt as _;
 

@@ -48,6 +48,7 @@ pub use locked::{COPIES_NAME, Locked};
 pub use locking::{Change, Locking, Write};
 pub use parameter_files::{
     NoClusterFile, cluster_file_of, is_cluster_file, is_named_as_parameters, is_parameter_file,
+    may_be_parameter_file,
 };
 pub use remotes::{Placed, Refusal, Remotes};
 pub use test_files::{Joined, tested, tested_file_missing, tests_of};

@@ -3,7 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use kit_lang::ast::{self, Decl};
-use kit_lang::{Diagnostic, Severity, SourceId, Span};
+use kit_lang::{Diagnostic, Parse, Severity, SourceId, Span};
 
 use crate::codes;
 use crate::files::Files;
@@ -23,6 +23,16 @@ pub fn is_named_as_parameters(path: &Path) -> bool {
 pub fn is_parameter_file(path: &Path, file: &ast::File) -> bool {
     file.declarations().next().is_none()
         && (file.values().next().is_some() || is_named_as_parameters(path))
+}
+
+/// Returns true if a `.kit` file is a parameter file, or may be one with a syntax error. Its text
+/// may have secrets. A file without a brace is no broken cluster file.
+#[must_use]
+pub fn may_be_parameter_file(path: &Path, text: &str, parsed: &Parse, files: &dyn Files) -> bool {
+    let file = parsed.file();
+    let has_only_errors = || parsed.has_errors() && file.declarations().next().is_none();
+    is_parameter_file(path, &file)
+        || has_only_errors() && !text.contains('{') && cluster_file_of(path, files).is_ok()
 }
 
 /// Returns true if a `.kit` file has a `cluster` block.

@@ -8,7 +8,6 @@ use clap::Args;
 use kit_compiler::Inputs;
 use kit_lang::{Diagnostic, SourceId};
 
-use super::is_parameter_file;
 use crate::input::find_files::{files_of, is_kit};
 use crate::input::load::load_program;
 use crate::output::findings::Findings;
@@ -102,7 +101,7 @@ fn cluster_file_of(path: &Path) -> Option<PathBuf> {
     }
     let mut findings = Findings::default();
     let source = findings.load(path)?;
-    if !is_parameter_file(path, source, &mut findings) {
+    if !findings.is_parameter_file(path, source) {
         return None;
     }
     let cluster = kit_loader::cluster_file_of(path, &kit_loader::Disk).ok()?;
