@@ -499,8 +499,11 @@ impl Simulation {
             .blocked()
             .iter()
             .filter(|blocked| invariants::may_depend_on_workers(blocked));
-        // A plan cannot react to a loss that its listing does not show.
-        let waits: Vec<BlockedCondition> = waits.filter(|_| lacks_manager).cloned().collect();
+        // A plan cannot react to a loss that its listing does not show. While a new revision is
+        // loaded, the conditions are still those of an earlier listing.
+        let is_new_plan = || running.reconciler.status().planned_at == Some(now.wall);
+        let waits = waits.filter(|_| lacks_manager && is_new_plan());
+        let waits: Vec<BlockedCondition> = waits.cloned().collect();
         // The driver caches the cluster state on the state volume.
         if let Some(state) = running.reconciler.cluster_state() {
             let cached = self
