@@ -136,6 +136,17 @@ pub struct Details {
     /// Why the provider terminated a machine without a request, as `CODE: message`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub termination_reason: Option<String>,
+    /// The login to a machine, if the provider has no console output that shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<MachineLogin>,
+}
+
+/// User and SSH host key of a machine, as recorded when it was created.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineLogin {
+    pub user: String,
+    /// Type and Base64 data of the public key.
+    pub host_key: String,
 }
 
 /// Write-once tags of a machine or volume, set when it is created.

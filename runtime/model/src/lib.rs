@@ -79,8 +79,8 @@ pub use identity::{
 };
 pub use inventory::{
     Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource,
-    LoadBalancer, Machine, MachineState, OwnershipTags, Snapshot, TargetState, UnfinishedMachine,
-    UnmanagedResource, Volume, VolumeState,
+    LoadBalancer, Machine, MachineLogin, MachineState, OwnershipTags, Snapshot, TargetState,
+    UnfinishedMachine, UnmanagedResource, Volume, VolumeState,
 };
 pub use ipnet::IpNet;
 pub use last_good::LastGood;

@@ -1,5 +1,6 @@
 //! Boots of the managers that an operator creates in a cloud. No leader hears from these machines,
-//! so the operator reads their console output, and sends `kitc` to those that cannot download it.
+//! so the operator reads their console output or asks them over SSH, and sends `kitc` to those that
+//! cannot download it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,8 +9,10 @@ use std::time::Duration;
 
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, RevisionId, Spec};
 use kit_provider::AccessError;
+use kit_provider::user_data::{WAITS_FOR_PROGRAM, WRITE_SECRETS};
 use kit_system::console::{BootState, ConsoleLog};
 use kit_system::machine_program::MachineProgram;
+use kit_system::own_program::KITC;
 use kit_system::ssh::{SshLogin, working_login};
 use kit_system::{OperatorError, atomic_file, codes, private_directory};
 use tokio::time::Instant;
@@ -37,6 +40,10 @@ pub(crate) struct BootWatch {
     problem_since: BTreeMap<MachineId, Instant>,
     /// Machines that got `kitc`. Their console output may lag.
     supplied: BTreeSet<MachineId>,
+    /// First managers that got the secrets of the cluster over SSH.
+    with_secrets: BTreeSet<MachineId>,
+    /// Machines whose last login has failed.
+    unreachable: BTreeSet<MachineId>,
     /// Machines whose boot has ended.
     booted: BTreeSet<MachineId>,
     /// Members whose machine runs `kitc`, as far as the operator can know.
@@ -106,19 +113,7 @@ impl Operator {
         if watch.booted.contains(id) {
             return Ok(());
         }
-        let Some(console) = self.provider().console() else {
-            return Ok(());
-        };
-        let output = match self.within_time_limit(console.output(id)).await {
-            Ok(output) => output,
-            Err(error) if error.is_permanent => {
-                return Err(self
-                    .provider_error(&error)
-                    .about(format!("cannot watch the boot of {address}: {error}")));
-            }
-            Err(_) => return Ok(()),
-        };
-        let log = ConsoleLog::parse(&output);
+        let log = self.read_boot(spec, inventory, machine, watch).await?;
         if !matches!(log.state, BootState::Unknown | BootState::WaitingForProgram) {
             watch.started.insert(address.clone());
         }
@@ -126,7 +121,7 @@ impl Operator {
             BootState::WaitingForProgram if !watch.supplied.contains(id) => {
                 self.send_program(inventory, machine).await.map_err(|why| {
                     OperatorError::new(codes::NOT_REACHABLE, format!("cannot send kitc to {address}: {why}")).with_help(
-                        "ssh needs the private key of the machine's `key`, and port 22 must be open for this computer's address. Correct \
+                        "ssh needs the private key for the machine, and port 22 must be open for this computer's address. Correct \
                          that and run the same command again, or add `kitc = { url, sha256 }` to the machine",
                     )
                 })?;
@@ -155,6 +150,102 @@ impl Operator {
             BootState::Unknown | BootState::WaitingForProgram | BootState::Booting => {}
         }
         Ok(())
+    }
+
+    /// Returns the state of a machine's boot. It is unknown after an error that may end by itself.
+    async fn read_boot(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+        machine: &Machine,
+        watch: &mut BootWatch,
+    ) -> Result<ConsoleLog, OperatorError> {
+        let (id, address) = (&machine.id, &machine.ownership.address);
+        if let Some(console) = self.provider().console() {
+            return match self.within_time_limit(console.output(id)).await {
+                Ok(output) => Ok(ConsoleLog::parse(&output)),
+                Err(error) if error.is_permanent => Err(self
+                    .provider_error(&error)
+                    .about(format!("cannot watch the boot of {address}: {error}"))),
+                Err(_) => Ok(ConsoleLog::default()),
+            };
+        }
+        let details = inventory.details.get(id.as_str());
+        if details.is_none_or(|details| details.login.is_none()) {
+            return Ok(ConsoleLog::default());
+        }
+        match self
+            .read_boot_over_ssh(spec, inventory, machine, watch)
+            .await
+        {
+            Ok(log) => {
+                if watch.unreachable.remove(id) {
+                    watch.problem_since.remove(id);
+                }
+                Ok(log)
+            }
+            Err(why) => {
+                watch.unreachable.insert(id.clone());
+                // One manager that hangs must not end the recovery of the others.
+                if inventory.has_joined(address) {
+                    watch.problem_since.remove(id);
+                }
+                let why = format!("cannot log in to {address} yet: {why}");
+                Err(OperatorError::new(codes::PROVIDER_SILENT, why).with_help(
+                    "a machine needs a minute to start. ssh needs the private key of one of its SSH keys, and port 22 must be open for this \
+                     computer's address",
+                ))
+            }
+        }
+    }
+
+    /// Asks a machine for the state of its boot, and sends the first manager its secrets.
+    async fn read_boot_over_ssh(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+        machine: &Machine,
+        watch: &mut BootWatch,
+    ) -> Result<ConsoleLog, AccessError> {
+        let logins = Logins::of(&self.connection);
+        let login = logins.working(inventory, machine).await;
+        let login = login.map_err(AccessError::other)?;
+        let script = format!(
+            "[ -e /var/lib/kit/boot.json ] || exit 0; if {WAITS_FOR_PROGRAM}; then echo waits; else {KITC} boot --last-error; fi; true"
+        );
+        let output = login.pipe_as_root("sh", script.as_bytes()).await?;
+        let output = String::from_utf8_lossy(&output);
+        // A login shell may print lines before it.
+        let answer = output.lines().last().unwrap_or_default();
+        let (state, messages) = match serde_json::from_str::<Option<String>>(answer) {
+            Ok(Some(error)) => (
+                BootState::Failed,
+                vec![error.replace(char::is_control, " ")],
+            ),
+            Ok(None) => (BootState::Booting, Vec::new()),
+            Err(_) if answer == "waits" => (BootState::WaitingForProgram, Vec::new()),
+            Err(_) => return Ok(ConsoleLog::default()),
+        };
+        let is_first = spec
+            .seed()
+            .is_some_and(|it| it.address == machine.ownership.address);
+        if is_first
+            && !kit_planner::is_formed(inventory)
+            && !watch.with_secrets.contains(&machine.id)
+            && let Some(secrets) = self
+                .connection
+                .bootstrap()
+                .and_then(|it| it.first_secrets())
+        {
+            let line = format!("sh -c '{WRITE_SECRETS}'");
+            login.pipe_as_root(&line, &secrets.to_json()).await?;
+            watch.with_secrets.insert(machine.id.clone());
+        }
+        Ok(ConsoleLog {
+            state,
+            messages,
+            ..ConsoleLog::default()
+        })
     }
 
     async fn send_program(

@@ -76,7 +76,7 @@ pub struct Connection {
     cluster: String,
     directory: PathBuf,
     provider: Arc<dyn Provider>,
-    /// None if the cluster is simulated or already has a manager.
+    /// None if the cluster is simulated, or this machine is one of its managers.
     bootstrap: Option<Arc<dyn Bootstrap>>,
     endpoints: Endpoints,
 }
@@ -246,7 +246,14 @@ impl Connection {
         }
     }
 
+    /// Returns the creation of the cluster, unless this connection leads to a manager.
     pub(crate) fn bootstrap(&self) -> Option<&dyn Bootstrap> {
+        self.credentials_check()
+            .filter(|_| self.route() != Route::ThroughManager)
+    }
+
+    /// Returns the part of the provider that checks new credentials of the managers.
+    pub(crate) fn credentials_check(&self) -> Option<&dyn Bootstrap> {
         self.bootstrap.as_deref()
     }
 

@@ -1,8 +1,8 @@
 //! SSH logins to the machines of a cloud, found through its provider.
 //!
-//! The provider has the addresses, and the console output has the user and the host key. A login
-//! accepts only the key of its machine: clusters share private addresses, so the user's
-//! `known_hosts` may have the keys of several for one address.
+//! The provider has the addresses, and its console output or its listing has the user and the host
+//! key. A login accepts only the key of its machine: clusters share private addresses, so the
+//! user's `known_hosts` may have the keys of several for one address.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kit_model::{Address, Inventory, Machine, MachineState, Provider, ProviderError};
+use kit_model::{Address, Inventory, Machine, MachineLogin, MachineState, Provider, ProviderError};
 use kit_system::console::ConsoleLog;
 use kit_system::process::ProcessError;
 use kit_system::ssh::{InvalidLogin, PinnedKey, SshError, SshLogin, SshSettings, working_login};
@@ -36,6 +36,8 @@ pub(crate) enum LoginError {
         "its console output has no host key; if an older kitc created the machine, add `--via ssh://USER@MANAGER`"
     )]
     NoHostKey,
+    #[error("its labels have no host key; add `--via ssh://USER@MANAGER`")]
+    NotListed,
     /// `ssh -G` failed, with this message.
     #[error("cannot read the configuration of ssh: {0}")]
     Configuration(ProcessError),
@@ -79,11 +81,10 @@ impl Logins {
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<Vec<SshLogin>, LoginError> {
-        let (pinned, default_user) = self.pin_key(machine).await?;
-        let public_ip = inventory
-            .details
-            .get(machine.id.as_str())
-            .and_then(|details| details.public_ip);
+        let details = inventory.details.get(machine.id.as_str());
+        let listed = details.and_then(|details| details.login.as_ref());
+        let (pinned, default_user) = self.pin_key(machine, listed).await?;
+        let public_ip = details.and_then(|details| details.public_ip);
         let defaults = SshSettings::of(UNCONFIGURED_HOST)
             .await
             .map_err(LoginError::Configuration)?;
@@ -162,9 +163,13 @@ impl Logins {
         (ranked.into_values().collect(), errors)
     }
 
-    /// Stores the host key from the console output of a machine, with the default user as its
-    /// comment. Returns the file and that user. Without a key in the output, the stored one stays.
-    async fn pin_key(&self, machine: &Machine) -> Result<(PinnedKey, Option<String>), LoginError> {
+    /// Stores the `listed` host key of a machine, or that from its console output, with the default
+    /// user as its comment. Returns the file and that user. Without a key, the stored one stays.
+    async fn pin_key(
+        &self,
+        machine: &Machine,
+        listed: Option<&MachineLogin>,
+    ) -> Result<(PinnedKey, Option<String>), LoginError> {
         let alias = machine.id.to_string();
         let path = self.directory.join(file_name::of(&alias));
         let not_stored = PathError::at(&path);
@@ -173,15 +178,13 @@ impl Logins {
             .as_deref()
             .and_then(|entry| entry.split_whitespace().nth(3))
             .map(str::to_owned);
-        let output = self
-            .provider
-            .console()
-            .ok_or(LoginError::NoHostKey)?
-            .output(&machine.id)
-            .await;
-        let console = match output {
-            Err(_) if entry.is_some() => ConsoleLog::default(),
-            output => ConsoleLog::parse(&output?),
+        let console = match (listed, self.provider.console()) {
+            (Some(login), _) => ConsoleLog::from_login(login),
+            (None, None) => return Err(LoginError::NotListed),
+            (None, Some(console)) => match console.output(&machine.id).await {
+                Err(_) if entry.is_some() => ConsoleLog::default(),
+                output => ConsoleLog::parse(&output?),
+            },
         };
         let user = console.user.or(stored_user);
         if let Some(key) = console.host_key {

@@ -25,7 +25,7 @@ impl Operator {
     }
 
     /// Checks that the provider accepts the credentials among `secrets`, which are by fingerprint.
-    /// Through a manager, nothing is checked.
+    /// On a manager, it only checks that they are not empty.
     ///
     /// # Errors
     /// If it does not.
@@ -36,7 +36,11 @@ impl Operator {
     ) -> Result<(), OperatorError> {
         for name in kit_model::credentials_of(&spec.provider) {
             let secret = spec.fingerprints.get(name).and_then(|it| secrets.get(it));
-            if let Some((secret, bootstrap)) = secret.zip(self.connection.bootstrap()) {
+            if secret.is_some_and(|secret| secret.expose().trim().is_empty()) {
+                let why = format!("the managers cannot use the secret {name}: it is empty");
+                return Err(OperatorError::new(codes::CANNOT_APPLY, why));
+            }
+            if let Some((secret, bootstrap)) = secret.zip(self.connection.credentials_check()) {
                 bootstrap.check_credentials(secret).await.map_err(|error| {
                     let why = format!(
                         "the managers cannot use the secret {name}: {}",

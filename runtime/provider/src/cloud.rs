@@ -8,7 +8,9 @@ mod access;
 mod addresses;
 mod bootstrap;
 mod error;
+mod host_key;
 mod listing;
+mod load_balancers;
 mod machines;
 mod provider;
 mod volumes;
@@ -21,8 +23,8 @@ use async_trait::async_trait;
 use ipnet::Ipv4Net;
 use kit_graph::{Instance, Properties, Script, SecretText, Secrets};
 use kit_model::{
-    BootDocument, ClusterUid, MachineId, MachineState, OwnershipTags, ResourceId, SnapshotId, Spec,
-    StepLog, VolumeId,
+    Address, Admission, BootDocument, ClusterUid, LoadBalancer, MachineId, MachineState,
+    OwnershipTags, ResourceId, SnapshotId, Spec, StepLog, VolumeId,
 };
 use kit_system::OperatorError;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -31,12 +33,14 @@ pub use self::error::CloudError;
 pub use self::provider::CloudProvider;
 use crate::Shell;
 use crate::labels::Labels;
+use crate::user_data::Program;
 
 /// Result of a request to a cloud.
 pub type CloudResult<T = ()> = Result<T, CloudError>;
 
 /// The API of a cloud. Each method that changes something sends one such request, and does not
-/// retry it. The caller checks the lease before, limits the time, and reads the result back.
+/// retry it. The caller checks the lease before, limits the time, and reads the result back. A
+/// method with a [`Launch`] may send more, each after [`Launch::check_lease`].
 #[async_trait]
 pub trait Cloud: Send + Sync {
     /// Returns the labels of the object that claims a cluster's name, if it exists.
@@ -100,6 +104,41 @@ pub trait Cloud: Send + Sync {
         Err(CloudError::unsupported("changes of volumes"))
     }
 
+    /// Changes the fields of a resource that its schema marks as changing in place, and last sets
+    /// the labels of `new`. Only operators call it, so it may send several requests.
+    async fn change_resource(
+        &self,
+        _existing: &CloudResource,
+        _new: &NewObject,
+        _resource: &Instance,
+    ) -> CloudResult {
+        let why = "it already exists, with another configuration";
+        Err(CloudError::conflict("AlreadyExists", why))
+    }
+
+    /// Adds a machine to the targets of a load balancer, or removes it.
+    async fn set_target(
+        &self,
+        _load_balancer: &CloudResource,
+        _machine: &CloudMachine,
+        _is_target: bool,
+    ) -> CloudResult {
+        Err(CloudError::unsupported("load balancers"))
+    }
+
+    /// Returns the user for the SSH logins of operators, if the cloud has no [`Self::exec`]. Each
+    /// machine then gets a new host key in [`Launch::user_data`], and its public half in a label.
+    /// So [`Self::create_machine`] must send both.
+    fn ssh_user(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns the maximum size of user data, if a revision may exceed it. The cluster then starts
+    /// with only its managers.
+    fn max_user_data_bytes(&self) -> Option<usize> {
+        None
+    }
+
     /// Returns the snapshots of volumes, if the cloud takes them.
     fn snapshots(&self) -> Option<&dyn CloudSnapshots> {
         None
@@ -119,6 +158,12 @@ pub trait Cloud: Send + Sync {
     /// Checks that a machine with these fields can be created. Changes nothing.
     async fn check_machine(&self, _machine: &Instance) -> CloudResult {
         Ok(())
+    }
+
+    /// Checks that the machines of `spec` fit each other, if some are created. Returns the first
+    /// that does not, and the reason. Changes nothing.
+    async fn check_spec(&self, _spec: &Spec) -> CloudResult<Option<(Address, String)>> {
+        Ok(None)
     }
 
     /// Checks that machines can use a declared resource. Changes nothing.
@@ -186,10 +231,17 @@ pub struct CloudMachine {
     pub labels: Labels,
     /// Its state. One that has never run is stopped.
     pub state: MachineState,
-    /// False until its first start.
+    /// False until its first start. A cloud that does not record starts may set it when
+    /// [`Cloud::prepare_machine`] is complete.
     pub has_run: bool,
     /// The IP addresses that no other machine can use while this one is in its state.
     pub ips: Vec<IpAddr>,
+    /// The [`CloudResource::id`] of its networks, if separate networks may have the same addresses.
+    pub networks: Vec<String>,
+    /// The address at which operators reach it.
+    pub public_ip: Option<IpAddr>,
+    /// Its type, such as `cx23`.
+    pub type_name: Option<String>,
     /// The volumes that it uses when it runs.
     pub volumes: Vec<VolumeId>,
     /// Time of its creation.
@@ -223,6 +275,8 @@ pub struct CloudResource {
     pub labels: Labels,
     /// For a network: the addresses for machines.
     pub subnet: Option<Ipv4Net>,
+    /// For a load balancer: its address and its targets.
+    pub load_balancer: Option<LoadBalancer>,
 }
 
 /// Identity of an object that is being created.
@@ -249,7 +303,7 @@ pub struct NewVolume<'a> {
 }
 
 /// Request for a machine.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Launch<'a> {
     /// Its identity.
     pub object: NewObject,
@@ -271,6 +325,11 @@ pub struct Launch<'a> {
     pub secrets: Option<Secrets>,
     /// URLs at which the managers serve `kitc`.
     program_urls: Vec<String>,
+    /// The program in its field `kitc`.
+    program: Option<&'a Program>,
+    /// Shell code that installs its private host key.
+    host_key: Option<SecretText>,
+    lease: Admission<'a>,
 }
 
 /// Change of a machine's power.

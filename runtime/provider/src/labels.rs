@@ -18,6 +18,8 @@ pub(crate) const CLUSTER: &str = "kit.cluster";
 pub(crate) const REQUEST: &str = "kit.request";
 /// On a machine: its private IP address.
 pub const IP: &str = "kit.ip";
+/// On a machine: the public SSH host key from its user data.
+pub(crate) const HOST_KEY: &str = "kit.host_key";
 /// Flag of a volume that has had the state of an initialized Swarm.
 pub const FORMED: &str = "kit.formed";
 /// Flag of a volume that no longer belongs to a member.
@@ -85,9 +87,19 @@ pub(crate) fn encode(labels: Labels, max_length: Option<usize>) -> Labels {
     encoded
 }
 
-/// Adds the values that [`encode`] has split.
-pub(crate) fn decode(labels: &mut Labels) {
-    let names = labels.keys().filter_map(|name| name.strip_suffix(".0"));
+/// Removes the values that [`decode`] has added, for a request that replaces all labels.
+#[must_use]
+pub fn as_listed(labels: &Labels) -> Labels {
+    let mut listed = labels.clone();
+    listed
+        .retain(|name, _| !(name.starts_with(PREFIX) && labels.contains_key(&format!("{name}.0"))));
+    listed
+}
+
+/// Adds the values that Kit has split because of the cloud's limits.
+pub fn decode(labels: &mut Labels) {
+    let own = labels.keys().filter(|name| name.starts_with(PREFIX));
+    let names = own.filter_map(|name| name.strip_suffix(".0"));
     for name in Vec::from_iter(names.map(str::to_owned)) {
         let parts = (0..).map_while(|index| labels.get(&format!("{name}.{index}")));
         let digits: String = parts.map(String::as_str).collect();

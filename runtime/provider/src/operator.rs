@@ -25,7 +25,7 @@ pub struct OperatorProvider {
     /// Creation of a new cluster.
     pub bootstrap: Arc<dyn Bootstrap>,
     /// None for a cloud: the operator then logs in over SSH, with the host keys from
-    /// [`Provider::console`].
+    /// [`Provider::console`] or from the listing.
     pub machines: Option<Arc<dyn MachineAccess>>,
 }
 
@@ -40,6 +40,11 @@ pub trait Bootstrap: Send + Sync {
     /// repairs.
     async fn check_credentials(&self, _secret: &SecretText) -> Result<(), ProviderError> {
         Ok(())
+    }
+
+    /// Returns those secrets, if the operator must send them to the first manager over SSH.
+    fn first_secrets(&self) -> Option<Secrets> {
+        None
     }
 
     /// Checks that the canonical bytes of a `revision` fit into the request for the first manager.

@@ -28,6 +28,13 @@ const HEAD: &str = "#!/bin/sh
 
 const PRELUDE: &str = include_str!("user_data/prelude.sh");
 
+/// Shell command that succeeds if the user data has begun, and waits for the `kitc` of an operator.
+pub const WAITS_FOR_PROGRAM: &str = "[ ! -e /usr/local/bin/kitc ] && grep -qx \"KIT_MANAGERS=''\" /var/lib/kit/start && grep -qx \"KIT_URL=''\" /var/lib/kit/start";
+
+/// Shell command that writes its input as the secrets of the first manager, unless its Swarm has
+/// them. It has no quotes.
+pub const WRITE_SECRETS: &str = "umask 077 && cd /var/lib/kit && cat >secrets.part && if [ -e secrets.done ]; then rm secrets.part; else mv secrets.part secrets.json; fi";
+
 /// Contents of a machine's user data.
 #[derive(Debug, Clone, Copy)]
 pub struct UserData<'a> {

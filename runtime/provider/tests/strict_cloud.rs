@@ -112,6 +112,7 @@ impl Cloud for StrictCloud {
             name: new.name.as_str().into(),
             id: new.name.clone(),
             labels: new.labels.clone(),
+            load_balancer: None,
             subnet: "10.0.0.0/24".parse().ok(),
         };
         create(&self.resources, &new.name, &new.labels, resource)?;
@@ -151,6 +152,9 @@ impl Cloud for StrictCloud {
             has_run: false,
             ips: Vec::new(),
             volumes: Vec::new(),
+            networks: Vec::new(),
+            public_ip: None,
+            type_name: None,
             created: None,
         };
         create(&self.machines, name, labels, machine)?;

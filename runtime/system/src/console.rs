@@ -9,6 +9,8 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use kit_model::MachineLogin;
+
 use crate::process::is_plain;
 
 /// Start of each line. The user data of EC2 writes the same words.
@@ -69,6 +71,17 @@ pub struct ConsoleLog {
 }
 
 impl ConsoleLog {
+    /// Returns the log of a machine that has written only this login. Values with special
+    /// characters are ignored.
+    #[must_use]
+    pub fn from_login(login: &MachineLogin) -> Self {
+        Self {
+            user: Some(login.user.clone()).filter(|user| is_plain(user, "")),
+            host_key: ed25519_key(&login.host_key),
+            ..Self::default()
+        }
+    }
+
     /// Reads Kit's lines. Lines of other programs, and values with special characters, are ignored.
     pub fn parse(output: &str) -> Self {
         let mut log = Self::default();

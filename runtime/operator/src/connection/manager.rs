@@ -109,6 +109,7 @@ impl Connection {
             host,
             peers: managers,
         };
+        let mut bootstrap = None;
         let (provider, directory, endpoints) = match tunnel {
             None => (
                 providers.for_manager(&graph.cluster, credentials),
@@ -116,7 +117,10 @@ impl Connection {
                 Endpoints::OnManager(manager),
             ),
             Some(tunnel) => (
-                operator_provider(providers, &graph).map(|opened| opened.provider),
+                operator_provider(providers, &graph).map(|opened| {
+                    bootstrap = Some(opened.bootstrap);
+                    opened.provider
+                }),
                 directory.join(file_name::of(&graph.cluster.name)),
                 Endpoints::ThroughManager(manager, tunnel),
             ),
@@ -129,7 +133,7 @@ impl Connection {
             cluster: graph.cluster.name,
             directory,
             provider,
-            bootstrap: None,
+            bootstrap,
             endpoints,
         };
         connection.must_be(wanted)?;

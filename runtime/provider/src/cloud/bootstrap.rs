@@ -1,22 +1,19 @@
 //! The part of a cluster's creation and recovery that no manager can do.
 
 use async_trait::async_trait;
-use kit_graph::{SecretText, Secrets};
-use kit_model::{Inventory, Machine, MachineState, ProviderError, Spec, StepLog};
+use kit_graph::{SecretText, Secrets, Value};
+use kit_model::{Inventory, Machine, MachineRequest, MachineState, ProviderError, Spec, StepLog};
 use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::own_program::{INSTALL, KITC};
 use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::provider::read;
 use super::{CloudError, CloudProvider};
+use crate::user_data::{Program, UserData, UserDataError, WAITS_FOR_PROGRAM, WRITE_SECRETS};
 use crate::{AccessError, Bootstrap, Revision};
 
-/// Prints `waits` if the user data has begun, and waits for the `kitc` of an operator.
-const WAITS: &str =
-    "[ ! -e /usr/local/bin/kitc ] && grep -qx \"KIT_MANAGERS=''\" /var/lib/kit/start && echo waits";
-
-/// Writes the secrets of the first manager, unless its Swarm has them.
-const WRITE_SECRETS: &str = "umask 077 && cd /var/lib/kit && cat >secrets.part && if [ -e secrets.done ]; then rm secrets.part; else mv secrets.part secrets.json; fi";
+/// Room in user data for the parts that Kit knows only when it creates a machine.
+const LATER_BYTES: usize = 2048;
 
 impl CloudProvider {
     /// Sends a manager what its user data cannot contain. Returns false if it must be tried again.
@@ -29,7 +26,9 @@ impl CloudProvider {
         let Some(listed) = self.machine(&machine.ownership.uid, &machine.id).await? else {
             return Ok(false);
         };
-        let script = format!("[ -e /var/lib/kit/boot.json ] && echo begun && {WAITS}; true");
+        let script = format!(
+            "[ -e /var/lib/kit/boot.json ] && echo begun && {WAITS_FOR_PROGRAM} && echo waits; true"
+        );
         let state = self
             .run(&listed, &["sh", "-c", &script], tokio::io::empty())
             .await?;
@@ -76,6 +75,32 @@ impl Bootstrap for CloudProvider {
             .map_err(CloudError::into)
     }
 
+    fn first_secrets(&self) -> Option<Secrets> {
+        self.first_manager.secrets()
+    }
+
+    fn check_size(&self, seed: &MachineRequest, revision: &[u8]) -> Result<(), UserDataError> {
+        let Some(max_bytes) = self.cloud.max_user_data_bytes() else {
+            return Ok(());
+        };
+        let setup = match seed.machine.properties.get("setup") {
+            // No runtime field is longer.
+            Some(Value::Script(script)) => Some(script.resolve(&|_| Some("0".repeat(63)))?),
+            _ => None,
+        };
+        let program = Program::of(&seed.machine, None)?;
+        let user_data = UserData {
+            boot: &seed.boot,
+            program: program.as_ref(),
+            managers: &[],
+            setup: setup.as_ref(),
+            revision: Some(revision),
+        };
+        user_data
+            .render(max_bytes.saturating_sub(LATER_BYTES))
+            .map(drop)
+    }
+
     async fn prepare(&self, revision: &Revision, step: StepLog<'_>) -> Result<(), OperatorError> {
         self.first_manager
             .set_revision(revision.spec.revision.clone(), revision.bytes.clone());
@@ -90,7 +115,8 @@ impl Bootstrap for CloudProvider {
         inventory: &Inventory,
         step: StepLog<'_>,
     ) -> Option<String> {
-        if self.cloud.writes_boot_files() {
+        // With an SSH user, the operator logs in, and sends all itself.
+        if self.cloud.writes_boot_files() || self.cloud.ssh_user().is_some() {
             return None;
         }
         let mut problem = None;

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kit_model::{
-    Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId, MachineState,
-    OwnershipTags, Timestamp, UnfinishedMachine, UnmanagedResource, Volume, VolumeId, VolumeState,
+    Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId, MachineLogin,
+    MachineState, OwnershipTags, Timestamp, UnfinishedMachine, UnmanagedResource, Volume, VolumeId,
+    VolumeState,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 
@@ -27,6 +28,11 @@ impl CloudMachine {
     /// Returns the IP address with which Kit created it. It needs that again after each stop.
     pub(super) fn requested_ip(&self) -> Option<IpAddr> {
         self.labels.get(labels::IP)?.parse().ok()
+    }
+
+    /// False if its addresses are those of other networks.
+    pub(super) fn may_be_in(&self, network: &CloudResource) -> bool {
+        self.networks.is_empty() || self.networks.contains(&network.id)
     }
 
     /// Describes it for a person who looks at the cluster `uid`.
@@ -59,9 +65,12 @@ pub(super) fn holder<'a>(
         .or_else(|| users().find(|machine| !machine.is_off()))
 }
 
-/// True if a volume is that of its member now.
-pub(super) fn is_in_use(volume: &CloudVolume) -> bool {
-    !labels::has_flag(&volume.labels, RETIRED) && !labels::has_flag(&volume.labels, UNFINISHED)
+impl CloudVolume {
+    /// True if it is the volume of its member now.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        !labels::has_flag(&self.labels, RETIRED) && !labels::has_flag(&self.labels, UNFINISHED)
+    }
 }
 
 pub(super) fn timestamp(time: SystemTime) -> Timestamp {
@@ -150,7 +159,11 @@ impl CloudProvider {
             tokio::try_join!(self.machines(), self.volumes(uid), self.resources(uid))?;
         machines.sort_by(|a, b| a.id.cmp(&b.id));
         for machine in &machines {
-            add_machine(&mut inventory, uid, ips, machine);
+            let mut networks = resources.iter().filter(|(_, it)| it.subnet.is_some());
+            let is_neighbor =
+                machine.networks.is_empty() || networks.any(|(_, it)| machine.may_be_in(it));
+            let ips = if is_neighbor { ips } else { &[] };
+            add_machine(&mut inventory, uid, ips, machine, self.cloud.ssh_user());
         }
         volumes.sort_by(|(_, a), (_, b)| a.id.cmp(&b.id));
         for (ownership, volume) in volumes {
@@ -158,6 +171,12 @@ impl CloudProvider {
             add_volume(&mut inventory, ownership, &volume, holder);
         }
         resources.sort_by(|(a, _), (b, _)| a.address.cmp(&b.address));
+        for (owner, resource) in &mut resources {
+            let load_balancer = resource.load_balancer.take();
+            inventory
+                .load_balancers
+                .extend(load_balancer.map(|it| (owner.address.clone(), it)));
+        }
         let live = |(owner, resource): (OwnershipTags, CloudResource)| LiveResource {
             id: resource.name,
             address: owner.address,
@@ -174,6 +193,7 @@ fn add_machine(
     uid: &ClusterUid,
     ips: &[IpAddr],
     machine: &CloudMachine,
+    ssh_user: Option<&str>,
 ) {
     let id = machine.id.clone();
     match machine.owner(uid) {
@@ -190,8 +210,15 @@ fn add_machine(
             inventory.unfinished.push(UnfinishedMachine { id, address });
         }
         Some(ownership) => {
+            let login = ssh_user.zip(machine.labels.get(labels::HOST_KEY));
             let details = Details {
+                type_name: machine.type_name.clone(),
                 created_at: machine.created.map(timestamp),
+                public_ip: machine.public_ip,
+                login: login.map(|(user, host_key)| MachineLogin {
+                    user: user.to_owned(),
+                    host_key: host_key.clone(),
+                }),
                 ..Details::default()
             };
             inventory.details.insert(id.to_string(), details);
@@ -240,7 +267,7 @@ fn add_volume(
         formed: labels::has_flag(&volume.labels, FORMED),
     };
     // An unfinished volume is shown as retired, so that an operator can delete it.
-    if is_in_use(volume) {
+    if volume.is_in_use() {
         inventory.volumes.push(listed);
     } else {
         inventory.retired.push(listed);

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use kit_graph::{Script, Value};
+use kit_graph::{Script, SecretText, Value};
 use kit_model::{
     Admission, BootDisk, ClusterUid, ErrorClass, MachineId, MachineRequest, MachineState,
     OwnershipTags,
@@ -17,14 +17,15 @@ use kit_system::machine::{ENGINE_STATE, JOIN_PORT, PROGRAM_PATH};
 use kit_system::own_program::own_sha256;
 
 use super::addresses::IpReservation;
-use super::listing::{holder, is_in_use, no_such_machine};
+use super::host_key::HostKey;
+use super::listing::{holder, no_such_machine};
 use super::provider::{change, host_name};
 use super::{
     CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume, Launch,
     Object, Power,
 };
 use crate::labels;
-use crate::user_data::UserData;
+use crate::user_data::{Program, UserData};
 
 /// Maximum number of listings in one creation. It needs two, and one more for each machine of a
 /// concurrent request.
@@ -43,20 +44,32 @@ impl Launch<'_> {
         self.boot.data.as_deref().unwrap_or(ENGINE_STATE)
     }
 
-    /// Returns its user data: a shell script of at most `max_bytes`, without secrets.
+    /// Checks that the lease allows another request that changes something.
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub fn check_lease(&self) -> CloudResult {
+        (self.lease)().map_err(CloudError::NotAdmitted)
+    }
+
+    /// Returns its user data: a shell script of at most `max_bytes`, without secrets of the cluster.
     ///
     /// # Errors
     /// If the script is larger.
     pub fn user_data(&self, max_bytes: usize) -> CloudResult<String> {
         let user_data = UserData {
             boot: &self.boot,
-            program: None,
+            program: self.program,
             managers: &self.program_urls,
             setup: self.setup,
             revision: self.revision.as_deref(),
         };
-        let script = user_data.render(max_bytes);
-        script.map_err(|why| CloudError::fatal("UserDataTooLong", why.to_string()))
+        let host_key = self.host_key.as_ref().map_or("", SecretText::expose);
+        match user_data.render(max_bytes.saturating_sub(host_key.len())) {
+            // The key comes first, so that an operator can log in after any error.
+            Ok(script) => Ok(script.replacen('\n', &format!("\n{host_key}"), 1)),
+            Err(why) => Err(CloudError::fatal("UserDataTooLong", why.to_string())),
+        }
     }
 }
 
@@ -67,6 +80,8 @@ struct Creation<'a> {
     network: &'a CloudResource,
     volume: Option<CloudVolume>,
     setup: Option<Script>,
+    program: Option<Program>,
+    lease: Admission<'a>,
 }
 
 impl CloudProvider {
@@ -83,13 +98,22 @@ impl CloudProvider {
             network: network_of(request, &resources)?,
             volume: self.volume_for(uid, request).await?,
             setup: resolved_setup(request, &resources)?,
+            program: Program::of(&request.machine, None)
+                .map_err(|why| CloudError::fatal("InvalidMachine", why.to_string()))?,
+            lease,
         };
         let (mut reservation, mut error) = (None, None);
         for _ in 0..MAX_ROUNDS {
             let machines = self.machines().await?;
             let own = creation.own_machine(&machines)?;
-            if own.is_some_and(|machine| machine.has_run) {
-                return Ok(());
+            match own.filter(|machine| machine.has_run) {
+                // It may be prepared, and not started yet.
+                Some(own) if own.state == MachineState::Stopped => {
+                    return change("start machine", lease, self.cloud.power(own, Power::Start))
+                        .await;
+                }
+                Some(_) => return Ok(()),
+                None => {}
             }
             if let Some(error) = error.take().filter(|_| own.is_none()) {
                 return Err(error);
@@ -109,7 +133,7 @@ impl CloudProvider {
                     .finish_machine(own, &self.launch(&creation, ip), lease)
                     .await;
             } else {
-                let launch = self.launch(&creation, ip);
+                let launch = self.with_host_key(self.launch(&creation, ip))?;
                 // An error may come from a concurrent request with the same name, or after the
                 // creation. The next listing shows that.
                 error = change("create machine", lease, self.cloud.create_machine(&launch))
@@ -148,14 +172,22 @@ impl CloudProvider {
         if result.as_ref().is_err_and(CloudError::is_lasting) {
             match self.machine(&launch.boot.uid, &machine.id).await? {
                 // A concurrent request has started it.
-                Some(machine) if machine.has_run => return Ok(()),
+                Some(machine) if machine.has_run && !machine.is_off() => return Ok(()),
+                Some(machine) if machine.has_run => {}
                 // It may be damaged, so the next attempt needs a new one. If this fails, the
                 // planner discards it.
                 Some(machine) => drop(self.delete(Object::Machine(&machine), lease).await),
                 None => {}
             }
         }
-        result
+        // The usual end of a call in a cloud whose requests take longer than a lease.
+        result.map_err(|error| match error {
+            CloudError::NotAdmitted(why) => CloudError::NotAdmitted(format!(
+                "{why}; {} {} exists, and its creation continues",
+                machine.noun, machine.id
+            )),
+            error => error,
+        })
     }
 
     fn launch<'a>(&self, creation: &'a Creation<'_>, ip: IpAddr) -> Launch<'a> {
@@ -191,8 +223,23 @@ impl CloudProvider {
             revision: self.first_manager.revision_for(&boot),
             secrets: self.first_manager.secrets().filter(|_| boot.seed),
             program_urls: managers.filter_map(url).collect(),
+            program: creation.program.as_ref(),
+            host_key: None,
+            lease: creation.lease,
             boot,
         }
+    }
+
+    /// Adds a new host key, if operators log in with SSH.
+    fn with_host_key<'a>(&self, mut launch: Launch<'a>) -> CloudResult<Launch<'a>> {
+        if self.cloud.ssh_user().is_some() {
+            let key = HostKey::generate()?;
+            let label = [(labels::HOST_KEY.to_owned(), key.public)].into();
+            let label = labels::encode(label, self.cloud.max_label_length());
+            launch.object.labels.extend(label);
+            launch.host_key = Some(key.script);
+        }
+        Ok(launch)
     }
 
     async fn volume_for(
@@ -204,7 +251,7 @@ impl CloudProvider {
             return Ok(None);
         }
         let mut volumes = self.volumes(uid).await?;
-        volumes.retain(|(owner, volume)| owner.address == request.address && is_in_use(volume));
+        volumes.retain(|(owner, volume)| owner.address == request.address && volume.is_in_use());
         match volumes
             .into_iter()
             .max_by_key(|(owner, _)| owner.generation)
@@ -342,7 +389,7 @@ impl Creation<'_> {
         }
         for machine in machines.iter().filter(|it| !it.state.is_terminal()) {
             let has_ip = match machine.owner(uid) {
-                None => machine.ips.contains(&ip),
+                None => machine.ips.contains(&ip) && machine.may_be_in(self.network),
                 Some(_) if !machine.has_run => false,
                 Some(owner)
                     if owner.address == request.address && owner.address.slot().is_none() =>

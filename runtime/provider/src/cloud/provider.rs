@@ -93,8 +93,8 @@ impl CloudProvider {
                 address,
                 instance,
                 content,
+                changes,
                 token,
-                ..
             } => {
                 let ownership = OwnershipTags {
                     uid: uid.clone(),
@@ -103,7 +103,8 @@ impl CloudProvider {
                     content: content.clone(),
                     token: token.clone(),
                 };
-                self.create_resource(ownership, instance, lease).await
+                self.create_resource(ownership, instance, *changes, lease)
+                    .await
             }
             Action::CreateMachine(request) => self.create_machine(uid, request, lease).await,
             Action::StartMachine { machine } => self.power(uid, machine, Power::Start, lease).await,
@@ -117,6 +118,20 @@ impl CloudProvider {
                 }
                 _ => Ok(()),
             },
+            Action::RegisterTargets {
+                load_balancer,
+                machines,
+            } => {
+                self.set_targets(uid, load_balancer, machines, true, lease)
+                    .await
+            }
+            Action::DeregisterTargets {
+                load_balancer,
+                machines,
+            } => {
+                self.set_targets(uid, load_balancer, machines, false, lease)
+                    .await
+            }
             other => self.execute_on_volume(uid, other, lease).await,
         }
     }
@@ -125,6 +140,7 @@ impl CloudProvider {
         &self,
         ownership: OwnershipTags,
         instance: &Instance,
+        changes: bool,
         lease: Admission<'_>,
     ) -> CloudResult {
         let labels = labels::from_ownership(&ownership, &ownership.content);
@@ -139,15 +155,21 @@ impl CloudProvider {
             let mut resources = self.resources(uid).await?.into_iter();
             CloudResult::Ok(resources.find(|(owner, _)| owner.address == *address))
         };
-        let mut result = Ok(());
-        if existing().await?.is_none() {
-            result = change(
-                "create resource",
-                lease,
-                self.cloud.create_resource(&new, instance),
-            )
-            .await;
-        }
+        let result = match existing().await? {
+            None => {
+                change(
+                    "create resource",
+                    lease,
+                    self.cloud.create_resource(&new, instance),
+                )
+                .await
+            }
+            Some((owner, resource)) if changes && owner.content != *content => {
+                let request = self.cloud.change_resource(&resource, &new, instance);
+                return change("change resource", lease, request).await;
+            }
+            Some(_) => Ok(()),
+        };
         match existing().await? {
             Some((owner, _)) if owner.content == *content => Ok(()),
             Some(_) => {
@@ -303,7 +325,10 @@ impl Provider for CloudProvider {
                 .await
                 .map_err(|error| (request.address.clone(), error.to_string()))?;
         }
-        Ok(())
+        match read("check cluster", self.cloud.check_spec(spec)).await {
+            Ok(misfit) => misfit.map_or(Ok(()), Err),
+            Err(error) => Err((first.address.clone(), error.to_string())),
+        }
     }
 
     async fn warnings(&self, spec: &Spec, _committed: Option<&Spec>) -> Vec<String> {

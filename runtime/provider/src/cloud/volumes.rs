@@ -11,7 +11,7 @@ use kit_model::{
     Snapshots, Timestamp, VolumeId,
 };
 
-use super::listing::{holder, is_in_use, timestamp};
+use super::listing::{holder, timestamp};
 use super::provider::change;
 use super::{CloudError, CloudProvider, CloudResult, CloudVolume, NewVolume};
 use crate::labels::{self, FORMED, RETIRED, UNFINISHED};
@@ -116,7 +116,7 @@ impl CloudProvider {
         // A copy of a snapshot that has failed halfway must not be used.
         result?;
         for (_, other) in &others {
-            if is_in_use(other) {
+            if other.is_in_use() {
                 let why = format!("{address} already has the volume {}", other.id);
                 return Err(CloudError::not_yet("VolumeExists", why));
             }

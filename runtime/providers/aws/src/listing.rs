@@ -367,7 +367,7 @@ fn details<'a>(
             created_at: instance.launch_time().and_then(timestamp),
             public_ip: instance.public_ip_address().and_then(|ip| ip.parse().ok()),
             termination_reason: termination_reason(instance),
-            size: None,
+            ..Details::default()
         };
         (
             instance.instance_id().unwrap_or_default().to_owned(),

@@ -82,6 +82,9 @@ fn machine(container: ContainerSummary) -> CloudMachine {
         volumes: mounts
             .filter_map(|mount| Some(mount.name?.as_str().into()))
             .collect(),
+        networks: Vec::new(),
+        public_ip: None,
+        type_name: None,
         created: created.map(|seconds| UNIX_EPOCH + Duration::from_secs(seconds)),
     }
 }

@@ -25,6 +25,7 @@ fn resource(network: Network) -> Option<CloudResource> {
         name: network.name?.as_str().into(),
         id: network.id?,
         labels: network.labels?.into_iter().collect(),
+        load_balancer: None,
         subnet: config.ip_range.or(config.subnet)?.parse().ok(),
     })
 }

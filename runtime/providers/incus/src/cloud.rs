@@ -76,6 +76,7 @@ impl Cloud for Incus {
             Some(CloudResource {
                 name: profile.name.as_str().into(),
                 id: profile.devices.get("eth0")?.get("network")?.clone(),
+                load_balancer: None,
                 subnet: labels.get(SUBNET)?.parse().ok(),
                 labels,
             })

@@ -90,6 +90,9 @@ impl Instance {
             volumes: in_pool
                 .filter_map(|it| Some(it.get("source")?.as_str().into()))
                 .collect(),
+            networks: Vec::new(),
+            public_ip: None,
+            type_name: None,
             created: time_of(&self.created_at),
             name: self.name,
         }
