@@ -10,6 +10,7 @@ pub(crate) const BUILT_WITHOUT_EC2: &str = "this kitc was built without EC2: ins
 pub(crate) static PROVIDERS: Registry = Registry {
     providers: &[
         kit_docker::DEFINITION,
+        kit_hetzner::DEFINITION,
         kit_incus::DEFINITION,
         kit_ssh::DEFINITION,
         #[cfg(feature = "aws")]

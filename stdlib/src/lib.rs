@@ -45,7 +45,8 @@ mod tests {
             .iter()
             .filter(|(kind, _)| kind.ends_with(".Machine"));
         let fields = Vec::from_iter(fields.map(|(kind, field)| format!("{kind}.{field}")));
-        let expected = "aws.Machine.load_balancers aws.Machine.tags ssh.Machine.host \
+        let expected = "aws.Machine.load_balancers aws.Machine.tags \
+                        hetzner.Machine.or_types hetzner.Machine.load_balancers ssh.Machine.host \
                         ssh.Machine.user ssh.Machine.port ssh.Machine.power \
                         ssh.Machine.patch ssh.Machine.reboot";
         assert_eq!(fields.join(" "), expected);

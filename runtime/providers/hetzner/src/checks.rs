@@ -1,0 +1,237 @@
+//! Checks of a file against the project, for the plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kit_graph::{Instance, SecretText};
+use kit_model::{Address, Spec};
+use kit_provider::{CloudResult, labels, parse_fields};
+use serde_json::json;
+
+use crate::catalog::ServerType;
+use crate::client::{Client, Named, Token};
+use crate::cloud::claim_name;
+use crate::errors::invalid;
+use crate::servers::{Fields, machines_of};
+use crate::{Project, networks};
+
+/// Maximum number of servers in a spread placement group.
+const MAX_MANAGERS: usize = 10;
+
+/// Returns the server type with this name, if a location has it.
+fn offered<'a>(types: &'a [ServerType], name: &str, location: &str) -> CloudResult<&'a ServerType> {
+    let offered = || types.iter().filter(|it| it.is_offered_in(location));
+    offered().find(|it| it.name == name).ok_or_else(|| {
+        let names = Vec::from_iter(offered().map(|it| it.name.as_str())).join(", ");
+        invalid(format!(
+            "{location} has no server type {name}; it has {names}"
+        ))
+    })
+}
+
+/// Returns the architecture of a machine's types, if a location has them all.
+fn architecture_of_all<'a>(
+    types: &'a [ServerType],
+    fields: &Fields,
+    location: &str,
+) -> CloudResult<&'a str> {
+    let architecture = &offered(types, &fields.kind, location)?.architecture;
+    for name in fields.types() {
+        let other = &offered(types, name, location)?.architecture;
+        if other != architecture {
+            let why = format!(
+                "the fallback type {name} is {other}, and {} is {architecture}",
+                fields.kind
+            );
+            return Err(invalid(why));
+        }
+    }
+    Ok(architecture)
+}
+
+impl Project {
+    pub(crate) async fn check_server(&self, fields: &Fields) -> CloudResult {
+        let location = self.location_of(fields);
+        let zone = self.api.network_zone(&self.location).await?;
+        if location != self.location && self.api.network_zone(location).await? != zone {
+            return Err(invalid(format!(
+                "{location} is not in {zone}, the network zone of {}, and a private network cannot span two zones",
+                self.location
+            )));
+        }
+        let types = self.api.server_types().await?;
+        let architecture = architecture_of_all(&types, fields, location)?;
+        if self.api.image(&fields.image, architecture).await?.is_none() {
+            return Err(invalid(format!(
+                "the project has no image {} for {architecture}; `hcloud image list --architecture {architecture}` shows the existing ones",
+                fields.image
+            )));
+        }
+        self.check_ssh_keys(fields).await?;
+        match &fields.primary_ip {
+            Some(name) => self.check_primary_ip(name, location).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn check_ssh_keys(&self, fields: &Fields) -> CloudResult {
+        let keys = self.api.ssh_keys().await?;
+        let mut names = fields.ssh_keys.iter().flatten();
+        match names.find(|name| keys.iter().all(|key| key.name != **name)) {
+            Some(name) => Err(invalid(format!("the project has no SSH key {name}; `hcloud ssh-key list` shows the existing ones"))),
+            None if keys.is_empty() => Err(invalid(
+                "the project has no SSH key, and kitc needs one to log in; run `hcloud ssh-key create --name $USER --public-key-from-file ~/.ssh/id_ed25519.pub`".to_owned(),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    async fn check_primary_ip(&self, name: &str, location: &str) -> CloudResult {
+        let ip = self.primary_ip(name).await?;
+        let why = if ip.kind != "ipv4" {
+            "is no IPv4 address".to_owned()
+        } else if ip.location.name != location {
+            format!(
+                "is in {}, and the machine is in {location}",
+                ip.location.name
+            )
+        } else if ip.auto_delete {
+            format!(
+                "would be deleted with its server; run `hcloud primary-ip update {name} --auto-delete=false`"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(invalid(format!("the primary IP {name} {why}")))
+    }
+
+    /// Finds a machine that does not fit the others. One without the field `kitc` gets that of any
+    /// manager, also of one that an update is about to replace.
+    pub(crate) async fn find_misfit(&self, spec: &Spec) -> CloudResult<Option<(Address, String)>> {
+        if let Some(address) = spec.managers().get(MAX_MANAGERS) {
+            let why = format!("the managers' placement group has room for {MAX_MANAGERS} servers");
+            return Ok(Some((address.clone(), why)));
+        }
+        let (types, servers) = tokio::try_join!(self.api.server_types(), self.servers())?;
+        let architecture_of = |name: &str| {
+            Some(
+                types
+                    .iter()
+                    .find(|it| it.name == name)?
+                    .program_architecture(),
+            )
+        };
+        let (group, machines) = (claim_name(&self.cluster), machines_of(spec)?);
+        let running = servers.iter().filter(|it| {
+            it.placement_group
+                .as_ref()
+                .is_some_and(|it| it.name == group)
+        });
+        let running = running.filter_map(|it| Some(&it.server_type.as_ref()?.name));
+        let planned = machines
+            .iter()
+            .filter(|(address, _)| spec.managers().contains(address));
+        let managers = running.chain(planned.map(|(_, fields)| &fields.kind));
+        let managers: BTreeSet<_> = managers.filter_map(|name| architecture_of(name)).collect();
+        let mut owners = BTreeMap::new();
+        for (address, fields) in &machines {
+            if let Some(name) = &fields.primary_ip
+                && let Some(owner) = owners.insert(name, address)
+            {
+                return Ok(Some((
+                    address.clone(),
+                    format!("{owner} has the primary IP {name}, too"),
+                )));
+            }
+            if let Some(own) = architecture_of(&fields.kind).filter(|_| fields.kitc.is_none())
+                && let Some(other) = managers.iter().find(|other| **other != own)
+            {
+                let why = format!(
+                    "its type is {own}, and a manager gives new machines a kitc for {other}. Add `kitc = {{ url, sha256 }}` with a kitc for {own} to the machine"
+                );
+                return Ok(Some((address.clone(), why)));
+            }
+        }
+        self.find_moved(&machines).await
+    }
+
+    /// Finds a member whose volume is in another location than the file names.
+    async fn find_moved(
+        &self,
+        machines: &[(Address, Fields)],
+    ) -> CloudResult<Option<(Address, String)>> {
+        let Some(uid) = self.uid().await? else {
+            return Ok(None);
+        };
+        let moved = self.list_volumes(&uid).await?.into_iter().find_map(|mut volume| {
+            labels::decode(&mut volume.labels);
+            let owner = labels::ownership(&volume.labels, labels::PREFIX, &uid)?;
+            let (address, fields) = machines.iter().find(|(address, _)| *address == owner.address)?;
+            let zone = volume.zone.as_ref().filter(|zone| *zone != self.location_of(fields))?;
+            let why = format!("its volume {} is in {zone}, and cannot move. Keep that `location`, or replace the member by one with another name", volume.id);
+            volume.is_in_use().then(|| (address.clone(), why))
+        });
+        Ok(moved)
+    }
+
+    /// Checks that a token can write to this project. With that of another project, the managers
+    /// would see none of their machines. IDs are unique across projects.
+    pub(crate) async fn check_token(&self, token: &SecretText) -> CloudResult {
+        let candidate = Client::new(Token::Candidate(token.clone()));
+        for collection in ["placement_groups", "ssh_keys"] {
+            let (own, other): (Vec<Named>, Vec<Named>) = tokio::try_join!(
+                self.api.list(collection, &[]),
+                candidate.list(collection, &[])
+            )?;
+            let Some(object) = own.first() else { continue };
+            if !other.contains(object) {
+                return Err(invalid(
+                    "it belongs to another project than the token in HCLOUD_TOKEN".to_owned(),
+                ));
+            }
+            // An update without fields changes nothing, and a read-only token cannot send it.
+            return candidate
+                .put(&format!("{collection}/{}", object.id), json!({}))
+                .await;
+        }
+        Ok(())
+    }
+
+    /// Returns warnings about what would fail later: logins and repairs.
+    pub(crate) async fn spec_warnings(&self, spec: &Spec) -> Vec<String> {
+        let mut warnings = BTreeSet::new();
+        for resource in &spec.resources {
+            if parse_network(&resource.instance)
+                .is_some_and(|it| it.allow.iter().all(|rule| rule.port != 22))
+            {
+                warnings.insert(format!(
+                    "port 22 of {} is closed, so kitc reaches its machines only from inside the network; add it to `allow`",
+                    resource.address
+                ));
+            }
+        }
+        // Without an answer, the checks of the machines have the error.
+        let Ok(types) = self.api.server_types().await else {
+            return warnings.into_iter().collect();
+        };
+        for (_, fields) in machines_of(spec).unwrap_or_default() {
+            // A change of `or_types` creates no machine, so the plan does not refuse it.
+            let checked = architecture_of_all(&types, &fields, self.location_of(&fields));
+            warnings.extend(checked.err().map(|error| error.to_string()));
+            let location = self.location_of(&fields);
+            for kind in types
+                .iter()
+                .filter(|it| fields.types().contains(&it.name.as_str()))
+            {
+                warnings.extend(kind.end_in(location).map(|end| {
+                    format!("Hetzner creates no {} in {location} after {end}, also not for a repair; choose another type", kind.name)
+                }));
+            }
+        }
+        warnings.into_iter().collect()
+    }
+}
+
+/// Returns the fields of a resource, if it is a network.
+pub(crate) fn parse_network(resource: &Instance) -> Option<networks::Fields> {
+    parse_fields(&resource.properties).ok()
+}

@@ -1,0 +1,207 @@
+//! A project as a [`Cloud`]. The managers' placement group is the claim of the cluster's name.
+
+use async_trait::async_trait;
+use kit_graph::{Instance, Properties, SecretText};
+use kit_model::{Address, ClusterUid, ListingPace, MonthlyCost, Spec};
+use kit_provider::labels::{self, Labels};
+use kit_provider::{
+    Cloud, CloudMachine, CloudResource, CloudResult, CloudVolume, Launch, NewObject, NewVolume,
+    Object, Power, parse_fields,
+};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::Project;
+use crate::checks::parse_network;
+use crate::servers::{MAX_USER_DATA_BYTES, Server};
+
+pub(crate) const LOAD_BALANCER: &str = "hetzner.LoadBalancer";
+
+#[derive(Deserialize)]
+struct PlacementGroup {
+    id: u64,
+    labels: Labels,
+}
+
+pub(crate) fn claim_name(cluster: &str) -> String {
+    format!("kit-{cluster}")
+}
+
+/// Returns the label selector for the objects of a cluster.
+pub(crate) fn selector_of(uid: &ClusterUid) -> String {
+    format!("{}={uid}", labels::UID)
+}
+
+impl Project {
+    async fn placement_group(&self, cluster: &str) -> CloudResult<Option<PlacementGroup>> {
+        self.api
+            .find("placement_groups", &claim_name(cluster))
+            .await
+    }
+
+    /// Returns the ID of the cluster, if it exists.
+    pub(crate) async fn uid(&self) -> CloudResult<Option<ClusterUid>> {
+        let group = self.placement_group(&self.cluster).await?;
+        Ok(group.and_then(|it| Some(it.labels.get(labels::UID)?.as_str().into())))
+    }
+
+    async fn delete_claim(&self, cluster: &str, uid: &ClusterUid) -> CloudResult {
+        // An interrupted creation may have left a network without a firewall.
+        self.delete_networks(uid, None).await?;
+        match self.placement_group(cluster).await? {
+            Some(group) if group.labels.get(labels::UID) == Some(&uid.to_string()) => {
+                self.api
+                    .delete(&format!("placement_groups/{}", group.id))
+                    .await
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[async_trait]
+impl Cloud for Project {
+    async fn claim(&self, cluster: &str) -> CloudResult<Option<Labels>> {
+        Ok(self.placement_group(cluster).await?.map(|it| it.labels))
+    }
+
+    async fn create_claim(&self, cluster: &str, labels: &Labels) -> CloudResult {
+        let group = json!({ "name": claim_name(cluster), "type": "spread", "labels": labels });
+        self.api.post("placement_groups", group).await
+    }
+
+    async fn machines(&self) -> CloudResult<Vec<CloudMachine>> {
+        let servers = self.servers().await?;
+        Ok(servers.into_iter().map(Server::into_machine).collect())
+    }
+
+    async fn volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
+        self.list_volumes(uid).await
+    }
+
+    async fn resources(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudResource>> {
+        let (networks, load_balancers) =
+            tokio::try_join!(self.list_networks(uid), self.list_load_balancers(uid))?;
+        Ok([networks, load_balancers].concat())
+    }
+
+    async fn create_resource(&self, new: &NewObject, resource: &Instance) -> CloudResult {
+        match resource.kind.as_str() {
+            LOAD_BALANCER => self.create_load_balancer(new, resource).await,
+            _ => self.create_network(new, resource).await,
+        }
+    }
+
+    async fn change_resource(
+        &self,
+        existing: &CloudResource,
+        new: &NewObject,
+        resource: &Instance,
+    ) -> CloudResult {
+        match existing.load_balancer {
+            Some(_) => {
+                self.change_load_balancer(existing.name.as_str(), new, resource)
+                    .await
+            }
+            None => self.change_firewall(existing, new, resource).await,
+        }
+    }
+
+    async fn set_target(
+        &self,
+        load_balancer: &CloudResource,
+        machine: &CloudMachine,
+        is_target: bool,
+    ) -> CloudResult {
+        self.change_target(load_balancer.name.as_str(), machine, is_target)
+            .await
+    }
+
+    async fn create_volume(&self, volume: &NewVolume<'_>) -> CloudResult {
+        self.new_volume(volume).await
+    }
+
+    async fn set_flag(&self, volume: &CloudVolume, flag: &str, is_set: bool) -> CloudResult {
+        self.label_volume(volume, flag, is_set).await
+    }
+
+    async fn change_volume(&self, volume: &CloudVolume, fields: &Properties) -> CloudResult {
+        self.resize_volume(volume, fields).await
+    }
+
+    async fn create_machine(&self, launch: &Launch<'_>) -> CloudResult {
+        self.create_server(launch).await
+    }
+
+    async fn prepare_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult {
+        self.prepare_server(machine, launch).await
+    }
+
+    async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult {
+        self.set_power(machine, power).await
+    }
+
+    async fn delete(&self, object: Object<'_>) -> CloudResult {
+        match object {
+            Object::Claim(cluster, uid) => self.delete_claim(cluster, uid).await,
+            Object::Machine(server) => self.delete_server(server).await,
+            Object::Volume(volume) => self.api.delete(&format!("volumes/{}", volume.id)).await,
+            Object::Resource(resource) => {
+                if let Some(uid) = resource.subnet.and(resource.labels.get(labels::UID)) {
+                    self.delete_networks(&uid.as_str().into(), Some(&resource.id))
+                        .await?;
+                }
+                self.api.delete(resource.name.as_str()).await
+            }
+        }
+    }
+
+    fn max_label_length(&self) -> Option<usize> {
+        Some(63)
+    }
+
+    /// The end of /dev/disk/by-id/scsi-0HC_Volume_ID. The number alone could be that of the root
+    /// disk.
+    fn disk_serial(&self, _machine: &Instance, volume: &CloudVolume) -> Option<String> {
+        Some(format!("Volume_{}", volume.id))
+    }
+
+    fn ssh_user(&self) -> Option<&'static str> {
+        Some("root")
+    }
+
+    fn max_user_data_bytes(&self) -> Option<usize> {
+        Some(MAX_USER_DATA_BYTES)
+    }
+
+    fn listing_pace(&self) -> ListingPace {
+        self.api.listing_pace()
+    }
+
+    async fn check_machine(&self, machine: &Instance) -> CloudResult {
+        self.check_server(&parse_fields(&machine.properties)?).await
+    }
+
+    async fn check_spec(&self, spec: &Spec) -> CloudResult<Option<(Address, String)>> {
+        self.find_misfit(spec).await
+    }
+
+    async fn check_resource(&self, resource: &Instance) -> CloudResult {
+        match parse_network(resource) {
+            Some(network) => self.existing_network(&network).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    async fn check_credentials(&self, secret: &SecretText) -> CloudResult {
+        self.check_token(secret).await
+    }
+
+    async fn monthly_cost(&self, spec: &Spec) -> CloudResult<Option<MonthlyCost>> {
+        self.cost_of(spec).await.map(Some)
+    }
+
+    async fn warnings(&self, spec: &Spec) -> Vec<String> {
+        self.spec_warnings(spec).await
+    }
+}

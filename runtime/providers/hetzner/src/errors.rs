@@ -1,0 +1,124 @@
+//! Errors of the API and of its actions.
+
+use kit_model::ErrorClass;
+use kit_provider::CloudError;
+use kit_system::root_cause;
+use serde::Deserialize;
+
+/// Codes with which Hetzner refuses a server for lack of hardware.
+pub(crate) const SOLD_OUT: [&str; 2] = ["resource_unavailable", "placement_error"];
+
+/// Codes that end when another action does. A deleted server leaves the listing at once, and keeps
+/// its addresses and its volume for some more seconds.
+const NOT_YET: [&str; 12] = [
+    "locked",
+    "resource_locked",
+    "conflict",
+    "maintenance",
+    "unavailable",
+    "resource_in_use",
+    "ip_not_available",
+    "primary_ip_assigned",
+    "volume_already_attached",
+    "server_already_attached",
+    "target_already_defined",
+    // An earlier request with the same name has arrived. The next listing shows its object.
+    "uniqueness_error",
+];
+
+/// The error in an answer or in an action.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ApiError {
+    pub(crate) code: String,
+    pub(crate) message: String,
+}
+
+impl ApiError {
+    /// Classifies the error of a request with this HTTP status.
+    pub(crate) fn into_refusal(self, status: u16) -> CloudError {
+        let class = match self.class() {
+            Some(class) => class,
+            None if self.code == "not_found" => return CloudError::NotFound(self.message),
+            // A proxy may have answered after the API got the request.
+            None if status >= 500 || self.code.is_empty() => {
+                let why = format!("Hetzner answered with status {status} {}", self.message);
+                return CloudError::unknown(why.trim_end());
+            }
+            None => ErrorClass::Fatal,
+        };
+        CloudError::refused(class, &self.code, self.message)
+    }
+
+    /// Classifies the error of an action. The request was valid, so a repetition may succeed.
+    pub(crate) fn into_failure(self, command: &str) -> CloudError {
+        let class = self.class().unwrap_or(ErrorClass::Capacity);
+        let why = format!("the action {command} failed at Hetzner: {}", self.message);
+        CloudError::refused(class, &self.code, why)
+    }
+
+    fn class(&self) -> Option<ErrorClass> {
+        match self.code.as_str() {
+            code if NOT_YET.contains(&code) => Some(ErrorClass::NotYet),
+            code if SOLD_OUT.contains(&code) => Some(ErrorClass::Capacity),
+            "resource_limit_exceeded" | "no_space_left_in_location" => Some(ErrorClass::Capacity),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the error with `context` before its message, if it is a refusal.
+pub(crate) fn about(context: &str, mut error: CloudError) -> CloudError {
+    if let CloudError::Refused(refusal) = &mut error {
+        refusal.message = format!("{context}: {}", refusal.message);
+    }
+    error
+}
+
+/// Returns the error of a file that does not fit the project.
+pub(crate) fn invalid(why: String) -> CloudError {
+    CloudError::fatal("InvalidField", why)
+}
+
+/// A request that failed on its way.
+#[derive(Debug, thiserror::Error)]
+#[error("{context}: {}", root_cause(source))]
+pub(crate) struct TransportError {
+    context: String,
+    source: reqwest::Error,
+}
+
+impl TransportError {
+    pub(crate) fn classify(endpoint: &str, source: reqwest::Error) -> CloudError {
+        if source.is_connect() || source.is_builder() {
+            let context = format!("cannot connect to {endpoint}");
+            return CloudError::Unreachable(Self { context, source }.into());
+        }
+        let context = format!("{endpoint} did not answer");
+        CloudError::unknown(Self { context, source })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(status: u16, code: &str) -> CloudError {
+        let (code, message) = (code.to_owned(), String::new());
+        ApiError { code, message }.into_refusal(status)
+    }
+
+    #[test]
+    fn only_an_answer_of_the_api_proves_that_nothing_has_changed() {
+        for (status, code) in [
+            (504, "timeout"),
+            (500, "server_error"),
+            (502, ""),
+            (404, ""),
+        ] {
+            let error = refusal(status, code);
+            assert!(matches!(error, CloudError::Unknown(_)), "{status}: {error}");
+        }
+        assert!(matches!(refusal(404, "not_found"), CloudError::NotFound(_)));
+    }
+}

@@ -1,0 +1,225 @@
+//! Networks and their firewalls.
+//!
+//! The firewall has the labels of a `hetzner.Network`, because Kit does not change an existing
+//! network. It is created last and deleted last, so a listed one has its network.
+
+use ipnet::{IpNet, Ipv4Net};
+use kit_graph::Instance;
+use kit_model::ClusterUid;
+use kit_provider::labels::Labels;
+use kit_provider::{CloudError, CloudResource, CloudResult, NewObject, parse_fields};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::Project;
+use crate::client::number_of;
+use crate::cloud::selector_of;
+use crate::errors::invalid;
+
+/// Label of a firewall with the ID of its network.
+const NETWORK: &str = "kit.network";
+
+/// Label of a firewall with the addresses for machines. It has `-` in place of `/`.
+const SUBNET: &str = "kit.subnet";
+
+/// Start of the name of a listed network: the path of its firewall in the API.
+const FIREWALLS: &str = "firewalls/";
+
+/// Fields of a `hetzner.Network`.
+#[derive(Deserialize)]
+pub(crate) struct Fields {
+    cidr: Ipv4Net,
+    subnet: Ipv4Net,
+    existing: Option<String>,
+    pub(crate) allow: Vec<Rule>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Rule {
+    pub(crate) port: u16,
+    from: IpNet,
+    protocol: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Network {
+    id: u64,
+    name: String,
+    ip_range: Ipv4Net,
+    subnets: Vec<Subnet>,
+    servers: Vec<u64>,
+    load_balancers: Vec<u64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Subnet {
+    #[serde(rename = "type")]
+    kind: String,
+    ip_range: Ipv4Net,
+    network_zone: String,
+}
+
+#[derive(Deserialize)]
+struct Firewall {
+    id: u64,
+    labels: Labels,
+}
+
+impl Fields {
+    fn rules(&self) -> Vec<Value> {
+        let rule = |rule: &Rule| json!({ "direction": "in", "protocol": rule.protocol, "port": rule.port.to_string(), "source_ips": [rule.from] });
+        self.allow.iter().map(rule).collect()
+    }
+
+    fn labels(&self, new: &NewObject, network: u64) -> Labels {
+        let mut labels = new.labels.clone();
+        labels.insert(NETWORK.to_owned(), network.to_string());
+        labels.insert(SUBNET.to_owned(), self.subnet.to_string().replace('/', "-"));
+        labels
+    }
+}
+
+/// Returns the ID of a network's firewall.
+pub(crate) fn firewall_of(network: &CloudResource) -> CloudResult<u64> {
+    number_of(network.name.as_str().trim_start_matches(FIREWALLS))
+}
+
+impl Project {
+    pub(crate) async fn list_networks(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudResource>> {
+        let query = [("label_selector", &*selector_of(uid))];
+        let firewalls: Vec<Firewall> = self.api.list("firewalls", &query).await?;
+        let network = |Firewall { id, labels }| {
+            Some(CloudResource {
+                name: format!("{FIREWALLS}{id}").as_str().into(),
+                id: labels.get(NETWORK)?.clone(),
+                subnet: Some(labels.get(SUBNET)?.replace('-', "/").parse().ok()?),
+                load_balancer: None,
+                labels,
+            })
+        };
+        Ok(firewalls.into_iter().filter_map(network).collect())
+    }
+
+    /// Returns the network in the field `existing`, if that is set.
+    pub(crate) async fn existing_network(&self, fields: &Fields) -> CloudResult<Option<Network>> {
+        let Some(name) = &fields.existing else {
+            return Ok(None);
+        };
+        let network: Network = self.api.find("networks", name).await?.ok_or_else(|| {
+            invalid(format!(
+                "the project has no network {name}; `hcloud network list` shows the existing ones"
+            ))
+        })?;
+        let (zone, subnet) = (self.api.network_zone(&self.location).await?, fields.subnet);
+        if network.ip_range != fields.cidr {
+            let why = format!(
+                "the network {name} has the addresses {}, not {}; correct `cidr`",
+                network.ip_range, fields.cidr
+            );
+            return Err(invalid(why));
+        }
+        let fits = |it: &Subnet| {
+            it.kind != "vswitch" && it.network_zone == zone && it.ip_range.contains(&subnet)
+        };
+        if !network.subnets.iter().any(fits) {
+            return Err(invalid(format!(
+                "the network {name} has no subnet in {zone} that contains {subnet}; correct `subnet`, or run `hcloud network add-subnet {name} --type cloud --network-zone {zone} --ip-range {subnet}`"
+            )));
+        }
+        Ok(Some(network))
+    }
+
+    pub(crate) async fn create_network(&self, new: &NewObject, resource: &Instance) -> CloudResult {
+        let fields: Fields = parse_fields(&resource.properties)?;
+        let network = match self.existing_network(&fields).await? {
+            Some(network) => network,
+            None => self.own_network(new, &fields).await?,
+        };
+        let firewall = json!({ "name": new.name, "labels": fields.labels(new, network.id), "rules": fields.rules() });
+        self.api.post("firewalls", firewall).await
+    }
+
+    /// Creates a network, unless an interrupted command has done that.
+    async fn own_network(&self, new: &NewObject, fields: &Fields) -> CloudResult<Network> {
+        match self.api.find::<Network>("networks", &new.name).await? {
+            Some(network)
+                if network.ip_range == fields.cidr
+                    && network
+                        .subnets
+                        .iter()
+                        .any(|it| it.ip_range == fields.subnet) =>
+            {
+                return Ok(network);
+            }
+            // The operator has corrected the file since then.
+            Some(network) => self.delete_unused(&network).await?,
+            None => {}
+        }
+        let zone = self.api.network_zone(&self.location).await?;
+        let network = json!({
+            "name": new.name, "labels": new.labels, "ip_range": fields.cidr,
+            "subnets": [{ "type": "cloud", "ip_range": fields.subnet, "network_zone": zone }],
+        });
+        self.api.post("networks", network).await?;
+        let network = self.api.find("networks", &new.name).await?;
+        network.ok_or_else(|| {
+            CloudError::NotFound(format!("the new network {} is gone again", new.name))
+        })
+    }
+
+    pub(crate) async fn change_firewall(
+        &self,
+        listed: &CloudResource,
+        new: &NewObject,
+        resource: &Instance,
+    ) -> CloudResult {
+        let fields: Fields = parse_fields(&resource.properties)?;
+        let network: Network = self.api.get(&format!("networks/{}", listed.id)).await?;
+        let is_other = fields
+            .existing
+            .as_ref()
+            .is_some_and(|it| *it != network.name);
+        if is_other
+            || listed.subnet != Some(fields.subnet)
+            || !network.ip_range.contains(&fields.cidr)
+        {
+            let why = "the network already exists, and only its `allow` can change";
+            return Err(CloudError::conflict("AlreadyExists", why));
+        }
+        let path = format!("{}/actions/set_rules", listed.name);
+        self.api
+            .post(&path, json!({ "rules": fields.rules() }))
+            .await?;
+        let labels = json!({ "labels": fields.labels(new, network.id) });
+        self.api.put(listed.name.as_str(), labels).await
+    }
+
+    /// Deletes the networks that Kit created for a cluster: the one with the ID `only`, or all.
+    pub(crate) async fn delete_networks(
+        &self,
+        uid: &ClusterUid,
+        only: Option<&str>,
+    ) -> CloudResult {
+        let query = [("label_selector", &*selector_of(uid))];
+        for network in self.api.list::<Network>("networks", &query).await? {
+            if only.is_none_or(|id| id == network.id.to_string()) {
+                self.delete_unused(&network).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The API would detach the servers and load balancers of other owners.
+    async fn delete_unused(&self, network: &Network) -> CloudResult {
+        if !network.servers.is_empty() || !network.load_balancers.is_empty() {
+            let name = &network.name;
+            let why = format!(
+                "the network {name} still has servers or load balancers; `hcloud network describe {name}` shows it"
+            );
+            return Err(CloudError::not_yet("InUse", why));
+        }
+        self.api.delete(&format!("networks/{}", network.id)).await
+    }
+}

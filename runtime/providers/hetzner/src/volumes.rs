@@ -1,0 +1,88 @@
+//! Volumes.
+
+use kit_graph::Properties;
+use kit_model::ClusterUid;
+use kit_provider::labels::{self, Labels};
+use kit_provider::{Bytes, CloudResult, CloudVolume, NewVolume, parse_fields};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::client::{Named, parse_time};
+use crate::cloud::selector_of;
+use crate::{Project, servers};
+
+/// Hetzner's unit "GB".
+const GIB: u64 = 1 << 30;
+
+/// Fields of a `hetzner.Volume`.
+#[derive(Deserialize)]
+struct Fields {
+    size: Bytes,
+}
+
+#[derive(Deserialize)]
+struct Volume {
+    id: u64,
+    labels: Labels,
+    size: Option<u64>,
+    location: Option<Named>,
+    created: Option<String>,
+}
+
+/// Returns the size in the fields of a volume.
+pub(crate) fn gibibytes(fields: &Properties) -> CloudResult<u64> {
+    parse_fields(fields).map(|Fields { size }| size.0 / GIB)
+}
+
+impl Project {
+    pub(crate) async fn list_volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
+        let query = [("label_selector", &*selector_of(uid)), ("sort", "id:desc")];
+        let volumes: Vec<Volume> = self.api.list("volumes", &query).await?;
+        let listed = volumes.into_iter().map(|volume| CloudVolume {
+            id: volume.id.to_string().as_str().into(),
+            labels: volume.labels,
+            bytes: volume.size.and_then(|size| size.checked_mul(GIB)),
+            zone: volume.location.map(|it| it.name),
+            created: volume.created.as_deref().and_then(parse_time),
+            snapshots: Vec::new(),
+        });
+        Ok(listed.collect())
+    }
+
+    /// Creates it without a file system. `kitc boot` formats it.
+    pub(crate) async fn new_volume(&self, volume: &NewVolume<'_>) -> CloudResult {
+        let machine: servers::Fields = parse_fields(&volume.machine.properties)?;
+        let volume = json!({
+            "name": volume.object.name, "labels": volume.object.labels,
+            "size": gibibytes(volume.fields)?, "location": self.location_of(&machine),
+        });
+        self.api.post("volumes", volume).await
+    }
+
+    /// Replaces all labels, because the API cannot change only one.
+    pub(crate) async fn label_volume(
+        &self,
+        volume: &CloudVolume,
+        flag: &str,
+        is_set: bool,
+    ) -> CloudResult {
+        let mut labels = labels::as_listed(&volume.labels);
+        labels.insert(flag.to_owned(), is_set.to_string());
+        let path = format!("volumes/{}", volume.id);
+        self.api.put(&path, json!({ "labels": labels })).await
+    }
+
+    pub(crate) async fn resize_volume(
+        &self,
+        volume: &CloudVolume,
+        fields: &Properties,
+    ) -> CloudResult {
+        let size = gibibytes(fields)?;
+        // The API refuses the size that it has.
+        if volume.bytes >= Some(size * GIB) {
+            return Ok(());
+        }
+        let path = format!("volumes/{}/actions/resize", volume.id);
+        self.api.post(&path, json!({ "size": size })).await
+    }
+}

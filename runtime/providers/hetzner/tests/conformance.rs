@@ -1,0 +1,364 @@
+//! Runs the provider conformance tests, and those of Hetzner's own rules, with the lab's API:
+//! `tests/lab/hetzner start --no-machines`.
+
+use std::io::Write as _;
+use std::net::{IpAddr, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use kit_conformance::{CloudWorld, provider as promises};
+use kit_graph::{Instance, Properties, SecretText};
+use kit_model::{
+    Action, Address, Authority, BootInstant, Call, CallId, ClusterUid, ContentHash, Inventory,
+    Outcome, Provider,
+};
+use kit_provider::Bootstrap;
+use serde_json::{Value, json};
+
+/// Number of the next test. All have the same addresses, each in a network of its own.
+static TESTS: AtomicU8 = AtomicU8::new(1);
+
+struct World {
+    provider: Arc<dyn Provider>,
+    bootstrap: Arc<dyn Bootstrap>,
+    number: u8,
+    /// The address and the port of the lab.
+    lab: String,
+    /// Fields of its machines.
+    machine: Value,
+}
+
+fn fields(fields: Value) -> Properties {
+    serde_json::from_value(fields).expect("fields")
+}
+
+fn instance(kind: &str, properties: Value) -> Arc<Instance> {
+    let (kind, properties) = (format!("hetzner.{kind}"), fields(properties));
+    Arc::new(Instance { kind, properties })
+}
+
+impl World {
+    async fn new() -> Option<Self> {
+        // The tests must never run in a real project.
+        let endpoint = std::env::var("HCLOUD_ENDPOINT").unwrap_or_default();
+        let Some(port) = endpoint
+            .strip_prefix("http://127.0.0.1:")
+            .and_then(|it| it.strip_suffix("/v1"))
+        else {
+            let why = "no API of the lab; run eval \"$(tests/lab/hetzner start --no-machines)\"";
+            assert!(std::env::var_os("KIT_HETZNER_REQUIRED").is_none(), "{why}");
+            // The test runner would capture the output of `eprintln!`.
+            let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+            return None;
+        };
+        let settings =
+            json!(instance("Provider", json!({ "location": "fsn1", "token": null })).as_ref());
+        let operator = (kit_hetzner::DEFINITION.for_operator)("test", &settings).expect("settings");
+        let world = Self {
+            provider: operator.provider,
+            bootstrap: operator.bootstrap,
+            number: TESTS.fetch_add(1, Ordering::Relaxed),
+            lab: format!("127.0.0.1:{port}"),
+            machine: json!({ "image": "debian-13", "type": "cx23", "or_types": [], "labels": {}, "network": { "$ref": "net" } }),
+        };
+        world.control(&["remaining", "3600"]);
+        world
+            .create_resource("net".into(), world.resource().1)
+            .await;
+        Some(world)
+    }
+
+    /// Sends a request to the lab, and returns its answer.
+    fn ask(&self, method: &str, path: &str, body: &Value) -> Value {
+        let (mut lab, body) = (
+            TcpStream::connect(&self.lab).expect("the lab"),
+            body.to_string(),
+        );
+        let head = format!("{method} /_lab/{path} HTTP/1.0\r\nContent-Type: application/json");
+        write!(
+            lab,
+            "{head}\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+        .expect("a request");
+        let answer = std::io::read_to_string(lab).expect("an answer");
+        let (head, body) = answer.split_once("\r\n\r\n").expect("a body");
+        assert!(head.contains(" 20"), "{answer}");
+        serde_json::from_str(body).unwrap_or_else(|_| body.trim().into())
+    }
+
+    /// Runs a command of `tests/lab/hetzner ctl`.
+    fn control(&self, words: &[&str]) -> Value {
+        self.ask("POST", "ctl", &json!(words))
+    }
+
+    /// Returns the cluster's first object in a collection of the API.
+    fn own(&self, collection: &str) -> Value {
+        let path = format!("api/{collection}?label_selector=kit.uid%3D{}", self.uid());
+        self.ask("GET", &path, &json!({}))[collection][0].clone()
+    }
+
+    async fn send(&self, action: Action) -> Outcome {
+        let call = Call {
+            id: CallId(0),
+            address: "test".into(),
+            authority: Authority::Operator,
+            not_after: BootInstant::MAX,
+            action,
+        };
+        self.provider.send(&self.uid(), &call, &|| Ok(())).await
+    }
+
+    async fn change(&self, address: &str, kind: &str, fields: Value) -> Outcome {
+        let change = Action::CreateResource {
+            address: address.into(),
+            content: ContentHash::of(&[fields.to_string().as_bytes()]),
+            instance: instance(kind, fields),
+            changes: true,
+            token: address.repeat(2).as_str().into(),
+        };
+        self.send(change).await
+    }
+
+    async fn list(&self) -> Inventory {
+        self.provider
+            .list(&self.uid(), &[])
+            .await
+            .expect("a listing")
+    }
+}
+
+#[async_trait]
+impl CloudWorld for World {
+    fn provider(&self) -> &dyn Provider {
+        &*self.provider
+    }
+
+    fn cluster(&self) -> String {
+        format!("t{}-{}", std::process::id(), self.number)
+    }
+
+    fn uid(&self) -> ClusterUid {
+        ClusterUid::new(self.cluster())
+    }
+
+    fn resource(&self) -> (Address, Arc<Instance>) {
+        let network = json!({ "cidr": "10.20.0.0/16", "subnet": "10.20.10.0/24", "allow": [] });
+        ("other".into(), instance("Network", network))
+    }
+
+    fn machine(&self) -> Arc<Instance> {
+        instance("Machine", self.machine.clone())
+    }
+
+    fn volume(&self) -> Arc<Properties> {
+        Arc::new(fields(json!({ "size": "10GiB" })))
+    }
+
+    fn ip(&self, number: u8) -> IpAddr {
+        IpAddr::from([10, 20, 10, 10 + number])
+    }
+
+    fn share_network_with(&self, other: &ClusterUid) {
+        let mut labels = self.own("firewalls")["labels"].take();
+        labels["kit.uid"] = other.as_str().into();
+        let firewall = json!({ "name": format!("other-{}", self.cluster()), "labels": labels });
+        self.ask("POST", "api/firewalls", &firewall);
+    }
+
+    async fn pass(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(2)
+    }
+}
+
+kit_conformance::provider_promises!({
+    let Some(world) = World::new().await else {
+        return;
+    };
+    world
+});
+
+#[tokio::test]
+async fn type_that_is_sold_out_falls_back_to_the_next() {
+    let Some(mut world) = World::new().await else {
+        return;
+    };
+    // No other test uses these types.
+    world.control(&["sell-out", "cx33"]);
+    world.control(&["sell-out", "cx43"]);
+    world.machine["type"] = "cx33".into();
+    world.machine["or_types"] = json!(["cx43", "cpx32", "cpx22"]);
+    promises::new_machine_runs_with_its_tags(&world).await;
+    assert_eq!(world.own("servers")["server_type"]["name"], "cpx32");
+}
+
+#[tokio::test]
+async fn address_in_another_network_is_no_conflict() {
+    let (Some(first), Some(second)) = (World::new().await, World::new().await) else {
+        return;
+    };
+    promises::new_machine_runs_with_its_tags(&first).await;
+    let seen = second.provider.list(&second.uid(), &[second.ip(1)]).await;
+    assert_eq!(seen.expect("a listing").unmanaged, []);
+    promises::new_machine_runs_with_its_tags(&second).await;
+}
+
+#[tokio::test]
+async fn volume_is_in_the_location_of_its_machine_and_grows() {
+    let Some(mut world) = World::new().await else {
+        return;
+    };
+    world.machine["location"] = "hel1".into();
+    promises::token_creates_one_volume(&world).await;
+    let grow = Action::ChangeVolume {
+        volume: world.list().await.volumes[0].id.clone(),
+        properties: Arc::new(fields(json!({ "size": "15GiB" }))),
+    };
+    for _ in 0..2 {
+        assert_eq!(world.send(grow.clone()).await, Outcome::Done);
+    }
+    let volume = world.own("volumes");
+    assert_eq!(
+        (&volume["size"], &volume["location"]["name"]),
+        (&json!(15), &json!("hel1"))
+    );
+}
+
+#[tokio::test]
+async fn firewall_changes_in_place_but_the_subnet_does_not() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    let allow = json!([{ "port": 443, "from": "192.0.2.0/24", "protocol": "udp" }]);
+    let mut network = json!({ "cidr": "10.20.0.0/16", "subnet": "10.20.10.0/24", "allow": allow });
+    assert_eq!(
+        world.change("net", "Network", network.clone()).await,
+        Outcome::Done
+    );
+    assert_eq!(world.own("firewalls")["rules"][0]["port"], "443");
+
+    network["subnet"] = "10.20.11.0/24".into();
+    let outcome = world.change("net", "Network", network).await;
+    assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn existing_network_outlives_the_cluster() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    let (uid, name) = (world.uid(), world.cluster());
+    let subnet =
+        json!({ "type": "cloud", "ip_range": "10.30.0.0/20", "network_zone": "eu-central" });
+    let network = json!({ "name": name, "ip_range": "10.30.0.0/16", "subnets": [subnet] });
+    let before = world.ask("POST", "api/networks", &network);
+
+    let mut network =
+        json!({ "existing": name, "cidr": "10.30.0.0/16", "subnet": "10.30.16.0/24", "allow": [] });
+    let outcome = world.change("old", "Network", network.clone()).await;
+    assert!(
+        format!("{outcome:?}").contains("no subnet in eu-central that contains"),
+        "{outcome:?}"
+    );
+    network["subnet"] = "10.30.1.0/24".into();
+    assert_eq!(world.change("old", "Network", network).await, Outcome::Done);
+
+    for address in ["old", "net"] {
+        world
+            .provider
+            .remove_resource(&uid, &address.into())
+            .await
+            .expect("removed");
+    }
+    assert_eq!(
+        [world.own("firewalls"), world.own("networks")],
+        [Value::Null, Value::Null]
+    );
+    let path = format!("api/networks/{}", before["network"]["id"]);
+    assert_eq!(world.ask("GET", &path, &json!({})), before);
+}
+
+#[tokio::test]
+async fn load_balancer_keeps_its_targets_when_its_listeners_change() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    let with_ports = |ports: [u16; 2]| {
+        let listeners =
+            ports.map(|port| json!({ "port": port, "target_port": 8080, "proxy_protocol": false }));
+        json!({ "network": { "$ref": "net" }, "type": "lb11", "listeners": listeners })
+    };
+    assert_eq!(
+        world
+            .change("web", "LoadBalancer", with_ports([80, 81]))
+            .await,
+        Outcome::Done
+    );
+    promises::new_machine_runs_with_its_tags(&world).await;
+    let (seen, web) = (world.list().await, Address::from("web"));
+    let load_balancer = seen.load_balancers[&web].id.clone();
+    let machines = vec![seen.machines[0].id.clone()];
+    let register = Action::RegisterTargets {
+        load_balancer: load_balancer.clone(),
+        machines: machines.clone(),
+    };
+    for _ in 0..2 {
+        assert_eq!(world.send(register.clone()).await, Outcome::Done);
+    }
+
+    assert_eq!(
+        world
+            .change("web", "LoadBalancer", with_ports([80, 443]))
+            .await,
+        Outcome::Done
+    );
+    let services = world.own("load_balancers")["services"].take();
+    assert_eq!(
+        [&services[0]["listen_port"], &services[1]["listen_port"]],
+        [80, 443]
+    );
+    assert!(world.list().await.load_balancers[&web].is_registered(&machines[0]));
+
+    let deregister = Action::DeregisterTargets {
+        load_balancer,
+        machines,
+    };
+    assert_eq!(world.send(deregister).await, Outcome::Done);
+    assert!(world.list().await.load_balancers[&web].targets.is_empty());
+}
+
+#[tokio::test]
+async fn managers_need_a_token_that_can_write() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    // The check needs an object of the project.
+    world
+        .provider
+        .claim_cluster(&world.cluster(), world.uid())
+        .await
+        .expect("a claim");
+    let check = async |token: Value| {
+        let token = SecretText::new(token.as_str().expect("a token").to_owned());
+        world
+            .bootstrap
+            .check_credentials(&token)
+            .await
+            .map_err(|error| error.code)
+    };
+    assert_eq!(check(world.control(&["token"])).await, Ok(()));
+    assert_eq!(
+        check(world.control(&["token", "read-only"])).await,
+        Err("token_readonly".to_owned())
+    );
+    assert_eq!(
+        check("unknown".into()).await,
+        Err("unauthorized".to_owned())
+    );
+}
