@@ -970,13 +970,18 @@ struct ConfirmedChange<'a> {
 async fn host_while<T>(
     hosted: &mut ControllerSet,
     operator: &Operator,
-    mut work: Pin<&mut impl Future<Output = Result<T, OperatorError>>>,
+    work: Pin<&mut impl Future<Output = Result<T, OperatorError>>>,
 ) -> Result<T, OperatorError> {
-    loop {
-        tokio::select! {
-            done = &mut work => return done,
-            () = sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
+    // A future of its own: `work` must go on while a slow provider lists, or its lease expires.
+    let hosting = async {
+        loop {
+            sleep(HOST_EVERY).await;
+            host_committed(hosted, operator).await?;
         }
+    };
+    tokio::select! {
+        done = work => done,
+        failed = hosting => failed,
     }
 }
 
