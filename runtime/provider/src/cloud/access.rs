@@ -38,13 +38,20 @@ pub(super) struct CloudAccess {
 struct Machines {
     cluster: String,
     provider: Arc<CloudProvider>,
+    /// The machine that each member had at the last look. A request to Docker has three seconds, and
+    /// a slow cloud needs them for a listing.
+    last_running: Arc<Mutex<BTreeMap<Address, CloudMachine>>>,
 }
 
 impl CloudAccess {
     pub(super) fn new(cluster: &str, provider: Arc<CloudProvider>) -> Self {
         let cluster = cluster.to_owned();
         Self {
-            machines: Machines { cluster, provider },
+            machines: Machines {
+                cluster,
+                provider,
+                last_running: Arc::default(),
+            },
             proxies: Mutex::default(),
         }
     }
@@ -98,7 +105,20 @@ impl CloudProvider {
 impl Machines {
     /// Returns the newest machine of a member, if it runs.
     async fn running(&self, member: &Address) -> Result<CloudMachine, AccessError> {
-        let claim = self.provider.cluster_claim(&self.cluster).await?;
+        let result = self.find_running(member).await;
+        let mut last_running = self.last_running.lock();
+        match &result {
+            Ok(machine) => last_running.insert(member.clone(), machine.clone()),
+            Err(_) => last_running.remove(member),
+        };
+        result
+    }
+
+    async fn find_running(&self, member: &Address) -> Result<CloudMachine, AccessError> {
+        let provider = &self.provider;
+        let (claim, machines) =
+            tokio::join!(provider.cluster_claim(&self.cluster), provider.machines());
+        let claim = claim?;
         let claim = claim.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?;
         let generation = |machine: &CloudMachine| {
             let owner = machine
@@ -106,8 +126,8 @@ impl Machines {
                 .filter(|it| it.address == *member && machine.has_run);
             Some(owner?.generation)
         };
-        let machines = self.provider.machines().await?.into_iter();
-        match machines
+        match machines?
+            .into_iter()
             .filter(|it| generation(it).is_some())
             .max_by_key(generation)
         {
@@ -129,7 +149,11 @@ impl Machines {
     async fn connect(self, member: Address, mut client: UnixStream) {
         let (mut requests, mut answers) = client.split();
         let result = async {
-            let machine = self.running(&member).await?;
+            let last_running = self.last_running.lock().get(&member).cloned();
+            let machine = match last_running {
+                Some(machine) => machine,
+                None => self.running(&member).await?,
+            };
             let connection =
                 self.provider
                     .exec()?
@@ -137,6 +161,7 @@ impl Machines {
             Ok::<_, AccessError>(connection.await?)
         };
         if let Err(error) = result.await {
+            self.last_running.lock().remove(&member);
             let message = format!("cannot connect to Docker inside the machine: {error}");
             let body = serde_json::json!({ "message": message }).to_string();
             let head = "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nConnection: close";
