@@ -77,6 +77,10 @@ pub(crate) enum Command {
     /// Print IAM policies, adopt EC2 resources, or export a CloudFormation template
     Aws(Deferred<commands::aws::Aws>),
 
+    /// Test whether a provider plugin keeps the promises that Kit needs
+    #[command(hide = true)]
+    Conformance(Deferred<commands::conformance::Conformance>),
+
     /// The former name of `kitc aws export`
     #[command(hide = true)]
     Export(Deferred<commands::aws::export::Export>),
@@ -229,6 +233,7 @@ Other programs run `kitc lsp` (editors), `kitc inventory` (Ansible) and `kitc co
 `kitc lock FILE` fetches and pins the remote modules that a file uses.
 `kitc doc FILE` writes an HTML reference from the `##` comments.
 `kitc release` removes Kit from the hosts of a cluster; the Swarm keeps running.
+`kitc conformance FILE` tests the provider plugin of a file.
 
 Exit codes: 0 success, 1 a problem in the input or the cluster, 2 wrong usage,
 3 changes pending (--exit-code of plan and diff), 70 a bug in kitc.

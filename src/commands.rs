@@ -8,6 +8,7 @@ pub(crate) mod check;
 pub(crate) mod commit;
 pub(crate) mod compile;
 pub(crate) mod completions;
+pub(crate) mod conformance;
 pub(crate) mod destroy;
 pub(crate) mod diff;
 pub(crate) mod doc;
@@ -74,6 +75,7 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Import(command) => Box::pin(command.0.run(console)),
         Command::Aws(command) => Box::pin(command.0.run(console)),
         Command::Iam(command) => Box::pin(command.0.run(console)),
+        Command::Conformance(command) => Box::pin(command.0.run(console)),
         Command::Plan(command) => Box::pin(command.0.run(console)),
         Command::Apply(command) => Box::pin(command.0.run(console)),
         Command::Commit(command) => Box::pin(command.0.run(console)),

@@ -15,6 +15,7 @@ mod input;
 mod interrupt;
 mod output;
 mod panic_handler;
+mod plugins;
 mod providers;
 mod state_directory;
 mod status_server;

@@ -13,6 +13,7 @@ pub(crate) static PROVIDERS: Registry = Registry {
         kit_hetzner::DEFINITION,
         kit_incus::DEFINITION,
         kit_ssh::DEFINITION,
+        crate::plugins::DEFINITION,
         #[cfg(feature = "aws")]
         kit_aws::DEFINITION,
     ],

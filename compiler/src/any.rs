@@ -19,7 +19,7 @@ impl Program {
     pub(crate) fn is_config_of(&self, def: DefRef, wanted: DefRef) -> bool {
         def == wanted
             || self.is_any(wanted)
-                && self.module(def.module).is_std
+                && self.module(def.module).is_schema()
                 && self.def(def).name == self.def(wanted).name
     }
 

@@ -398,6 +398,8 @@ pub struct Identity {
     pub provider: Option<Instance>,
     /// Lookups that the settings of the provider need.
     pub needed: Vec<Lookup>,
+    /// The values of the secrets in those settings that the inputs have, by name.
+    pub secrets: BTreeMap<String, SecretText>,
 }
 
 /// Returns the name and the provider of a cluster. Other parts of the file can have errors and
@@ -418,12 +420,14 @@ pub fn identify(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Ident
     let mut needed = needed(&evaluator, &expanded);
     needed.retain(|lookup| !lookup.secret);
     let (name, provider) = (name_of(&expanded), provider_of(&evaluator, &expanded));
+    let secrets = std::mem::take(&mut evaluator.secrets);
     let needed =
         next_round(needed, inputs, &mut report).filter(|_| !report.has(codes::LOCAL_DATA_SENT));
     Identity {
         name,
         provider,
         needed: needed.unwrap_or_default(),
+        secrets,
     }
 }
 

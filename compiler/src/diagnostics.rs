@@ -362,6 +362,9 @@ pub(crate) fn only_in_std(span: Span, keyword: &str) -> Diagnostic {
         span,
         format!("`{keyword}` is reserved for the standard library"),
     )
+    .maybe_help((keyword == "extern resource").then(|| {
+        "the schema of a plugin can use it, too: a module whose `extern resource Provider` has the field `plugin`".to_owned()
+    }))
 }
 
 pub(crate) fn value_in_file(span: Span, name: &str) -> Diagnostic {

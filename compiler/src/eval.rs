@@ -413,9 +413,9 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// True if a value is from the user, not from the standard library.
+    /// True if a value is from the user, not from the standard library or a plugin.
     pub(crate) fn is_own(&self, origin: Origin) -> bool {
-        !self.program.module(origin.module).is_std
+        !self.program.module(origin.module).is_schema()
     }
 
     /// Converts a value to a value of the graph.

@@ -77,6 +77,8 @@ pub(crate) struct Module {
     pub(crate) name: Rc<str>,
     /// True for modules of the standard library.
     pub(crate) is_std: bool,
+    /// True for the schema of a plugin: a module whose `Provider` has the field `plugin`.
+    pub(crate) is_plugin: bool,
     /// True for components, and for the bodies of tests: modules inside a file.
     pub(crate) is_component: bool,
     /// True for the body of a test. Unlike a component, it can use all names of its file.
@@ -156,6 +158,12 @@ impl Module {
             is_std,
             ..Self::default()
         }
+    }
+
+    /// True if the module can declare resource types. Errors of their rules are reported at the
+    /// user's values.
+    pub(crate) fn is_schema(&self) -> bool {
+        self.is_std || self.is_plugin
     }
 
     /// True if the module would have this name without its errors.

@@ -174,7 +174,7 @@ pub(crate) fn provider_of(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Opt
     }
     let lowered = evaluator.to_graph(provider);
     Some(Instance {
-        kind: evaluator.program.path_of(config.def),
+        kind: evaluator.program.kind_of(config.def),
         properties: lowered.as_map().cloned().unwrap_or_default(),
     })
 }

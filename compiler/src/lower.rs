@@ -128,7 +128,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
     fn instance(&mut self, path: &str, config: &ResourceConfig, but: &[&str]) -> Instance {
         let properties = self.properties(path, config.def, &config.fields, but);
         Instance {
-            kind: self.program.path_of(config.def),
+            kind: self.program.kind_of(config.def),
             properties,
         }
     }

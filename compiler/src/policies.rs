@@ -23,7 +23,7 @@ impl Program {
     pub(crate) fn selection(&self, ty: &Ty) -> Option<Selection> {
         let Ty::Map(element) = ty else { return None };
         match **element {
-            Ty::Config(def) if self.module(def.module).is_std => Some(Selection::Configs(def)),
+            Ty::Config(def) if self.module(def.module).is_schema() => Some(Selection::Configs(def)),
             Ty::Alias(def) if self.is_any(def) => Some(Selection::Groups(def)),
             Ty::Alias(def) if matches!(self.def(def).kind, DefKind::ExternRole { .. }) => {
                 Some(Selection::Role(def))

@@ -82,12 +82,13 @@ pub(crate) fn resolve(
         ref mut allowances,
         ..
     } = program.modules[module as usize];
+    let declarations: Vec<ast::Decl> = file.declarations().collect();
     let built = Module {
+        is_plugin: !is_std && declarations::is_plugin(&declarations),
         allowances: std::mem::take(allowances),
         errors: errors.into(),
         ..Module::empty(source, name.clone(), is_std)
     };
-    let declarations: Vec<ast::Decl> = file.declarations().collect();
     let mut resolver = Resolver::new(program, report, module, built);
     resolver.values_in_file(file);
     for (name, module, span) in uses {

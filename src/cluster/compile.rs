@@ -17,7 +17,7 @@ use crate::data_sources::DataSourceResolver;
 use crate::input::Input;
 use crate::input::load::{load, load_program};
 use crate::output::findings::Findings;
-use crate::{Console, Failure};
+use crate::{Console, Failure, plugins};
 
 /// A data source whose answer changed since the commit.
 #[derive(Debug, Serialize)]
@@ -193,6 +193,9 @@ impl Input {
             });
         }
         let Some(built) = built else { return Ok(None) };
+        plugins::add_secrets(&built.secrets);
+        // Also through a manager: a commit makes the managers run it.
+        plugins::require_consent(&built.graph.cluster.provider)?;
         let parameters = built
             .parameters
             .into_iter()
@@ -311,6 +314,7 @@ fn identify(
         inputs.answer(answers);
         identity = kit_compiler::identify(sources, root, &inputs);
     }
+    plugins::add_secrets(&identity.secrets);
     let has_hosts = identity
         .provider
         .as_ref()

@@ -33,6 +33,16 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &["kit-graph", "kit-model", "kit-conformance", "kit-system"],
     ),
     (
+        "kit-plugin",
+        &[
+            "kit-graph",
+            "kit-model",
+            "kit-conformance",
+            "kit-system",
+            "kit-provider",
+        ],
+    ),
+    (
         "kit-controller",
         &[
             "kit-graph",
@@ -116,6 +126,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-controller",
             "kit-agent",
             "kit-operator",
+            "kit-plugin",
             CLOUD,
             "kit-ssh",
         ],

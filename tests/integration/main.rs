@@ -21,6 +21,7 @@ mod managers;
 mod metadata;
 mod moves;
 mod nvim;
+mod plugins;
 mod pull_requests;
 mod secrets;
 mod shell;

@@ -55,7 +55,20 @@ pub struct Cluster {
     pub leader: Option<String>,
 }
 
-/// An instance of a standard library type.
+/// The module of the types of all plugins, as in `plugin.Machine`. It is also the field of
+/// `plugin.Provider` with the text of the program.
+pub const PLUGIN: &str = "plugin";
+
+impl Instance {
+    /// Returns the text of the program, if this is the provider of a plugin.
+    #[must_use]
+    pub fn plugin(&self) -> Option<&str> {
+        let program = self.properties.get(PLUGIN)?.as_str();
+        program.filter(|_| self.kind.strip_suffix(".Provider") == Some(PLUGIN))
+    }
+}
+
+/// An instance of a type of the standard library or of a plugin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Instance {

@@ -33,8 +33,8 @@ pub use error::GraphError;
 pub use explain::Explained;
 pub use fingerprint::{ClusterKey, KEY_BYTES, secrets_in};
 pub use graph::{
-    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Origin, OriginKind, Population,
-    Resource,
+    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Origin, OriginKind, PLUGIN,
+    Population, Resource,
 };
 pub use moves::{Moves, address_below, address_prefixes};
 pub use quantity::{

@@ -2,17 +2,28 @@
 
 use std::rc::Rc;
 
+use kit_lang::Diagnostic;
+
 use super::mismatch::declaration;
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::hir::{
     BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FieldTy, FnParam, Item, Program,
     ROLE_VARIABLES, RecordTy, Refinement, TextSpan, Ty,
 };
 use crate::types::widen;
+use crate::{codes, diagnostics};
 
 /// Fields of the `cluster` block.
 const CLUSTER_FIELDS: [&str; 3] = ["name", "provider", "leader"];
+
+/// The fields that Kit reads from the types of each plugin: type, field, and the field's type.
+const PLUGIN_FIELDS: [(&str, &str, &str); 5] = [
+    ("Provider", kit_graph::PLUGIN, "string"),
+    ("Network", "cidr", "cidr"),
+    ("Machine", "network", "ref<Network>"),
+    ("Machine", "ip", "ip?"),
+    ("Machine", "volume", "Volume?"),
+];
 
 impl Checker<'_> {
     /// Checks a definition and returns the type of its value.
@@ -61,6 +72,9 @@ impl Checker<'_> {
                 if matches!(kind, DefKind::ExternRole { .. }) {
                     self.locals.extend(role_variables(program));
                 }
+                if program.module(def.module).is_plugin && program.def_name(def) == "Provider" {
+                    self.plugin_fields(def);
+                }
                 self.schema_defaults(schema);
                 self.locals
                     .extend(schema.fields.iter().map(|field| field.ty.clone()));
@@ -73,6 +87,30 @@ impl Checker<'_> {
             }
             DefKind::Output { ty, value } => self.output(def, ty.as_ref(), *value),
             DefKind::Error => Ty::Error,
+        }
+    }
+
+    /// Reports each of [`PLUGIN_FIELDS`] that the schema with this `provider` lacks.
+    fn plugin_fields(&mut self, provider: DefRef) {
+        let program = self.program;
+        let prefix = format!("{}.", program.module(provider.module).name);
+        for (kind, name, expected) in PLUGIN_FIELDS {
+            let def = program.names.find(kind);
+            let def = def.and_then(|kind| program.find_def(provider.module, kind));
+            let field = def.zip(program.names.find(name));
+            let field = field.and_then(|(def, name)| program.schema(def).field(name));
+            if field.is_some_and(|field| {
+                let found = program.show(&field.ty).replace(&prefix, "");
+                field.ty == Ty::Error || found == expected && !field.is_runtime
+            }) {
+                continue;
+            }
+            let span = program.def_span(def.unwrap_or(provider));
+            let message = format!(
+                "the schema of a plugin needs `extern resource {kind}` with the field `{name}: {expected}`"
+            );
+            self.report
+                .push(|_| Diagnostic::error(codes::MISSING_FIELD, span, message));
         }
     }
 

@@ -374,6 +374,15 @@ impl Program {
         self.address_in(def.module, self.def_name(def))
     }
 
+    /// The type of a resource in the graph. All plugins have the same types, so that the name of a
+    /// schema's file neither selects a built-in provider nor changes the hash of a machine.
+    pub(crate) fn kind_of(&self, def: DefRef) -> String {
+        match self.module(def.module).is_plugin {
+            true => format!("{}.{}", kit_graph::PLUGIN, self.def_name(def)),
+            false => self.path_of(def),
+        }
+    }
+
     /// The complete address for a name or an address inside of a module or an instance.
     pub(crate) fn address_in(&self, module: u16, name: &str) -> String {
         if let Some(index) = self.instance_index(module)

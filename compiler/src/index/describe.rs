@@ -149,9 +149,9 @@ impl Index {
             Target::Module(module) => (SymbolKind::Module, self.is_std(*module)),
             Target::Variable { module, .. } => (SymbolKind::Variable, self.is_std(*module)),
             Target::Field { module, span } => {
-                // Only the standard library declares runtime fields.
+                // Only schemas declare runtime fields.
                 let is_std = self.is_std(*module);
-                let is_runtime = is_std
+                let is_runtime = self.program.module(*module).is_schema()
                     && self
                         .field_at(*module, *span)
                         .is_some_and(|(_, field)| field.is_runtime);

@@ -136,7 +136,7 @@ impl Resolver<'_> {
 
     pub(super) fn require(&mut self, require: &ast::Require) -> Item {
         let is_advice = require.is_advice();
-        if is_advice && !self.built.is_std {
+        if is_advice && !self.built.is_schema() {
             let keyword = TextSpan::at(Self::text_span(require).start, "prefer".len());
             self.error(keyword, |at| diagnostics::only_in_std(at, "prefer"));
             return Item::Error;

@@ -180,7 +180,7 @@ impl Resolver<'_> {
             {
                 return;
             }
-            Decl::ExternResource(_) => ("extern resource", self.built.is_std),
+            Decl::ExternResource(_) => ("extern resource", self.built.is_schema()),
             Decl::ExternRole(_) => ("extern role", self.built.is_std),
             Decl::Param(_) => ("param", false),
             Decl::Cluster(_) => ("cluster", false),
@@ -203,7 +203,7 @@ impl Resolver<'_> {
                 self.report
                     .push(|_| diagnostics::not_in_component(span, keyword));
             }
-        } else if keyword.starts_with("extern") && !self.built.is_std {
+        } else if keyword.starts_with("extern") && !is_allowed_in_module {
             self.report
                 .push(|_| diagnostics::only_in_std(span, keyword));
         } else if self.module != 0 && !self.built.is_std && !is_allowed_in_module {
@@ -324,4 +324,16 @@ fn is_allowed_in_component(declaration: &Decl) -> bool {
             | Decl::ExternRole(_)
             | Decl::Test(_)
     )
+}
+
+/// True if a file is the schema of a plugin: it has no cluster, and its `Provider` has the field with
+/// the program.
+pub(super) fn is_plugin(declarations: &[Decl]) -> bool {
+    let is_program = |item| matches!(item, ast::ExternItem::Field(field) if field.name().is_some_and(|it| it.text() == kit_graph::PLUGIN));
+    let is_provider = |declaration: &Decl| {
+        matches!(declaration, Decl::ExternResource(resource)
+            if resource.name().is_some_and(|it| it.text() == "Provider") && resource.items().any(is_program))
+    };
+    declarations.iter().any(is_provider)
+        && !declarations.iter().any(|it| matches!(it, Decl::Cluster(_)))
 }

@@ -8,6 +8,7 @@ pub mod provider;
 pub mod store;
 pub mod swarm;
 
+pub use lists::{Promise, cloud_promises};
 pub use provider::CloudWorld;
 pub use store::StoreWorld;
 pub use swarm::SwarmWorld;

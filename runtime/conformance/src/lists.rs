@@ -1,5 +1,24 @@
 //! Lists of all tests. `tests/complete.rs` checks that none is missing.
 
+use std::pin::Pin;
+
+use crate::CloudWorld;
+
+/// A test for a program to run, with its name. It panics if the promise is broken.
+pub type Promise<World> = (
+    &'static str,
+    fn(&World) -> Pin<Box<dyn Future<Output = ()> + '_>>,
+);
+
+/// Returns the tests of [`crate::provider_promises`].
+#[must_use]
+#[expect(clippy::vec_init_then_push, reason = "two macros add to the list")]
+pub fn cloud_promises<World: CloudWorld>() -> Vec<Promise<World>> {
+    let mut list: Vec<Promise<World>> = Vec::new();
+    crate::provider_promises!(extend_list, list);
+    list
+}
+
 /// Creates all tests of a store. The expression returns a new [`crate::StoreWorld`].
 #[macro_export]
 macro_rules! store_promises {
@@ -30,7 +49,10 @@ macro_rules! store_promises {
 #[macro_export]
 macro_rules! machine_promises {
     ($world:expr) => {
-        $crate::promises!(
+        $crate::machine_promises!(promises, $world);
+    };
+    ($each:ident, $world:expr) => {
+        $crate::$each!(
             provider,
             $world,
             refused_lease_check_sends_nothing,
@@ -56,8 +78,11 @@ macro_rules! machine_promises {
 #[macro_export]
 macro_rules! provider_promises {
     ($world:expr) => {
-        $crate::machine_promises!($world);
-        $crate::promises!(
+        $crate::provider_promises!(promises, $world);
+    };
+    ($each:ident, $world:expr) => {
+        $crate::machine_promises!($each, $world);
+        $crate::$each!(
             provider,
             $world,
             cluster_name_is_claimed_once,
@@ -109,5 +134,14 @@ macro_rules! promises {
                 $crate::$module::$promise(&$world).await;
             }
         )*
+    };
+}
+
+/// Adds each function of a module to a list of [`Promise`]s.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! extend_list {
+    ($module:ident, $list:expr, $($promise:ident,)*) => {
+        $($list.push((stringify!($promise), |world| Box::pin($crate::$module::$promise(world))));)*
     };
 }

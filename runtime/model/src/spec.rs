@@ -424,7 +424,7 @@ impl Spec {
             backup: backup.transpose()?,
             cluster: graph.cluster.name.clone(),
             revision: RevisionId::new(graph.hash.as_str()),
-            provider: graph.cluster.provider.clone(),
+            provider: without_plugin(&graph.cluster.provider),
             leader: graph.cluster.leader.clone(),
             resources,
             groups,
@@ -689,6 +689,15 @@ pub fn credentials_of(provider: &Instance) -> BTreeSet<&str> {
     let mut names = BTreeSet::new();
     kit_graph::secrets_in(&provider.properties, &mut names);
     names
+}
+
+/// Returns the settings of a provider. They never change, but a commit can update a plugin's program.
+fn without_plugin(provider: &Instance) -> Instance {
+    let mut settings = provider.clone();
+    if provider.plugin().is_some() {
+        settings.properties.remove(kit_graph::PLUGIN);
+    }
+    settings
 }
 
 /// Returns the fields of a machine that differ, and that its schema marks as changing in place.

@@ -641,11 +641,18 @@ fn leaves(graph: &Graph) -> BTreeMap<String, Explained> {
         .iter()
         .map(|resource| resource.address.as_str());
     let groups = graph.groups.iter().map(|group| group.name.as_str());
-    ["cluster", "outputs"]
+    let mut leaves: BTreeMap<String, Explained> = ["cluster", "outputs"]
         .into_iter()
         .chain(resources)
         .chain(groups)
         .flat_map(|root| graph.explain(root))
         .map(|one| (one.address.clone(), one))
-        .collect()
+        .collect();
+    // A program is too long for a plan, and operators consent to its hash.
+    if let Some(program) = graph.cluster.provider.plugin()
+        && let Some(leaf) = leaves.get_mut("cluster.provider.plugin")
+    {
+        leaf.value = Value::String(kit_graph::sha256_hex(program.as_bytes()));
+    }
+    leaves
 }

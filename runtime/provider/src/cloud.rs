@@ -144,6 +144,11 @@ pub trait Cloud: Send + Sync {
         None
     }
 
+    /// Returns the record of each volume's machine, if the cloud's listings need a check.
+    fn volume_users(&self) -> Option<&dyn VolumeUsers> {
+        None
+    }
+
     /// Returns the way to run commands on machines, if the cloud has one besides SSH.
     fn exec(&self) -> Option<&dyn Exec> {
         None
@@ -199,6 +204,14 @@ pub trait CloudSnapshots: Send + Sync {
     async fn take_snapshot(&self, volume: &CloudVolume) -> CloudResult;
 
     async fn delete_snapshot(&self, volume: &CloudVolume, snapshot: &SnapshotId) -> CloudResult;
+}
+
+/// A record of the machine that uses a volume. With it, a process that has never seen that machine
+/// can notice a listing that lacks it.
+#[async_trait]
+pub trait VolumeUsers: Send + Sync {
+    /// Records a machine before its first start. May be repeated.
+    async fn record_user(&self, volume: &CloudVolume, machine: &CloudMachine) -> CloudResult;
 }
 
 /// Execution of commands through the cloud's API.

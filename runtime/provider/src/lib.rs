@@ -26,7 +26,7 @@ pub mod user_data;
 
 pub use cloud::{
     Cloud, CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudSnapshots,
-    CloudVolume, Exec, Launch, NewObject, NewVolume, Object, Power,
+    CloudVolume, Exec, Launch, NewObject, NewVolume, Object, Power, VolumeUsers,
 };
 pub use credentials::Credentials;
 pub use definition::{ProviderDefinition, invalid_settings};

@@ -41,6 +41,7 @@ impl Registry {
         let others: String = self
             .providers
             .iter()
+            .filter(|definition| definition.name != kit_graph::PLUGIN)
             .map(|definition| format!(" or {}", definition.kind()))
             .collect();
         let message = format!("provider {kind} is not supported; expected sim.Provider{others}");

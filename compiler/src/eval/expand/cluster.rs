@@ -5,7 +5,7 @@ use kit_lang::Diagnostic;
 use super::super::{Evaluator, LeaderGroup, Mode};
 use super::Expanded;
 use crate::hir::{Expr, Item, TextSpan};
-use crate::value::{Data, Origin};
+use crate::value::{Data, Origin, ResourceConfig};
 use crate::{codes, diagnostics};
 
 /// The maximum length of a cluster name, in bytes. It is part of tags and host names.
@@ -61,6 +61,7 @@ impl Evaluator<'_> {
                             });
                         }
                         self.complete(&config.fields, config.def, found.origin, None);
+                        self.check_plugin(config, found.origin);
                     }
                     expanded.provider = Some(found);
                 }
@@ -95,6 +96,20 @@ impl Evaluator<'_> {
                 .push(|_| diagnostics::missing_cluster_field(first, field));
         }
         expanded
+    }
+
+    /// Reports the provider of a plugin whose program Kit cannot run.
+    fn check_plugin(&mut self, provider: &ResourceConfig, origin: Origin) {
+        if !self.program.module(provider.def.module).is_plugin {
+            return;
+        }
+        if let Some(Data::Str(program)) = self.config_field(provider, kit_graph::PLUGIN)
+            && !program.starts_with("#!")
+        {
+            self.fail_at(codes::REQUIRE_FAILED, origin, || {
+                "the program in the field `plugin` must begin with a line such as \"#!/usr/bin/env python3\"".to_owned()
+            });
+        }
     }
 
     /// Reports a file without a `cluster` block. A module can be checked and tested, but not

@@ -135,7 +135,9 @@ impl<'a> Evaluator<'a> {
         let mut mentions = self.mentions(module, require.condition, names);
         // The error is at the user's own condition, or at a value that does not meet the rule: a
         // value that the user sets rather than a default.
-        let is_own = !self.program.module(module).is_std;
+        let schema = self.program.module(module);
+        // The rules at the top level of a plugin's schema have no value of the user.
+        let is_own = !(schema.is_std || schema.is_plugin && fallback.is_some());
         let instance = self.created_at(module);
         let user = instance.or(fallback.map(|origin| self.origin_span(origin)));
         let span = if is_own && instance.is_none() {
@@ -171,8 +173,8 @@ impl<'a> Evaluator<'a> {
         } else {
             codes::REQUIRE_FAILED
         };
-        let rule =
-            (!is_own).then(|| format!("required by std/{}", self.program.module(module).name));
+        let library = if schema.is_std { "std/" } else { "the plugin " };
+        let rule = (!is_own).then(|| format!("required by {library}{}", schema.name));
         // A value from the command line has no line for a comment that allows the warning.
         let file_of = |span: Span| {
             self.program
@@ -250,7 +252,8 @@ impl<'a> Evaluator<'a> {
                 return None;
             }
             let is_itself = value.origin == Origin::expr(module, at);
-            if self.is_own(value.origin) && (self.program.module(module).is_std || !is_itself) {
+            if self.is_own(value.origin) && (self.program.module(module).is_schema() || !is_itself)
+            {
                 return Some((value, at));
             }
             match self.program.expr(module, at) {

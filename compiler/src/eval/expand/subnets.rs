@@ -59,7 +59,7 @@ impl Evaluator<'_> {
         self.check_capacity(&subnets);
     }
 
-    fn config_field(&self, config: &ResourceConfig, name: &str) -> Option<Data> {
+    pub(super) fn config_field(&self, config: &ResourceConfig, name: &str) -> Option<Data> {
         let position = self
             .program
             .schema(config.def)

@@ -76,6 +76,7 @@ impl Follower {
         let json = secrets.to_json();
         // First, so that a full disk does not stop repairs.
         self.credentials.set(secrets);
+        self.credentials.set_plugin(graph.cluster.provider.plugin());
         atomic_file::replace_private(&self.copy, &json)?;
         self.copied = revision;
         Ok(())
@@ -83,12 +84,14 @@ impl Follower {
 }
 
 impl Connection {
-    /// Follows the provider's credentials in the committed revision, until it is dropped. Ends at
-    /// once if the provider of `graph` has none, or this machine is not a manager.
+    /// Follows the provider's credentials and plugin in the committed revision, until it is dropped.
+    /// Ends at once if the provider of `graph` has neither, or this machine is not a manager.
     pub fn follow_credentials(&self, graph: &Graph) -> impl Future<Output = ()> + use<> {
+        let provider = &graph.cluster.provider;
         let follower = match &self.endpoints {
             Endpoints::OnManager(manager)
-                if !kit_model::credentials_of(&graph.cluster.provider).is_empty() =>
+                if provider.plugin().is_some()
+                    || !kit_model::credentials_of(provider).is_empty() =>
             {
                 Some(Follower {
                     engine: Arc::clone(&manager.engine),

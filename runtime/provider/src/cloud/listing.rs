@@ -35,6 +35,13 @@ impl CloudMachine {
         self.networks.is_empty() || self.networks.contains(&network.id)
     }
 
+    /// Returns that IP address, unless the cloud has given it only others.
+    fn actual_ip(&self) -> Option<IpAddr> {
+        let requested = self.requested_ip();
+        let confirmed = requested.filter(|ip| self.ips.contains(ip));
+        confirmed.or(self.ips.first().copied()).or(requested)
+    }
+
     /// Describes it for a person who looks at the cluster `uid`.
     pub(super) fn describe(&self, uid: &ClusterUid) -> String {
         let Self { noun, name, .. } = self;
@@ -226,7 +233,7 @@ fn add_machine(
                 id,
                 ownership,
                 state: machine.state,
-                ip: machine.requested_ip(),
+                ip: machine.actual_ip(),
             });
         }
     }

@@ -91,12 +91,18 @@ impl CloudProvider {
         request: &MachineRequest,
         lease: Admission<'_>,
     ) -> CloudResult {
-        let resources = self.resources(uid).await?;
+        // At once, so that a slow cloud leaves time in the lease for the changes.
+        let (resources, volume, machines) = tokio::try_join!(
+            self.resources(uid),
+            self.volume_for(uid, request),
+            self.machines()
+        )?;
+        let mut first_listing = Some(machines);
         let creation = Creation {
             uid,
             request,
             network: network_of(request, &resources)?,
-            volume: self.volume_for(uid, request).await?,
+            volume,
             setup: resolved_setup(request, &resources)?,
             program: Program::of(&request.machine, None)
                 .map_err(|why| CloudError::fatal("InvalidMachine", why.to_string()))?,
@@ -104,7 +110,10 @@ impl CloudProvider {
         };
         let (mut reservation, mut error) = (None, None);
         for _ in 0..MAX_ROUNDS {
-            let machines = self.machines().await?;
+            let machines = match first_listing.take() {
+                Some(machines) => machines,
+                None => self.machines().await?,
+            };
             let own = creation.own_machine(&machines)?;
             match own.filter(|machine| machine.has_run) {
                 // It may be prepared, and not started yet.
@@ -155,6 +164,9 @@ impl CloudProvider {
         lease: Admission<'_>,
     ) -> CloudResult {
         let result = async {
+            if let Some((users, volume)) = self.cloud.volume_users().zip(launch.volume) {
+                change("record user", lease, users.record_user(volume, machine)).await?;
+            }
             change(
                 "prepare machine",
                 lease,
@@ -400,7 +412,7 @@ impl Creation<'_> {
                         machine,
                     );
                 }
-                Some(_) => machine.requested_ip() == Some(ip),
+                Some(_) => machine.requested_ip() == Some(ip) || machine.ips.contains(&ip),
             };
             if has_ip {
                 return conflict(

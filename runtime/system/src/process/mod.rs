@@ -7,7 +7,7 @@ use std::io;
 use std::process::{Command, Stdio};
 
 pub use error_output::{ErrorOutput, LastLine};
-pub use script::{Output, ScriptError, run_script, run_script_with_secrets};
+pub use script::{Output, ProcessGroup, ScriptError, run_script, run_script_with_secrets};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 

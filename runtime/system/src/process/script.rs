@@ -15,10 +15,12 @@ const MAX_BYTES: usize = 64 << 10;
 
 /// Processes of a command. They are killed when it ends or is cancelled, so that none outlives its
 /// run.
-struct ProcessGroup(Option<Pid>);
+pub struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
-    fn of(child: &Child) -> Self {
+    /// Returns the group of a child that was started with `process_group(0)`.
+    #[must_use]
+    pub fn of(child: &Child) -> Self {
         Self(
             child
                 .id()

@@ -1,0 +1,256 @@
+//! The conformance tests of a plugin: those of the protocol, and then those of every provider. They
+//! create real objects, with the fields of a cluster's file.
+
+mod promises;
+
+use std::future::poll_fn;
+use std::net::IpAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use kit_conformance::{CloudWorld, Promise};
+use kit_graph::{Instance, Properties, Value};
+use kit_model::{Address, ClusterUid, ContentHash, Provider, ResourceSpec, Spec};
+use kit_provider::labels::{self, Labels};
+use kit_provider::{CloudError, CloudProvider, CloudResult};
+use parking_lot::Mutex;
+
+use crate::Plugin;
+use crate::listing::claim_name;
+use crate::protocol::{Resource, State, Target, Verb};
+
+/// Maximum time for which a machine may be `starting` or `stopping`.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Pause between two attempts, while no machine is starting or stopping.
+const SHORT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Number of IP addresses that a test may use.
+const IP_COUNT: usize = 3;
+
+/// Maximum length of the description of a broken promise, in characters.
+const MAX_FINDING_LENGTH: usize = 600;
+
+/// The tests of one plugin.
+pub struct Suite {
+    plugin: Plugin,
+    provider: Arc<dyn Provider>,
+    /// The name of the tests' cluster, and its ID. It is the same in each run, so that a run deletes
+    /// what an interrupted one has left.
+    name: String,
+    /// The declared resources, each after those that it depends on.
+    resources: Vec<ResourceSpec>,
+    network: ResourceSpec,
+    machine: Arc<Instance>,
+    volume: Arc<Properties>,
+    pinned_ips: Vec<IpAddr>,
+    free_ips: Mutex<Vec<IpAddr>>,
+}
+
+/// Description of a broken promise.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Broken(String);
+
+impl Suite {
+    /// Returns the tests with the machine and the volume of the first manager. None if `spec` has no
+    /// manager with a volume and a declared network.
+    #[must_use]
+    pub fn new(mut plugin: Plugin, spec: &Spec) -> Option<Self> {
+        let manager = spec.seed()?;
+        let Some(Value::Ref(network)) = manager.machine.properties.get("network") else {
+            return None;
+        };
+        let network = spec
+            .resources
+            .iter()
+            .find(|it| it.address.as_str() == network)?;
+        let digest = ContentHash::of(&[spec.cluster.as_bytes()]);
+        let name = format!("conformance-{}", &digest.as_str()[..10]);
+        plugin.cluster.clone_from(&name);
+        Some(Self {
+            provider: CloudProvider::for_operator(&name, plugin.clone()).provider,
+            plugin,
+            name,
+            resources: in_order(&spec.resources),
+            network: network.clone(),
+            machine: Arc::clone(&manager.machine),
+            volume: manager.volume.clone()?,
+            pinned_ips: spec.pinned_ips().iter().copied().collect(),
+            free_ips: Mutex::default(),
+        })
+    }
+
+    /// Returns all tests with their names. Those of the protocol come first, because their failures
+    /// cause others.
+    #[must_use]
+    pub fn promises() -> Vec<Promise<Self>> {
+        [promises::ALL.to_vec(), kit_conformance::cloud_promises()].concat()
+    }
+
+    /// Runs one test. Call [`Self::clean`] before and after it. The panic hook sees each failure.
+    ///
+    /// # Errors
+    /// If the plugin breaks the promise.
+    pub async fn run(&self, (_, test): Promise<Self>) -> Result<(), Broken> {
+        let mut run = Box::pin(async {
+            self.set_up().await;
+            test(self).await;
+        });
+        let result = poll_fn(|context| {
+            match catch_unwind(AssertUnwindSafe(|| run.as_mut().poll(context))) {
+                Ok(poll) => poll.map(Ok),
+                Err(panic) => Poll::Ready(Err(panic)),
+            }
+        });
+        result.await.map_err(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let text = text.or(panic.downcast_ref::<&str>().copied());
+            let words = Vec::from_iter(text.unwrap_or_default().split_whitespace());
+            Broken(words.join(" ").chars().take(MAX_FINDING_LENGTH).collect())
+        })
+    }
+
+    /// Deletes the objects of the tests, and no others.
+    ///
+    /// # Errors
+    /// If the plugin does not list or delete them.
+    pub async fn clean(&self) -> CloudResult {
+        let is_own = |labels: &Labels| labels.get(labels::UID) == Some(&self.name);
+        let mut previous_count = usize::MAX;
+        // One object may have kept another one in use, or out of a partial listing.
+        loop {
+            let listing = self.plugin.list().await?;
+            let mut verbs = Vec::new();
+            for machine in listing.machines.iter().filter(|it| is_own(&it.labels)) {
+                if machine.state != State::Stopped {
+                    verbs.push(Verb::StopMachine(machine.target()));
+                }
+                verbs.push(Verb::DeleteMachine(machine.target()));
+            }
+            let volumes = listing.volumes.iter().filter(|it| is_own(&it.labels));
+            verbs.extend(volumes.map(|it| Verb::DeleteVolume(Target::volume(&it.id))));
+            let claim = claim_name(&self.name);
+            let resources = listing.resources.iter().rev();
+            let resources = resources.filter(|it| is_own(&it.labels) || it.name == claim);
+            verbs.extend(resources.map(|it| Verb::DeleteResource(it.target())));
+            let count = verbs.len();
+            if count == 0 {
+                return Ok(());
+            }
+            let mut error = None;
+            for verb in verbs {
+                error = error.or(self.plugin.change(verb).await.err());
+            }
+            if count >= previous_count {
+                let why = "the listing still has objects that the plugin has deleted";
+                return Err(error.unwrap_or_else(|| CloudError::fatal("NotDeleted", why)));
+            }
+            previous_count = count;
+        }
+    }
+
+    /// Creates the declared resources, and chooses IP addresses that no member and no machine has.
+    async fn set_up(&self) {
+        for resource in &self.resources {
+            let instance = Arc::clone(&resource.instance);
+            self.create_resource(resource.address.clone(), instance)
+                .await;
+        }
+        let subnet = self.listed_network().subnet;
+        let subnet = subnet.expect("the listed network has no `subnet`");
+        let listing = self.plugin.latest();
+        let is_free = |ip: &IpAddr| {
+            !self.pinned_ips.contains(ip) && !listing.machines.iter().any(|it| it.ips.contains(ip))
+        };
+        let hosts = subnet.hosts().rev().map(IpAddr::V4);
+        let ips = Vec::from_iter(hosts.filter(is_free).take(IP_COUNT));
+        assert!(
+            ips.len() == IP_COUNT,
+            "the tests need {IP_COUNT} free IP addresses in {subnet}"
+        );
+        *self.free_ips.lock() = ips;
+    }
+
+    fn listed_network(&self) -> Resource {
+        let is_network = |resource: &&Resource| {
+            let mut labels = resource.labels.clone();
+            labels::decode(&mut labels);
+            labels::ownership(&labels, labels::PREFIX, &self.uid())
+                .is_some_and(|owner| owner.address == self.network.address)
+        };
+        let network = self
+            .plugin
+            .latest()
+            .resources
+            .iter()
+            .find(is_network)
+            .cloned();
+        network.expect("the listing lacks the new network, or one of its labels")
+    }
+}
+
+/// Sorts resources so that each comes after those that it depends on. A graph has no cycles.
+fn in_order(resources: &[ResourceSpec]) -> Vec<ResourceSpec> {
+    let (mut open, mut sorted) = (resources.to_vec(), Vec::new());
+    let is_ready = |resource: &ResourceSpec, open: &[ResourceSpec]| {
+        !open
+            .iter()
+            .any(|it| resource.depends_on.contains(&it.address))
+    };
+    while let Some(index) = open.iter().position(|it| is_ready(it, &open)) {
+        sorted.push(open.remove(index));
+    }
+    sorted
+}
+
+#[async_trait]
+impl CloudWorld for Suite {
+    fn provider(&self) -> &dyn Provider {
+        &*self.provider
+    }
+
+    fn cluster(&self) -> String {
+        self.name.clone()
+    }
+
+    fn uid(&self) -> ClusterUid {
+        self.name.as_str().into()
+    }
+
+    fn resource(&self) -> (Address, Arc<Instance>) {
+        let network = self.network.clone();
+        (network.address, network.instance)
+    }
+
+    fn machine(&self) -> Arc<Instance> {
+        Arc::clone(&self.machine)
+    }
+
+    fn volume(&self) -> Arc<Properties> {
+        Arc::clone(&self.volume)
+    }
+
+    fn ip(&self, number: u8) -> IpAddr {
+        self.free_ips.lock()[usize::from(number) - 1]
+    }
+
+    /// A listing must not lag, so only a machine that starts or stops needs the whole time.
+    async fn pass(&self, duration: Duration) {
+        let listing = self.plugin.latest();
+        let mut machines = listing.machines.iter();
+        let is_changing = machines.any(|it| matches!(it.state, State::Starting | State::Stopping));
+        let limit = match is_changing && duration < TIMEOUT {
+            true => duration,
+            false => SHORT_PAUSE,
+        };
+        tokio::time::sleep(duration.min(limit)).await;
+    }
+
+    fn timeout(&self) -> Duration {
+        TIMEOUT
+    }
+}

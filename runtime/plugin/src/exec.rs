@@ -1,0 +1,139 @@
+//! Commands on a machine, through the `exec` of its listing.
+
+use std::process::Stdio;
+
+use async_trait::async_trait;
+use kit_provider::{CloudError, CloudMachine, CloudResult, Exec, Shell};
+use kit_system::process::{MAX_STDERR_BYTES, all_of, last_error_line};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::process::Command;
+
+use crate::{Plugin, protocol};
+
+/// Takes a number N, the N words of a plugin's command, and a command for the machine. Runs the
+/// first with the second as one more argument: a line of shell that uses `sudo` if it must.
+const RUN_AS_ONE_LINE: &str = r#"words=$1; shift
+line='exec $([ "$(id -u)" = 0 ] || echo sudo -n)'
+for word do
+  shift
+  if [ "$words" -gt 0 ]; then
+    words=$((words - 1))
+    set -- "$@" "$word"
+  else
+    line="$line '$(printf "%s'" "$word" | sed "s/'/'\\\\''/g; \$s/\\\\''\$//")"
+  fi
+done
+exec "$@" "$line""#;
+
+/// Takes the place of an `exec` that a listing lacks.
+const NO_EXEC: &str = "echo 'the listing of the plugin has no `exec` for this machine' >&2; exit 1";
+
+/// Returns a command that runs its further arguments on the machine.
+fn with_arguments(exec: Option<&Vec<String>>) -> Vec<String> {
+    let shell = |script: &str| ["sh", "-c", script, "sh"].map(str::to_owned).to_vec();
+    match exec.filter(|exec| !exec.is_empty()) {
+        Some(exec) => [
+            shell(RUN_AS_ONE_LINE),
+            vec![exec.len().to_string()],
+            exec.clone(),
+        ]
+        .concat(),
+        None => shell(NO_EXEC),
+    }
+}
+
+#[async_trait]
+impl Exec for Plugin {
+    async fn run(
+        &self,
+        machine: &CloudMachine,
+        command: &[&str],
+        input: &mut (dyn AsyncRead + Send + Unpin),
+        output: &mut (dyn AsyncWrite + Send + Unpin),
+    ) -> CloudResult {
+        let exec = self.shell(machine).exec;
+        let mut child = Command::new(&exec[0])
+            .args(&exec[1..])
+            .args(command)
+            .kill_on_drop(true)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(|error| CloudError::Unreachable(error.into()))?;
+        let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let (Some(mut stdin), Some(mut stdout), errors) = pipes else {
+            return Err(CloudError::unknown("the command has no pipes"));
+        };
+        let send = async move {
+            // If the command ends early, its exit code has the reason.
+            let _ = tokio::io::copy(input, &mut stdin).await;
+            drop(stdin);
+            std::future::pending().await
+        };
+        let receive = async {
+            tokio::try_join!(
+                child.wait(),
+                tokio::io::copy(&mut stdout, output),
+                all_of(errors, MAX_STDERR_BYTES)
+            )
+        };
+        let result = tokio::select! {
+            result = send => result,
+            result = receive => result,
+        };
+        match result.map_err(CloudError::unknown)? {
+            (status, ..) if status.success() => Ok(()),
+            (.., errors) if errors.trim_ascii().is_empty() => Err(CloudError::command_failed(&[])),
+            // SSH prints warnings first.
+            (.., errors) => Err(CloudError::CommandFailed(last_error_line(
+                &String::from_utf8_lossy(&errors),
+            ))),
+        }
+    }
+
+    fn shell(&self, machine: &CloudMachine) -> Shell {
+        let listing = self.latest();
+        let is_listed = |it: &&protocol::Machine| it.id == machine.id.as_str();
+        let listed = listing.machines.iter().find(is_listed);
+        let exec = listed.and_then(|it| it.exec.as_ref());
+        let terminal = listed.and_then(|it| it.terminal.as_ref());
+        let ip = machine.ips.first();
+        Shell {
+            exec: with_arguments(exec),
+            terminal: with_arguments(terminal.or(exec)),
+            logs: None,
+            ansible: Vec::from_iter(ip.map(|ip| ("ansible_host", ip.to_string()))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_reach_the_machine_unchanged() {
+        // Its `id` prints 0, so the line needs no `sudo`.
+        let exec = ["sh", "-c", "id() { echo 0; }; eval \"$1\"", "it's"].map(str::to_owned);
+        let arguments = [
+            "",
+            "a b",
+            "'",
+            "it's",
+            "$(x) `y` \\ \"",
+            "a\n'\n\n",
+            "-n",
+            "*",
+        ];
+        let command = with_arguments(Some(&exec.to_vec()));
+        let output = std::process::Command::new(&command[0])
+            .args(&command[1..])
+            .args(["printf", "<%s>"])
+            .args(arguments)
+            .output()
+            .unwrap();
+        let expected = arguments.map(|it| format!("<{it}>")).concat();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+    }
+}
