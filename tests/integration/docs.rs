@@ -50,6 +50,11 @@ fn stateful_services() {
 }
 
 #[test]
+fn plugin_guide() {
+    run("docs/plugins.md", "sim", &[]);
+}
+
+#[test]
 fn team_example() {
     run("examples/team/README.md", "sim", &[]);
 }
