@@ -220,7 +220,8 @@ impl Report {
             Health::Down => {
                 let running = count(|member| member.is_manager() && member.is_running());
                 let all = count(MemberReport::is_manager);
-                if !self.listed {
+                // Without a revision, the managers are not known.
+                if !self.listed || all == 0 {
                     return "Down: no manager answers".to_owned();
                 }
                 let why = if running > all / 2 {

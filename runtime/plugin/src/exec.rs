@@ -44,6 +44,11 @@ fn with_arguments(exec: Option<&Vec<String>>) -> Vec<String> {
 
 #[async_trait]
 impl Exec for Plugin {
+    /// The command is usually `ssh`, and a login to a distant or busy machine takes seconds.
+    fn start_time(&self) -> std::time::Duration {
+        std::time::Duration::from_secs(7)
+    }
+
     async fn run(
         &self,
         machine: &CloudMachine,

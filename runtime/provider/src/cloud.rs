@@ -227,6 +227,11 @@ pub trait Exec: Send + Sync {
         output: &mut (dyn AsyncWrite + Send + Unpin),
     ) -> CloudResult;
 
+    /// Returns the time that a command may need to start, if that is long.
+    fn start_time(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// Returns the commands with which a person reaches the machine.
     fn shell(&self, machine: &CloudMachine) -> Shell;
 }

@@ -144,6 +144,11 @@ pub trait MachineAccess: Send + Sync {
     /// Returns a socket on this computer that leads to the Docker Engine of `member`.
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError>;
 
+    /// Returns the time that each connection to that socket may need, if that is long.
+    fn connect_time(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// Reads the file `name` of the member's controller. None if it does not exist.
     async fn controller_file(
         &self,

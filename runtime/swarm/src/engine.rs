@@ -40,6 +40,8 @@ pub struct Engine {
     socket: PathBuf,
     /// The negotiated version of its API, until it refuses that.
     api_version: Arc<Mutex<Option<DockerApiVersion>>>,
+    /// Time that each request may need in addition, to connect.
+    connect_time: Duration,
 }
 
 /// Error of a request.
@@ -195,6 +197,16 @@ impl Engine {
         Self {
             socket: socket.into(),
             api_version: Arc::default(),
+            connect_time: Duration::ZERO,
+        }
+    }
+
+    /// Extends the limit of each request, for a socket that starts a program for each connection.
+    #[must_use]
+    pub fn with_connect_time(self, connect_time: Duration) -> Self {
+        Self {
+            connect_time,
+            ..self
         }
     }
 
@@ -311,6 +323,7 @@ impl Engine {
     {
         let docker = docker_client(&self.socket, CLIENT_TIMEOUT_S, version)
             .map_err(|error| self.no_answer(error))?;
+        let time_limit = time_limit + self.connect_time;
         match timeout(time_limit, question(docker)).await {
             Ok(answer) => answer.map_err(|error| self.no_answer(error)),
             Err(_) => Err(self.silent(format!("did not answer within {} s", time_limit.as_secs()))),

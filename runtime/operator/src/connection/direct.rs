@@ -69,7 +69,8 @@ impl MemberMachine {
                 .engine_socket(&self.member)
                 .await
                 .map_err(EffectError::new)?,
-        );
+        )
+        .with_connect_time(machines.connect_time());
         ManagerEngine::without_service(engine, uid).map_err(EffectError::new)
     }
 

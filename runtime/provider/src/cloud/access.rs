@@ -181,6 +181,11 @@ impl MachineAccess for CloudAccess {
         }
     }
 
+    fn connect_time(&self) -> std::time::Duration {
+        let exec = self.machines.provider.cloud.exec();
+        exec.map(super::Exec::start_time).unwrap_or_default()
+    }
+
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError> {
         let socket = |directory: &TempDir| directory.path().join("docker.sock");
         let mut proxies = self.proxies.lock();
