@@ -412,6 +412,19 @@ async fn manager_needs_its_claim_and_follows_a_new_program() {
     assert_has(&plugin.machines().await.unwrap_err().to_string(), "second");
 }
 
+/// Lets two creations of a volume read the state before either writes it.
+const NO_LOCK: (&str, &str) = (
+    "try:\n    if os.path",
+    r#"if request["verb"] == "create_volume":
+    fcntl.flock(lock, fcntl.LOCK_UN)
+    open(request["labels"]["kit.test"], "w").close()
+    while not (os.path.exists("first") and os.path.exists("second")):
+        __import__("time").sleep(0.1)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+try:
+    if os.path"#,
+);
+
 #[test]
 fn conformance_names_the_promise_that_a_plugin_breaks() {
     let project = Project::new();
@@ -420,6 +433,7 @@ fn conformance_names_the_promise_that_a_plugin_breaks() {
             ("if request[\"name\"] in table:", "if False:"),
             "machine name is unique",
         ),
+        (NO_LOCK, "volume name is unique"),
         (
             ("Refused(\"unsupported\"", "Refused(\"fatal\""),
             "unknown verb is unsupported",

@@ -75,6 +75,25 @@ impl Suite {
         }
     }
 
+    /// Sends two creations of one name at once, and returns the label of the one that succeeds.
+    async fn race(&self, create: impl Fn(&str) -> Verb) -> &'static str {
+        let (first, second) = (create("first"), create("second"));
+        let name = first.name();
+        let (label, error) =
+            match tokio::join!(self.plugin.change(first), self.plugin.change(second)) {
+                (Ok(()), Ok(())) => panic!("`{name}` accepted one name from two calls at once"),
+                (Err(error), Err(_)) => panic!("`{name}` failed: {error}"),
+                (Ok(()), Err(error)) => ("first", error),
+                (Err(error), Ok(())) => ("second", error),
+            };
+        let is_refusal = matches!(error, CloudError::Refused(_));
+        assert!(
+            is_refusal,
+            "expected a refusal of a name that is in use, found: {error}"
+        );
+        label
+    }
+
     fn new_volume(&self, label: &str) -> Verb {
         let (name, labels) = (self.object_name("volume"), self.labels(label));
         let plugin = &self.plugin;
@@ -190,37 +209,29 @@ async fn unknown_verb_is_unsupported(suite: &Suite) {
 
 async fn resource_name_is_unique(suite: &Suite) {
     let name = suite.object_name("claim");
-    let create = |label| Verb::CreateResource {
+    let create = |label: &str| Verb::CreateResource {
         name: name.clone(),
         labels: suite.labels(label),
         kind: "Claim".to_owned(),
         fields: json!({}),
     };
-    suite.done(create("first")).await;
-    suite
-        .refused(create("second"), "a name that is in use")
-        .await;
+    let winner = suite.race(create).await;
     let listing = suite.listing().await;
     let claim = listing.resources.iter().find(|it| it.name == name);
     suite.assert_labels(
         &claim.expect("the listing lacks the new claim").labels,
-        "first",
+        winner,
     );
 }
 
 async fn volume_name_is_unique(suite: &Suite) {
-    suite.done(suite.new_volume("first")).await;
-    suite
-        .refused(suite.new_volume("second"), "a name that is in use")
-        .await;
-    suite.assert_labels(&suite.listed_volume().await.labels, "first");
+    let winner = suite.race(|label| suite.new_volume(label)).await;
+    suite.assert_labels(&suite.listed_volume().await.labels, winner);
 }
 
 async fn machine_name_is_unique(suite: &Suite) {
-    suite.done(suite.new_machine(1, "first", None)).await;
-    let second = suite.new_machine(1, "second", None);
-    suite.refused(second, "a name that is in use").await;
-    suite.assert_labels(&suite.listed_machine().await.labels, "first");
+    let winner = suite.race(|label| suite.new_machine(1, label, None)).await;
+    suite.assert_labels(&suite.listed_machine().await.labels, winner);
 }
 
 async fn listing_has_all_machines(suite: &Suite) {
