@@ -602,7 +602,6 @@ impl<'s> Planner<'s> {
         node: Option<&Node>,
         has_reported: bool,
     ) -> StepResult {
-        let input = self.input;
         let address = &it.address;
         let is_joining = !self.start_left(it, machine).is_zero();
         match operation {
@@ -627,12 +626,7 @@ impl<'s> Planner<'s> {
                         why: why.unwrap_or_default(),
                     });
                 }
-                // After a slow boot, the first reports come from a service that is still starting.
-                let down_for = input
-                    .reconcile_state
-                    .down_for(address, input.now)
-                    .unwrap_or(Duration::ZERO);
-                if !input.timer(input.policy.stable_for, down_for).is_zero() {
+                if !self.has_failed_lastingly(it) {
                     return Err(service_starts(it, machine));
                 }
                 self.restart_operation(address, operation)?;

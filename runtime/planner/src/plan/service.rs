@@ -468,6 +468,21 @@ impl<'s> Planner<'s> {
         }
     }
 
+    /// True if a member reports a failure, and no member's report has changed for a while. After a
+    /// slow boot, the first reports come from a service that is still starting, and a member that
+    /// starts late may complete the quorum of the others.
+    pub(super) fn has_failed_lastingly(&self, it: &MemberContext<'s>) -> bool {
+        let (input, timers) = (self.input, self.input.reconcile_state);
+        let is_stable = |time| input.timer(input.policy.stable_for, time).is_zero();
+        let unchanged_for = |address| {
+            let down_for = timers.down_for(address, input.now);
+            down_for.or_else(|| timers.healthy_for(address, input.now))
+        };
+        let mut times = it.group.members.iter().filter_map(unchanged_for);
+        let down_for = timers.down_for(&it.address, input.now);
+        down_for.is_some_and(is_stable) && times.all(is_stable)
+    }
+
     /// Another member of the service that is not healthy.
     fn unhealthy_member(&self, it: &MemberContext<'s>) -> Option<Address> {
         let members = self.members_of(it.group)?;
