@@ -82,8 +82,17 @@ async fn send(world: &impl CloudWorld, action: Action) -> Outcome {
 
 async fn done(world: &impl CloudWorld, action: Action) {
     let verb = action.verb();
-    let outcome = send(world, action).await;
-    assert_eq!(outcome, Outcome::Done, "{verb}");
+    assert_done(verb, send(world, action).await);
+}
+
+/// Authors of plugins read this message, so it has no notation of Rust.
+#[track_caller]
+fn assert_done(verb: &str, outcome: Outcome) {
+    match outcome {
+        Outcome::Done => {}
+        Outcome::Refused(error) => panic!("\"{verb}\" was refused: {}", error.message),
+        Outcome::Unknown(why) | Outcome::NotSent(why) => panic!("\"{verb}\" failed: {why}"),
+    }
 }
 
 async fn refused(world: &impl CloudWorld, action: Action) -> CallError {
@@ -100,7 +109,7 @@ async fn list(world: &impl CloudWorld) -> Inventory {
         .provider()
         .list(&world.uid(), &ips)
         .await
-        .expect("a listing")
+        .unwrap_or_else(|error| panic!("the listing failed: {error}"))
 }
 
 /// Waits until a complete listing shows `what`.
@@ -235,18 +244,20 @@ fn has_ended(inventory: &Inventory, id: &MachineId) -> bool {
 }
 
 /// Repeats a call until it succeeds. An earlier attempt may still be at work in the cloud.
-async fn repeat(world: &impl CloudWorld, member: &Address, action: Action) {
+pub async fn repeat(world: &impl CloudWorld, member: &Address, action: Action) {
     for _ in 0..ATTEMPTS {
         match send_for(world, member, action.clone()).await {
             Outcome::Done => return,
-            Outcome::Refused(error) => assert_ne!(error.class, ErrorClass::Fatal, "{error}"),
-            Outcome::Unknown(_) | Outcome::NotSent(_) => {}
+            Outcome::Refused(error) if error.class == ErrorClass::Fatal => {
+                assert_done(action.verb(), Outcome::Refused(error));
+            }
+            _ => {}
         }
         world
             .pass((world.timeout() / ATTEMPTS).max(Duration::from_millis(250)))
             .await;
     }
-    assert_eq!(send_for(world, member, action).await, Outcome::Done);
+    assert_done(action.verb(), send_for(world, member, action).await);
 }
 
 /// Abandons a call just after its changing request number `step`, and then repeats it. Returns
@@ -447,6 +458,13 @@ async fn send_first_request(world: &impl CloudWorld, action: Action) {
     };
     let call = call(&"contract.a".into(), action);
     world.provider().send(&world.uid(), &call, &lease).await;
+}
+
+/// Begins a creation in a cloud that needs several requests. Returns the action that completes it.
+pub async fn unfinished_machine(world: &impl CloudWorld) -> Action {
+    let action = create(&request(world, "a", 1, 1));
+    send_first_request(world, action.clone()).await;
+    action
 }
 
 /// The same call completes a creation whose lease has ended, and the planner can discard it.
@@ -797,7 +815,7 @@ pub async fn snapshot_is_listed_and_taken_once(world: &impl CloudWorld) {
     for _ in 0..2 {
         world.pass(Duration::from_millis(1_100)).await;
         let outcome = send_for(world, &volume.ownership.address, action.clone()).await;
-        assert_eq!(outcome, Outcome::Done);
+        assert_done(action.verb(), outcome);
     }
     let listed = snapshots
         .snapshots_of(&world.uid(), &volume.ownership.address)

@@ -55,9 +55,12 @@ impl CloudProvider {
                     .await
             }
             Action::ReturnVolume { volume } => {
-                let volume = self.volume(uid, volume).await?;
-                self.set_flag(&volume, UNFINISHED, false, lease).await?;
-                self.set_flag(&volume, RETIRED, false, lease).await
+                for flag in [UNFINISHED, RETIRED] {
+                    // A cloud may write all labels at once, so each change needs the present ones.
+                    let volume = self.volume(uid, volume).await?;
+                    self.set_flag(&volume, flag, false, lease).await?;
+                }
+                Ok(())
             }
             Action::ChangeVolume { volume, properties } => {
                 let volume = self.volume(uid, volume).await?;

@@ -24,6 +24,9 @@ pub(crate) const MAX_USER_DATA_BYTES: usize = 32 << 10;
 /// Time for which a type that was sold out is the last choice.
 const SOLD_OUT_FOR: Duration = Duration::from_mins(5);
 
+/// Start of the name of a server that must not be started, because a deletion may be on its way.
+const DISCARDED: &str = "kit-discarded-";
+
 /// Fields of a `hetzner.Machine`.
 #[derive(Deserialize)]
 pub(crate) struct Fields {
@@ -244,6 +247,11 @@ impl Project {
 
     pub(crate) async fn set_power(&self, server: &CloudMachine, power: Power) -> CloudResult {
         let action = match power {
+            Power::Start if self.server(server).await?.name.starts_with(DISCARDED) => {
+                self.api.delete(&format!("servers/{}", server.id)).await?;
+                let why = format!("another process has discarded server {}", server.id);
+                return Err(CloudError::not_yet("Discarded", why));
+            }
             Power::Start => "poweron",
             Power::Off => "poweroff",
             Power::Reboot => "reset",
@@ -252,12 +260,27 @@ impl Project {
         self.api.post(&path, Value::Null).await
     }
 
-    /// Deletes a server that does not run. The API itself would delete any.
-    pub(crate) async fn delete_server(&self, server: &CloudMachine) -> CloudResult {
-        let path = format!("servers/{}", server.id);
-        let state = self.api.get::<Server>(&path).await?.state();
-        if matches!(state, MachineState::Running | MachineState::Pending) {
-            let why = format!("server {} is running", server.id);
+    /// Reads the present state of a listed server.
+    async fn server(&self, listed: &CloudMachine) -> CloudResult<CloudMachine> {
+        let server: Server = self.api.get(&format!("servers/{}", listed.id)).await?;
+        Ok(server.into_machine())
+    }
+
+    /// Deletes a server that does not run. The API itself would delete any, also minutes later.
+    ///
+    /// So an unfinished server is renamed, and then read. Its creation attaches the network, and
+    /// then reads the name. At least one of both sees the other's change, and stops.
+    pub(crate) async fn delete_server(&self, listed: &CloudMachine) -> CloudResult {
+        let path = format!("servers/{}", listed.id);
+        if !listed.has_run {
+            let name = format!("{DISCARDED}{}", listed.id);
+            self.api.put(&path, json!({ "name": name })).await?;
+        }
+        let server = self.server(listed).await?;
+        if matches!(server.state, MachineState::Running | MachineState::Pending)
+            || (server.has_run && !listed.has_run)
+        {
+            let why = format!("server {} is in use", server.id);
             return Err(CloudError::not_yet("MachineState", why));
         }
         self.api.delete(&path).await

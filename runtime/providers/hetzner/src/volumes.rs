@@ -14,6 +14,10 @@ use crate::{Project, servers};
 /// Hetzner's unit "GB".
 const GIB: u64 = 1 << 30;
 
+/// Start of the name of a retired volume. A late request for another flag replaces all labels, but
+/// leaves the name.
+const RETIRED_NAME: &str = "kit-retired-";
+
 /// Fields of a `hetzner.Volume`.
 #[derive(Deserialize)]
 struct Fields {
@@ -23,6 +27,7 @@ struct Fields {
 #[derive(Deserialize)]
 struct Volume {
     id: u64,
+    name: String,
     labels: Labels,
     size: Option<u64>,
     location: Option<Named>,
@@ -37,7 +42,13 @@ pub(crate) fn gibibytes(fields: &Properties) -> CloudResult<u64> {
 impl Project {
     pub(crate) async fn list_volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
         let query = [("label_selector", &*selector_of(uid)), ("sort", "id:desc")];
-        let volumes: Vec<Volume> = self.api.list("volumes", &query).await?;
+        let mut volumes: Vec<Volume> = self.api.list("volumes", &query).await?;
+        for volume in &mut volumes {
+            if volume.name == format!("{RETIRED_NAME}{}", volume.id) {
+                let flag = labels::RETIRED.to_owned();
+                volume.labels.insert(flag, true.to_string());
+            }
+        }
         let listed = volumes.into_iter().map(|volume| CloudVolume {
             id: volume.id.to_string().as_str().into(),
             labels: volume.labels,
@@ -68,8 +79,13 @@ impl Project {
     ) -> CloudResult {
         let mut labels = labels::as_listed(&volume.labels);
         labels.insert(flag.to_owned(), is_set.to_string());
+        let mut change = json!({ "labels": labels });
+        if flag == labels::RETIRED {
+            let prefix = if is_set { RETIRED_NAME } else { "kit-volume-" };
+            change["name"] = format!("{prefix}{}", volume.id).into();
+        }
         let path = format!("volumes/{}", volume.id);
-        self.api.put(&path, json!({ "labels": labels })).await
+        self.api.put(&path, change).await
     }
 
     pub(crate) async fn resize_volume(

@@ -231,6 +231,51 @@ async fn volume_is_in_the_location_of_its_machine_and_grows() {
 }
 
 #[tokio::test]
+async fn late_labels_do_not_bring_a_retired_volume_back() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    promises::token_creates_one_volume(&world).await;
+    let volume = world.list().await.volumes[0].id.clone();
+    let path = format!("api/volumes/{volume}");
+    let mut labels = world.own("volumes")["labels"].take();
+    let retire = Action::RetireVolume {
+        volume: volume.clone(),
+    };
+    assert_eq!(world.send(retire).await, Outcome::Done);
+
+    labels["kit.unfinished"] = "true".into();
+    world.ask("PUT", &path, &json!({ "labels": labels }));
+    assert_eq!(world.list().await.retired.len(), 1);
+
+    let outcome = world.send(Action::ReturnVolume { volume }).await;
+    assert_eq!(outcome, Outcome::Done);
+    assert_eq!(world.list().await.volumes.len(), 1);
+}
+
+#[tokio::test]
+async fn server_whose_deletion_may_be_on_its_way_is_never_started() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    let create = promises::unfinished_machine(&world).await;
+    let machine = world.list().await.unfinished[0].id.clone();
+    // For the discarding process, the deletion is still on its way.
+    let fault =
+        json!({ "call": format!("DELETE /servers/{machine}"), "code": "timeout", "status": 504 });
+    world.control(&["fault", &fault.to_string()]);
+    let discard = Action::DiscardMachine {
+        machine: machine.clone(),
+    };
+    assert_ne!(world.send(discard).await, Outcome::Done);
+
+    assert_ne!(world.send(create.clone()).await, Outcome::Done);
+    promises::repeat(&world, &"contract.a".into(), create).await;
+    let machines = world.list().await.machines;
+    assert!(matches!(&machines[..], [new] if new.id != machine));
+}
+
+#[tokio::test]
 async fn firewall_changes_in_place_but_the_subnet_does_not() {
     let Some(world) = World::new().await else {
         return;

@@ -134,7 +134,8 @@ class Handler(BaseHTTPRequestHandler):
             project.rate_limit.take()
             if request.method != "GET" and not project.tokens[token]:
                 raise ApiError("token_readonly", "the token is only allowed to perform GET requests")
-            fault = project.take_fault("call", request.route) or {}
+            exact_call = request.method + " " + request.path
+            fault = project.take_fault("call", request.route) or project.take_fault("call", exact_call) or {}
         time.sleep(fault.get("delay", 0))
         if "code" in fault:
             raise injected(fault)
