@@ -1,6 +1,10 @@
 //! `kitc status`: shows the health of a cluster, its problems and its nodes.
 
+use std::io::Write as _;
+use std::time::Duration;
+
 use clap::Args;
+use kit_operator::Operator;
 
 use crate::cluster::AnyCluster;
 use crate::output::formats::{Format, write_json};
@@ -31,6 +35,21 @@ impl Status {
     /// Prints the state. Exits with 1 if a person should look.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?.for_display();
+        let result = self.show(&operator, console).await;
+        // `watch kitc status` would otherwise use up the requests that a repair needs.
+        let pause = operator.provider().listing_pace().shortest.as_secs();
+        if pause > 0 {
+            writeln!(
+                console.err(),
+                "note: less than half of the provider's API requests are left; pausing for {pause} s, so that a loop leaves some for repairs"
+            )?;
+            console.flush()?;
+            tokio::time::sleep(Duration::from_secs(pause)).await;
+        }
+        result
+    }
+
+    async fn show(&self, operator: &Operator, console: &mut Console) -> Result<Exit, Failure> {
         let mut report = operator.report(None).await?;
         if report.revision.is_none()
             && let Some(revision) = self.cluster.of_file().await

@@ -64,7 +64,9 @@ impl ServerState {
         let (controllers, mut error) = self.controllers();
         let report = status.report.as_ref().map(|(_, report)| report);
         error = error.or_else(|| status.failed.clone());
-        if let Some(report) = report.filter(|report| report.health == kit_operator::Health::Down) {
+        if let Some(report) = report
+            && (report.health == kit_operator::Health::Down || report.has_only_silent_managers())
+        {
             error.get_or_insert_with(|| report.headline());
         }
         let leader = report.and_then(|report| report.leader.as_ref());

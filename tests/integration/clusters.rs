@@ -243,6 +243,16 @@ fn ip_conflict_is_reported_without_a_controller() {
     });
 }
 
+#[test]
+fn status_does_not_call_a_swarm_down_whose_managers_only_do_not_answer() {
+    let cluster = Cluster::applied();
+    let managers = ["managers.m1", "managers.m2", "managers.m3"];
+    cluster.ok(&[&["simulate", "freeze"][..], &managers].concat());
+    let printed = String::from_utf8_lossy(&cluster.run(&["status"]).stdout).into_owned();
+    let headline = "Unknown: no manager answers, although 3 of 3 are running";
+    assert!(printed.contains(headline), "{printed}");
+}
+
 /// Changes what the simulated cloud has stored about a member: in `machines`, or in the Swarm's
 /// `entries`.
 fn edit_cloud(cluster: &Cluster, list: &str, address: &str, edit: impl Fn(&mut Value)) {

@@ -23,7 +23,7 @@ pub enum Health {
     Healthy,
     /// Nodes are created, replaced or removed, because the revision changed.
     Updating,
-    /// Nodes failed.
+    /// Nodes failed, or the leader could not repair them now.
     Degraded,
     /// The Swarm has no leader.
     Down,
@@ -120,6 +120,9 @@ pub struct Row {
 /// new group.
 const SHOWN_ELSEWHERE: [&str; 3] = ["KIT7001", "KIT7044", "KIT7050"];
 
+/// Code of the condition that the leader cannot list machines.
+const LISTING_FAILED: &str = "KIT7009";
+
 /// A group with more nodes than this is summarised in one row.
 const MAX_ROWS_PER_GROUP: usize = 12;
 
@@ -141,6 +144,7 @@ impl Report {
             () if !self.formed && self.revision.is_none() => Health::Unknown,
             () if !self.swarm_visible && !self.needs_recovery => Health::Unknown,
             () if self.leader_moves => Health::Updating,
+            () if self.has_only_silent_managers() => Health::Unknown,
             () if self.unreachable.is_some() => Health::Down,
             () if self.needs_person() => Health::ActionRequired,
             () if self.paused.is_some() => Health::Paused,
@@ -149,9 +153,29 @@ impl Report {
             () if self.members.is_empty() || any(MemberState::Unknown) || !self.listed => {
                 Health::Unknown
             }
+            () if self.all_conditions().any(|it| it.code == LISTING_FAILED) => Health::Degraded,
             () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
             () => Health::Updating,
         }
+    }
+
+    /// Returns the number of managers whose machines run, and that of all managers.
+    fn running_managers(&self) -> (usize, usize) {
+        let managers = || self.members.iter().filter(|member| member.is_manager());
+        let running = managers().filter(|member| member.is_running());
+        (running.count(), managers().count())
+    }
+
+    /// True if most managers run, and none says that the Swarm has no leader. The fault may then be
+    /// on the way from this machine.
+    #[must_use]
+    pub fn has_only_silent_managers(&self) -> bool {
+        let (running, all) = self.running_managers();
+        self.unreachable.is_some()
+            && self.swarm_visible
+            && !self.needs_recovery
+            && running > all / 2
+            && self.connection_errors().count() == self.unreachable_causes.len()
     }
 
     /// Services of the Swarm that lack tasks.
@@ -210,6 +234,9 @@ impl Report {
                     count(|member| member.state == MemberState::Ready && !member.outdated);
                 format!("{current} of {} up to date", nodes(all))
             }
+            Health::Degraded if ready == all => {
+                format!("{} ready, but the leader cannot repair any", nodes(all))
+            }
             Health::Degraded => {
                 format!(
                     "{} of {} NotReady",
@@ -218,8 +245,7 @@ impl Report {
                 )
             }
             Health::Down => {
-                let running = count(|member| member.is_manager() && member.is_running());
-                let all = count(MemberReport::is_manager);
+                let (running, all) = self.running_managers();
                 // Without a revision, the managers are not known.
                 if !self.listed || all == 0 {
                     return "Down: no manager answers".to_owned();
@@ -237,6 +263,10 @@ impl Report {
             Health::Paused => self.paused.clone().unwrap_or_default(),
             Health::Unknown if !self.swarm_visible => {
                 "the Swarm is not reachable from this machine".to_owned()
+            }
+            Health::Unknown if self.has_only_silent_managers() => {
+                let (running, all) = self.running_managers();
+                format!("no manager answers, although {running} of {all} are running")
             }
             Health::Unknown if !self.listed => "the provider did not list all machines".to_owned(),
             Health::Unknown if all == 0 => "the committed revision cannot be read".to_owned(),
