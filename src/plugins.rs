@@ -6,7 +6,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use kit_graph::{Instance, SecretText};
+use kit_graph::{Instance, Properties, SecretText};
 use kit_plugin::{Caller, Plugin, Program};
 use kit_provider::{CloudProvider, Credentials, ProviderDefinition, invalid_settings};
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
@@ -51,6 +51,7 @@ pub(crate) const DEFINITION: ProviderDefinition = ProviderDefinition {
 struct Session {
     secrets: Mutex<BTreeMap<String, SecretText>>,
     credentials: Credentials,
+    fields_of_file: Mutex<Properties>,
     /// Hashes about which the operator was asked.
     prompted: Mutex<BTreeSet<String>>,
 }
@@ -64,8 +65,19 @@ pub(crate) fn add_secrets(secrets: &BTreeMap<String, SecretText>) {
     SESSION.credentials.set(all.clone().into_iter().collect());
 }
 
+/// Sets fields that replace the stored ones of a provider, until the file is compiled. A file may
+/// need committed parameters for its other fields, and the stored program may no longer work.
+pub(crate) fn set_fields_of_file(fields: Properties) {
+    *SESSION.fields_of_file.lock() = fields;
+}
+
 /// Returns the plugin of `provider`, once the operator has consented.
 pub(crate) fn for_operator(cluster: &str, provider: &Instance) -> Result<Plugin, OperatorError> {
+    let mut provider = provider.clone();
+    for (name, value) in SESSION.fields_of_file.lock().iter() {
+        provider.properties.insert(name.clone(), value.clone());
+    }
+    let provider = &provider;
     require_consent(provider)?;
     let (credentials, directory) = (SESSION.credentials.clone(), user_directory()?);
     let plugin = Plugin::new(cluster, provider, Caller::Operator, credentials, directory);

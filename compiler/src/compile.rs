@@ -16,7 +16,8 @@ use crate::index::Index;
 use crate::input_values::{hide_inputs, input_params};
 use crate::inputs::{InputSource, Inputs};
 use crate::lookups::{
-    Lookup, missing_in_snapshot, name_of, needed, next_lookups, next_round, provider_of,
+    Lookup, missing_in_snapshot, name_of, needed, next_lookups, next_round, plugin_fields,
+    provider_of,
 };
 use crate::lower::Lowering;
 use crate::names::is_word_char;
@@ -396,6 +397,8 @@ pub struct Identity {
     /// The name of the cluster.
     pub name: Option<String>,
     pub provider: Option<Instance>,
+    /// The known fields of a plugin's provider, with its program. Empty for other providers.
+    pub plugin_fields: kit_graph::Properties,
     /// Lookups that the settings of the provider need.
     pub needed: Vec<Lookup>,
     /// The values of the secrets in those settings that the inputs have, by name.
@@ -420,12 +423,14 @@ pub fn identify(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Ident
     let mut needed = needed(&evaluator, &expanded);
     needed.retain(|lookup| !lookup.secret);
     let (name, provider) = (name_of(&expanded), provider_of(&evaluator, &expanded));
+    let plugin_fields = plugin_fields(&evaluator, &expanded);
     let secrets = std::mem::take(&mut evaluator.secrets);
     let needed =
         next_round(needed, inputs, &mut report).filter(|_| !report.has(codes::LOCAL_DATA_SENT));
     Identity {
         name,
         provider,
+        plugin_fields,
         needed: needed.unwrap_or_default(),
         secrets,
     }

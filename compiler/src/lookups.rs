@@ -1,6 +1,6 @@
 //! Lookups: queries of data sources that a compilation needs.
 
-use kit_graph::Instance;
+use kit_graph::{Instance, Properties};
 use kit_lang::{Diagnostic, Span};
 
 use crate::codes;
@@ -158,6 +158,25 @@ pub(crate) fn name_of(expanded: &Expanded) -> Option<String> {
         Data::Str(text) => Some(text.to_string()),
         _ => None,
     }
+}
+
+/// The known fields of the cluster's provider, if it is a plugin.
+pub(crate) fn plugin_fields(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Properties {
+    let program = evaluator.program;
+    let Some(Data::Config(config)) = expanded.provider.as_ref().map(|it| &it.data) else {
+        return Properties::new();
+    };
+    if !program.module(config.def.module).is_plugin {
+        return Properties::new();
+    }
+    let mut properties = Properties::new();
+    for (field, value) in program.schema(config.def).fields.iter().zip(&config.fields) {
+        if value.first_unresolved().is_none() && !value.is_none() {
+            let name = program.names.text(field.name).to_owned();
+            properties.insert(name, evaluator.to_graph(value));
+        }
+    }
+    properties
 }
 
 /// The provider of the cluster, if its settings are known.

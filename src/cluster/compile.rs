@@ -194,6 +194,7 @@ impl Input {
         }
         let Some(built) = built else { return Ok(None) };
         plugins::add_secrets(&built.secrets);
+        plugins::set_fields_of_file(kit_graph::Properties::new());
         // Also through a manager: a commit makes the managers run it.
         plugins::require_consent(&built.graph.cluster.provider)?;
         let parameters = built
@@ -315,6 +316,7 @@ fn identify(
         identity = kit_compiler::identify(sources, root, &inputs);
     }
     plugins::add_secrets(&identity.secrets);
+    plugins::set_fields_of_file(identity.plugin_fields);
     let has_hosts = identity
         .provider
         .as_ref()

@@ -289,6 +289,16 @@ fn faulty_plugin_is_named_and_changes_nothing() {
             "    os.kill(os.getpid(), 9)",
             "failed (signal: 9",
         ),
+        (
+            BEFORE_REQUEST,
+            "    sys.exit('TypeError: no pool\\n    at list (toy.js:3)\\n\\nNode.js v22')",
+            "failed (exit status: 1): TypeError: no pool",
+        ),
+        (
+            LISTING,
+            "raise Refused(\"fatal\", \"no pool\")",
+            "`list`: the plugin refused: no pool",
+        ),
         (BEFORE_ANSWER, "pass", "printed an invalid answer: nothing"),
         (
             BEFORE_ANSWER,

@@ -208,8 +208,7 @@ fn parse<T: DeserializeOwned>(
 ) -> Result<Result<T, Refusal>, Fault> {
     if !output.status.success() {
         let errors = String::from_utf8_lossy(&output.errors);
-        let line = errors.lines().rfind(|line| !line.trim().is_empty());
-        let line = quote(line.unwrap_or("no error output"), secrets);
+        let line = quote(reason_in(&errors).unwrap_or("no error output"), secrets);
         return Err(Fault::Failed(output.status, line));
     }
     let invalid = |error: serde_json::Error| Fault::Invalid(quote(&error.to_string(), secrets));
@@ -232,6 +231,18 @@ fn parse<T: DeserializeOwned>(
             "expected either the key `result` or the key `error`".to_owned(),
         )),
     }
+}
+
+/// Returns the line of an error output that most likely has the reason. Python prints it last, but
+/// Node.js and Java print it before a stack trace, as in `TypeError: …`.
+fn reason_in(errors: &str) -> Option<&str> {
+    let names_error = |line: &&str| {
+        let name = line.split_once(": ").map_or("", |(name, _)| name);
+        !name.starts_with(char::is_whitespace)
+            && (name.ends_with("Error") || name.ends_with("Exception"))
+    };
+    let last = || errors.lines().rfind(|line| !line.trim().is_empty());
+    errors.lines().rfind(names_error).or_else(last)
 }
 
 /// Returns a plugin's text as one short line, without secrets and control characters.

@@ -88,7 +88,10 @@ impl Suite {
     /// cause others.
     #[must_use]
     pub fn promises() -> Vec<Promise<Self>> {
-        [promises::ALL.to_vec(), kit_conformance::cloud_promises()].concat()
+        let mut all = [promises::ALL.to_vec(), kit_conformance::cloud_promises()].concat();
+        // The protocol has no snapshots.
+        all.retain(|(name, _)| !name.starts_with("snapshot"));
+        all
     }
 
     /// Runs one test. Call [`Self::clean`] before and after it. The panic hook sees each failure.
@@ -109,7 +112,11 @@ impl Suite {
         result.await.map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or(panic.downcast_ref::<&str>().copied());
-            let words = Vec::from_iter(text.unwrap_or_default().split_whitespace());
+            let text = text.unwrap_or_default();
+            let text = text.replace("assertion `left == right` failed", "unexpected result");
+            let text = text.replace(" left: ", " found: ");
+            let text = text.replace(" right: ", " expected: ");
+            let words = Vec::from_iter(text.split_whitespace());
             Broken(words.join(" ").chars().take(MAX_FINDING_LENGTH).collect())
         })
     }
