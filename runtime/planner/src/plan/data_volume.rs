@@ -84,7 +84,7 @@ impl<'s> Planner<'s> {
                 .is_some_and(|(_, after)| operation.generation < *after)
         {
             // The tokens of this generation belong to the former volume.
-            return match self.confirmation_wait(it) {
+            return match self.confirmation_wait(&it.address) {
                 Duration::ZERO => {
                     self.next_state
                         .start(&it.address, operation.kind, &operation.revision, 0)

@@ -72,8 +72,8 @@ impl<'s> Planner<'s> {
         self.drain(&it.address, node, group.drain_timeout)
     }
 
-    /// Drains a worker or a demoted manager whose node has come back since its termination was
-    /// recorded, before that is requested again.
+    /// Drains a node that has come back since its termination was recorded, before that is
+    /// requested again. A voter of a Swarm without services needs no drain.
     pub(super) fn drain_returned(
         &mut self,
         it: &MemberContext<'s>,
@@ -84,14 +84,19 @@ impl<'s> Planner<'s> {
             .state
             .intent(&it.address)
             .is_some_and(|intent| intent.kind == OperationKind::Repair);
-        let has_returned = |node: &&Node| {
-            let is_worker = it.group.role == Role::Worker || (it.is_manager() && !node.may_vote());
-            node.state == NodeState::Ready && is_worker && !is_repair
+        let is_in_swarm = matches!(it.group.role, Role::Worker | Role::Manager);
+        let has_returned =
+            |node: &&Node| node.state == NodeState::Ready && is_in_swarm && !is_repair;
+        let Some(node) = it.observed.node_of(machine).filter(has_returned) else {
+            return Ok(true);
         };
-        match it.observed.node_of(machine).filter(has_returned) {
-            Some(node) => self.drain(&it.address, node, it.group.drain_timeout),
-            None => Ok(true),
+        if it.is_manager() && node.may_vote() {
+            self.input.services()?;
+            if !self.input.swarm.workload.has_services() {
+                return Ok(true);
+            }
         }
+        self.drain(&it.address, node, it.group.drain_timeout)
     }
 
     /// Drains a node. Returns true once its tasks have stopped, or the time is over.

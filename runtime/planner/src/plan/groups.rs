@@ -17,7 +17,7 @@ use crate::repair::leader_request;
 
 /// Number of slots of a group that report their own conditions. For more of them, the group reports
 /// how many are ready.
-const MAX_REPORTED_SLOTS: usize = 16;
+pub(super) const MAX_REPORTED_SLOTS: usize = 16;
 
 /// Maximum number of ranges of slots in a new batch, so that it fits into the cluster state.
 pub(super) const MAX_RANGES: usize = 64;
@@ -315,6 +315,8 @@ impl<'s> Planner<'s> {
             batch.group != group.name
                 || batch.stage.is_some()
                 || unfinished.contains(&batch.generation)
+                // The removal of these slots decides when they leave the batch.
+                || batch.addresses().any(|slot| !input.spec.contains(&slot))
         });
 
         // Open operations first, because their number is limited.
@@ -456,7 +458,7 @@ impl<'s> Planner<'s> {
                 break;
             }
             let is_unconfirmed = input.reconcile_state.is_unconfirmed(&it.address);
-            let wait = is_unconfirmed.then(|| self.confirmation_wait(it));
+            let wait = is_unconfirmed.then(|| self.confirmation_wait(&it.address));
             match (self.may_create_slot(it), wait) {
                 (Ok(()), None | Some(Duration::ZERO)) => chosen.push(it),
                 (Ok(()), Some(left)) => {

@@ -197,7 +197,7 @@ impl<'s> Planner<'s> {
         let is_right = *wanted == operation.revision
             || (input.state.wave_of(address).is_some()
                 && content(wanted) == content(&operation.revision));
-        if !is_right && (is_unsent || self.confirmation_wait(it).is_zero()) {
+        if !is_right && (is_unsent || self.confirmation_wait(&it.address).is_zero()) {
             self.next_state.start(address, operation.kind, wanted, 0)?;
             let restarted = self.next_state.state().operation(address);
             return restarted.map_or(Ok(()), |restarted| self.create_machine(it, &restarted));
@@ -206,21 +206,19 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the time for which an earlier request may still give the member a running machine.
-    pub(super) fn confirmation_wait(&self, it: &MemberContext<'s>) -> Duration {
+    pub(super) fn confirmation_wait(&self, address: &Address) -> Duration {
         let input = self.input;
         let inventory = input.inventory;
         let mut unfinished = inventory.unfinished.iter();
         if inventory.creates_in_steps
             && inventory.complete
-            && !unfinished.any(|machine| machine.address == it.address)
+            && !unfinished.any(|machine| machine.address == *address)
         {
             return Duration::ZERO;
         }
         input.timer(
             input.policy.settle_time,
-            input
-                .reconcile_state
-                .unconfirmed_for(&it.address, input.now),
+            input.reconcile_state.unconfirmed_for(address, input.now),
         )
     }
 
@@ -253,7 +251,7 @@ impl<'s> Planner<'s> {
                 });
             }
         }
-        let left = self.confirmation_wait(it);
+        let left = self.confirmation_wait(&it.address);
         if is_new && !left.is_zero() && self.input.reconcile_state.is_unconfirmed(address) {
             return Err(outcome_unknown("create machine", left));
         }
@@ -317,7 +315,7 @@ impl<'s> Planner<'s> {
             None => self.reproduces_batch(address, spec),
         };
         if !is_recorded {
-            if self.confirmation_wait(it).is_zero() {
+            if self.confirmation_wait(&it.address).is_zero() {
                 let revision = self.repair_revision(it.group, address, None);
                 self.next_state
                     .start(address, operation.kind, revision, 0)?;

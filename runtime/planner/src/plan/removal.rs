@@ -14,6 +14,7 @@ use kit_model::{
     MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT, ServiceStage,
 };
 
+use super::groups::MAX_REPORTED_SLOTS;
 use super::{MemberContext, PlanInput, Planner, StepResult, outcome_unknown};
 use crate::budget::saturating_count;
 use crate::observed::{NodeHealth, ObservedMember};
@@ -89,7 +90,7 @@ impl<'s> Planner<'s> {
 
     fn end_unused_operations(&mut self) {
         let input = self.input;
-        for address in input.state.operations.keys() {
+        for (address, operation) in &input.state.operations {
             let observed = input.observed.member(address);
             let is_unused = observed.machines.is_empty() && observed.nodes.is_empty();
             let is_resource = input
@@ -102,7 +103,11 @@ impl<'s> Planner<'s> {
             let member = members.and_then(|members| members.get(address.within_group()?));
             let is_first = member.is_some_and(|member| member.stage == ServiceStage::First);
             if is_unused && !is_resource && !is_first && !input.spec.contains(address) {
-                match input.check_machine_absence(address) {
+                let mut result = input.check_machine_absence(address);
+                if operation.request_hash.is_some() {
+                    result = result.and_then(|()| self.check_no_late_machine(address));
+                }
+                match result {
                     Ok(()) if input.reconcile_state.is_unconfirmed(address) => {}
                     Ok(()) => self.next_state.end(address),
                     Err(condition) => self.wait(Some(address), condition),
@@ -120,10 +125,28 @@ impl<'s> Planner<'s> {
                 .filter(|address| !input.spec.contains(address))
             {
                 // A machine that this plan terminates needs its operation.
-                if !self.next_state.state().operations.contains_key(&address) {
+                if self.next_state.state().operations.contains_key(&address) {
+                    continue;
+                }
+                if input.observed.member(&address).machines.is_empty()
+                    && let Err(condition) = self.check_no_late_machine(&address)
+                {
+                    if self.blocked.len() < MAX_REPORTED_SLOTS {
+                        self.wait(Some(&address), condition);
+                    }
+                } else {
                     self.next_state.end(&address);
                 }
             }
+        }
+    }
+
+    /// Checks that no request for a machine can still arrive. Until then its record stays, so that a
+    /// revision that has the address again repeats the request, and sends no second one.
+    fn check_no_late_machine(&self, address: &Address) -> StepResult {
+        match self.confirmation_wait(address) {
+            Duration::ZERO => Ok(()),
+            left => Err(outcome_unknown("create machine", left)),
         }
     }
 
@@ -294,7 +317,7 @@ impl<'s> Planner<'s> {
                 .machines
                 .iter()
                 .all(|machine| machine.ownership.generation < operation.generation)
-            && let left = self.confirmation_wait(it)
+            && let left = self.confirmation_wait(&it.address)
             && !left.is_zero()
         {
             // A machine that no listing shows yet could return as the node.

@@ -408,7 +408,7 @@ impl<'s> Planner<'s> {
             .operations
             .get(&it.address)
             .is_some_and(|own| own.request_hash.is_some());
-        let left = self.confirmation_wait(it);
+        let left = self.confirmation_wait(&it.address);
         if has_requested && !left.is_zero() && it.observed.live().next().is_none() {
             return Err(outcome_unknown("create machine", left));
         }

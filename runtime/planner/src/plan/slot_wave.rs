@@ -699,7 +699,7 @@ impl<'s> Planner<'s> {
             .iter()
             .filter(|slot| self.input.reconcile_state.is_unconfirmed(&slot.it.address));
         match unconfirmed
-            .map(|slot| self.confirmation_wait(&slot.it))
+            .map(|slot| self.confirmation_wait(&slot.it.address))
             .fold(self.input.settle_left(), Duration::max)
         {
             Duration::ZERO => Ok(()),

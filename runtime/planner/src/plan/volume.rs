@@ -26,7 +26,7 @@ impl<'s> Planner<'s> {
             .as_ref()
             .is_some_and(|(_, after)| operation.generation < *after)
         {
-            let left = self.confirmation_wait(it);
+            let left = self.confirmation_wait(&it.address);
             let has_volume = it.observed.volume().is_some();
             if left.is_zero() || (operation.request_hash.is_none() && has_volume) {
                 // With the generation of this operation, a new volume would look like one from
@@ -150,7 +150,7 @@ impl<'s> Planner<'s> {
         if operation.request_hash.is_some() {
             // The volume existed when the machine was requested, so the token of this generation
             // may be used.
-            let left = self.confirmation_wait(it);
+            let left = self.confirmation_wait(&it.address);
             if !left.is_zero()
                 && it
                     .observed
