@@ -110,6 +110,8 @@ impl<'s> Planner<'s> {
     /// Revision for the new machine of an update. While the update to the committed one is stopped,
     /// only an order replaces machines.
     pub(super) fn update_revision(&self, it: &MemberContext<'s>) -> StepResult<&'s RevisionId> {
+        // Without its network, the new machine could not be created.
+        self.input.check_resources()?;
         // An earlier step of this plan may have stopped it.
         let stopped = self.next_state.state().stopped_updates.get(&it.group.name);
         match stopped.filter(|stopped| stopped.revision == self.input.state.revision) {

@@ -344,10 +344,19 @@ impl Reconciler {
             }
             return Err(no_quorum());
         };
+        // A manager that has just joined may still complete a majority, and a host that does
+        // not answer may never have joined.
+        let last_good = spec
+            .leader
+            .as_ref()
+            .and_then(|group| self.specs.get(state.last_good.get(group)?));
+        let is_new =
+            |address: &Address| last_good.is_none_or(|good| !good.members.contains_key(address));
+        let may_elect = shortage.is_uncertain || managers.iter().any(is_new);
         if state.paused.is_some() {
             self.quorum_loss.forget_shortage();
             let why = "the cluster is paused".to_owned();
-            return Err(if shortage.is_uncertain {
+            return Err(if may_elect {
                 no_quorum()
             } else {
                 Condition::NeedsRecovery { why }
@@ -362,16 +371,7 @@ impl Reconciler {
         }
         if let Some(why) = shortage.obstacle {
             self.quorum_loss.forget_shortage();
-            // A manager that has just joined may still complete a majority, and a host that does
-            // not answer may never have joined.
-            let last_good = spec
-                .leader
-                .as_ref()
-                .and_then(|group| self.specs.get(state.last_good.get(group)?));
-            let is_new = |address: &Address| {
-                last_good.is_none_or(|good| !good.members.contains_key(address))
-            };
-            return Err(if shortage.is_uncertain || managers.iter().any(is_new) {
+            return Err(if may_elect {
                 no_quorum()
             } else {
                 Condition::NeedsRecovery { why }

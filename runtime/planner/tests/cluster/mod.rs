@@ -471,6 +471,17 @@ impl TestCluster {
                         max.parse().expect("a maximum"),
                     );
                 }
+                if has("network") {
+                    made.resources.push(kit_model::ResourceSpec {
+                        address: "net".into(),
+                        instance: Arc::new(Instance {
+                            kind: "sim.Network".into(),
+                            properties: Properties::new(),
+                        }),
+                        content: "net".into(),
+                        depends_on: Vec::new(),
+                    });
+                }
                 if has("database") {
                     add_database(&mut made);
                     self.set_last_good("db", "A");
