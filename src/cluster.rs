@@ -544,9 +544,11 @@ impl AnyCluster {
             match self.cluster_args.cluster.as_ref().or(cluster.name.as_ref()) {
                 Some(name) if cluster.provider.is_none() => {
                     let why = format!(
-                        "cannot read the provider's settings of cluster {name}: a data source does not answer"
+                        "cannot read the provider's settings of cluster {name}: a parameter has no value, or a data source does not answer"
                     );
-                    Failure::new(NO_CLUSTER, why).with_help("`kitc plan FILE` shows the reason")
+                    Failure::new(NO_CLUSTER, why).with_help(
+                        "`kitc plan FILE` shows which; add --set NAME=VALUE for a parameter",
+                    )
                 }
                 Some(name) => never_applied(name),
                 None => {

@@ -11,7 +11,7 @@ use crate::examples;
 use crate::hir::MetaKind;
 use crate::inputs::{Inputs, MAX_LOOKUP_ROUNDS};
 use crate::report::Report;
-use crate::value::Data;
+use crate::value::{Data, ResourceConfig, Value};
 
 /// A query of a data source.
 #[derive(Debug, Clone, PartialEq)]
@@ -162,38 +162,49 @@ pub(crate) fn name_of(expanded: &Expanded) -> Option<String> {
 
 /// The known fields of the cluster's provider, if it is a plugin.
 pub(crate) fn plugin_fields(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Properties {
-    let program = evaluator.program;
-    let Some(Data::Config(config)) = expanded.provider.as_ref().map(|it| &it.data) else {
-        return Properties::new();
-    };
-    if !program.module(config.def.module).is_plugin {
-        return Properties::new();
-    }
-    let mut properties = Properties::new();
-    for (field, value) in program.schema(config.def).fields.iter().zip(&config.fields) {
-        if value.first_unresolved().is_none() && !value.is_none() {
-            let name = program.names.text(field.name).to_owned();
-            properties.insert(name, evaluator.to_graph(value));
+    match expanded.provider.as_ref().map(|it| &it.data) {
+        Some(Data::Config(config)) if evaluator.program.module(config.def.module).is_plugin => {
+            let fields = fields_of(evaluator, config);
+            let known = fields.filter(|(_, value)| value.first_unresolved().is_none());
+            known
+                .map(|(name, value)| (name, evaluator.to_graph(value)))
+                .collect()
         }
+        _ => Properties::new(),
     }
-    properties
 }
 
-/// The provider of the cluster, if its settings are known.
+/// The provider of the cluster, if its settings are known. Operators have credentials of their own,
+/// so a secret may lack its value. It then has an empty name.
 pub(crate) fn provider_of(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Option<Instance> {
-    let provider = expanded.provider.as_ref()?;
-    let Data::Config(config) = &provider.data else {
+    let Data::Config(config) = &expanded.provider.as_ref()?.data else {
         return None;
     };
-    if provider
-        .first_unresolved()
-        .is_some_and(|open| !open.is_missing())
-    {
-        return None;
+    let mut properties = Properties::new();
+    for (name, value) in fields_of(evaluator, config) {
+        let value = match value.first_unresolved() {
+            None => evaluator.to_graph(value),
+            Some(_) if value.has_secret(evaluator.program) => {
+                kit_graph::Value::Secret(String::new())
+            }
+            Some(_) => return None,
+        };
+        properties.insert(name, value);
     }
-    let lowered = evaluator.to_graph(provider);
     Some(Instance {
         kind: evaluator.program.kind_of(config.def),
-        properties: lowered.as_map().cloned().unwrap_or_default(),
+        properties,
     })
+}
+
+/// Returns the fields that a configuration sets, with their names.
+fn fields_of<'a>(
+    evaluator: &'a Evaluator<'_>,
+    config: &'a ResourceConfig,
+) -> impl Iterator<Item = (String, &'a Value)> {
+    let program = evaluator.program;
+    let fields = program.schema(config.def).fields.iter().zip(&config.fields);
+    fields
+        .filter(|(_, value)| !value.is_none() && !value.is_missing())
+        .map(|(field, value)| (program.names.text(field.name).to_owned(), value))
 }
