@@ -197,7 +197,7 @@ fn value_to_json(value: &Value, resolve: Resolve<'_>) -> CloudResult<serde_json:
         }
         Value::Script(_) => {
             let why = "only the field `setup` of a plugin's machine can be a script";
-            return Err(CloudError::fatal("InvalidField", why));
+            return Err(CloudError::invalid(why));
         }
     })
 }

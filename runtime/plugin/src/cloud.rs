@@ -32,16 +32,11 @@ impl Plugin {
         to_json(fields, &mut |field| {
             let Value::Ref(reference) = field else {
                 let why = "only the fields of a plugin's provider can be secrets";
-                return Err(CloudError::fatal("InvalidField", why));
+                return Err(CloudError::invalid(why));
             };
             let resource = listing.resources.iter().find(|resource| {
-                let mut labels = resource.labels.clone();
-                labels::decode(&mut labels);
-                labels::ownership(&labels, labels::PREFIX, &uid.into()).is_some_and(|owner| {
-                    matches!(
-                        reference.strip_prefix(owner.address.as_str()),
-                        Some("" | ".id")
-                    )
+                labels::address_in(&resource.labels, &uid.into()).is_some_and(|address| {
+                    matches!(reference.strip_prefix(address.as_str()), Some("" | ".id"))
                 })
             });
             Ok(resource.map(|resource| resource.id.clone()))

@@ -184,10 +184,8 @@ impl Suite {
 
     fn listed_network(&self) -> Resource {
         let is_network = |resource: &&Resource| {
-            let mut labels = resource.labels.clone();
-            labels::decode(&mut labels);
-            labels::ownership(&labels, labels::PREFIX, &self.uid())
-                .is_some_and(|owner| owner.address == self.network.address)
+            labels::address_in(&resource.labels, &self.uid()).as_ref()
+                == Some(&self.network.address)
         };
         let network = self
             .plugin

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kit_model::{CallError, ContentHash};
+use kit_model::ContentHash;
 use kit_provider::{CloudError, CloudResult, labels};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -52,16 +52,6 @@ struct History {
     gone: BTreeSet<String>,
 }
 
-/// Adds the request to a refusal. Any command may list, so the plugin's text alone is not clear.
-fn name_listing(mut error: CloudError) -> CloudError {
-    if let CloudError::Refused(CallError { message, .. }) | CloudError::NotFound(message) =
-        &mut error
-    {
-        *message = format!("`list`: the plugin refused: {message}");
-    }
-    error
-}
-
 /// Returns the name of the resource that claims a cluster's name.
 pub(crate) fn claim_name(cluster: &str) -> String {
     let digest = ContentHash::of(&[cluster.as_bytes()]);
@@ -91,7 +81,9 @@ impl Plugin {
         let mut history = listings.history.lock().await;
         if number >= history.served {
             let served = listings.callers.load(Ordering::SeqCst);
-            let listing: Listing = self.call(Verb::List).await.map_err(name_listing)?;
+            // Any command may list, so the plugin's own text is not clear.
+            let result = self.call(Verb::List).await;
+            let listing: Listing = result.map_err(|it| it.about("`list`: the plugin refused"))?;
             self.check(&listing)?;
             self.confirm_absence(&listing, &mut history.gone).await?;
             *listings.latest.lock() = Arc::new(listing);

@@ -99,6 +99,15 @@ pub trait Cloud: Send + Sync {
         None
     }
 
+    /// Attaches a free volume to a machine that has run, and from which a person has detached it.
+    async fn attach_volume(&self, machine: &CloudMachine, volume: &CloudVolume) -> CloudResult {
+        let why = format!(
+            "{} {} does not have volume {}; attach it again, or delete the {0}, and Kit replaces it",
+            machine.noun, machine.name, volume.id
+        );
+        Err(CloudError::fatal("NotAttached", why))
+    }
+
     /// Changes the fields of a volume that its schema marks as changing in place.
     async fn change_volume(&self, _volume: &CloudVolume, _fields: &Properties) -> CloudResult {
         Err(CloudError::unsupported("changes of volumes"))
@@ -171,7 +180,7 @@ pub trait Cloud: Send + Sync {
         Ok(None)
     }
 
-    /// Checks that machines can use a declared resource. Changes nothing.
+    /// Checks that a declared resource exists as described, or can be created. Changes nothing.
     async fn check_resource(&self, _resource: &Instance) -> CloudResult {
         Ok(())
     }

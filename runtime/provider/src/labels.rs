@@ -13,7 +13,7 @@ pub const PREFIX: &str = "kit.";
 /// The cluster's random ID.
 pub const UID: &str = "kit.uid";
 /// On a claim: the cluster's name.
-pub(crate) const CLUSTER: &str = "kit.cluster";
+pub const CLUSTER: &str = "kit.cluster";
 /// Hash of the request that created the object.
 pub(crate) const REQUEST: &str = "kit.request";
 /// On a machine: its private IP address.
@@ -58,6 +58,14 @@ pub fn ownership(labels: &Labels, prefix: &str, uid: &ClusterUid) -> Option<Owne
     })
 }
 
+/// Returns the address of an object of the cluster `uid`, from its labels as the cloud lists them.
+#[must_use]
+pub fn address_in(listed: &Labels, uid: &ClusterUid) -> Option<Address> {
+    let mut labels = listed.clone();
+    decode(&mut labels);
+    ownership(&labels, PREFIX, uid).map(|owner| owner.address)
+}
+
 pub(crate) fn has_flag(labels: &Labels, flag: &str) -> bool {
     labels.get(flag).is_some_and(|value| value == "true")
 }
@@ -97,7 +105,7 @@ pub fn as_listed(labels: &Labels) -> Labels {
 }
 
 /// Adds the values that Kit has split because of the cloud's limits.
-pub fn decode(labels: &mut Labels) {
+pub(crate) fn decode(labels: &mut Labels) {
     let own = labels.keys().filter(|name| name.starts_with(PREFIX));
     let names = own.filter_map(|name| name.strip_suffix(".0"));
     for name in Vec::from_iter(names.map(str::to_owned)) {

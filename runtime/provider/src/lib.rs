@@ -30,7 +30,7 @@ pub use cloud::{
 };
 pub use credentials::Credentials;
 pub use definition::{ProviderDefinition, invalid_settings};
-pub use fields::{Bytes, parse_fields};
+pub use fields::{Bytes, machines_of, parse_fields};
 pub use first_manager::FirstManager;
 pub use operator::{AccessError, Bootstrap, MachineAccess, OperatorProvider, Shell};
 pub use registry::Registry;

@@ -43,6 +43,20 @@ impl CloudError {
         Self::refused(ErrorClass::Fatal, code, message)
     }
 
+    /// Returns the refusal of a file that does not fit the cloud.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::fatal("InvalidField", message)
+    }
+
+    /// Returns the error with `context` before its message, if the cloud has answered.
+    #[must_use]
+    pub fn about(mut self, context: &str) -> Self {
+        if let Self::Refused(CallError { message, .. }) | Self::NotFound(message) = &mut self {
+            *message = format!("{context}: {message}");
+        }
+        self
+    }
+
     /// Returns a refusal of the class [`ErrorClass::NotYet`].
     pub fn not_yet(code: &str, message: impl Into<String>) -> Self {
         Self::refused(ErrorClass::NotYet, code, message)

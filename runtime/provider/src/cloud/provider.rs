@@ -308,17 +308,17 @@ impl Provider for CloudProvider {
         spec: &Spec,
         machines: &[MachineRequest],
     ) -> Result<(), (Address, String)> {
-        let Some(first) = machines.first() else {
-            return Ok(());
-        };
         for resource in &spec.resources {
             read(
                 "check resource",
                 self.cloud.check_resource(&resource.instance),
             )
             .await
-            .map_err(|error| (first.address.clone(), error.to_string()))?;
+            .map_err(|error| (resource.address.clone(), error.to_string()))?;
         }
+        let Some(first) = machines.first() else {
+            return Ok(());
+        };
         let mut checked = BTreeSet::new();
         for request in machines.iter().filter(|it| checked.insert(&it.content)) {
             read("check machine", self.cloud.check_machine(&request.machine))

@@ -11,9 +11,9 @@ use kit_model::{
     Snapshots, Timestamp, VolumeId,
 };
 
-use super::listing::{holder, timestamp};
+use super::listing::{holder, no_such_machine, timestamp};
 use super::provider::change;
-use super::{CloudError, CloudProvider, CloudResult, CloudVolume, NewVolume};
+use super::{CloudError, CloudMachine, CloudProvider, CloudResult, CloudVolume, NewVolume};
 use crate::labels::{self, FORMED, RETIRED, UNFINISHED};
 
 impl CloudProvider {
@@ -80,7 +80,7 @@ impl CloudProvider {
                     .await
             }
             Action::AttachVolume { volume, machine } => {
-                self.check_attached(uid, volume, machine).await
+                self.attach(uid, volume, machine, lease).await
             }
             Action::ForceDetach { volume, .. } => {
                 let why = format!("only the deletion of its machine frees volume {volume}");
@@ -142,25 +142,28 @@ impl CloudProvider {
         change("set flag", lease, self.cloud.set_flag(volume, flag, is_set)).await
     }
 
-    /// A machine gets its volume before its first start, so there is nothing to attach later.
-    async fn check_attached(
+    /// A machine gets its volume before its first start. It lacks it only if a person has detached
+    /// it.
+    async fn attach(
         &self,
         uid: &ClusterUid,
         volume: &VolumeId,
-        machine: &MachineId,
+        id: &MachineId,
+        lease: Admission<'_>,
     ) -> CloudResult {
-        self.volume(uid, volume).await?;
-        match holder(&self.machines().await?, uid, volume) {
-            Some(holder) if holder.id == *machine => Ok(()),
+        let (volume, machines) = tokio::try_join!(self.volume(uid, volume), self.machines())?;
+        match holder(&machines, uid, &volume.id) {
+            Some(holder) if holder.id == *id => Ok(()),
             Some(holder) => {
-                let why = format!("volume {volume} is in use by {}", holder.describe(uid));
+                let why = format!("volume {} is in use by {}", volume.id, holder.describe(uid));
                 Err(CloudError::conflict("VolumeInUse", why))
             }
             None => {
-                let why = format!(
-                    "machine {machine} does not have volume {volume}, and must be replaced to get it"
-                );
-                Err(CloudError::fatal("NotAttached", why))
+                let is_requested = |it: &&CloudMachine| it.id == *id && it.owner(uid).is_some();
+                let machine = machines.iter().find(is_requested);
+                let machine = machine.ok_or_else(|| no_such_machine(id))?;
+                let request = self.cloud.attach_volume(machine, &volume);
+                change("attach volume", lease, request).await
             }
         }
     }

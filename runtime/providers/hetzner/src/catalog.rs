@@ -5,7 +5,6 @@ use kit_system::machine_program::Architecture;
 use serde::Deserialize;
 
 use crate::client::{Client, Named};
-use crate::errors::invalid;
 use crate::prices::Price;
 
 #[derive(Default, Deserialize)]
@@ -85,7 +84,7 @@ impl Client {
         let found = locations.iter().find(|it| it.name == location);
         found.map(|it| it.network_zone.clone()).ok_or_else(|| {
             let names = Vec::from_iter(locations.iter().map(|it| it.name.as_str())).join(", ");
-            invalid(format!(
+            CloudError::invalid(format!(
                 "Hetzner has no location {location}; it has {names}"
             ))
         })

@@ -4,25 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kit_graph::{Instance, SecretText};
 use kit_model::{Address, Spec};
-use kit_provider::{CloudResult, labels, parse_fields};
+use kit_provider::{CloudError, CloudResult, labels, machines_of, parse_fields};
 use serde_json::json;
 
 use crate::catalog::ServerType;
 use crate::client::{Client, Named, Token};
-use crate::cloud::claim_name;
-use crate::errors::invalid;
-use crate::servers::{Fields, machines_of};
+use crate::servers::Fields;
 use crate::{Project, networks};
 
 /// Maximum number of servers in a spread placement group.
 const MAX_MANAGERS: usize = 10;
+
+/// Maximum number of servers in a network.
+const MAX_SERVERS: usize = 100;
 
 /// Returns the server type with this name, if a location has it.
 fn offered<'a>(types: &'a [ServerType], name: &str, location: &str) -> CloudResult<&'a ServerType> {
     let offered = || types.iter().filter(|it| it.is_offered_in(location));
     offered().find(|it| it.name == name).ok_or_else(|| {
         let names = Vec::from_iter(offered().map(|it| it.name.as_str())).join(", ");
-        invalid(format!(
+        CloudError::invalid(format!(
             "{location} has no server type {name}; it has {names}"
         ))
     })
@@ -42,7 +43,7 @@ fn architecture_of_all<'a>(
                 "the fallback type {name} is {other}, and {} is {architecture}",
                 fields.kind
             );
-            return Err(invalid(why));
+            return Err(CloudError::invalid(why));
         }
     }
     Ok(architecture)
@@ -53,7 +54,7 @@ impl Project {
         let location = self.location_of(fields);
         let zone = self.api.network_zone(&self.location).await?;
         if location != self.location && self.api.network_zone(location).await? != zone {
-            return Err(invalid(format!(
+            return Err(CloudError::invalid(format!(
                 "{location} is not in {zone}, the network zone of {}, and a private network cannot span two zones",
                 self.location
             )));
@@ -61,7 +62,7 @@ impl Project {
         let types = self.api.server_types().await?;
         let architecture = architecture_of_all(&types, fields, location)?;
         if self.api.image(&fields.image, architecture).await?.is_none() {
-            return Err(invalid(format!(
+            return Err(CloudError::invalid(format!(
                 "the project has no image {} for {architecture}; `hcloud image list --architecture {architecture}` shows the existing ones",
                 fields.image
             )));
@@ -77,8 +78,8 @@ impl Project {
         let keys = self.api.ssh_keys().await?;
         let mut names = fields.ssh_keys.iter().flatten();
         match names.find(|name| keys.iter().all(|key| key.name != **name)) {
-            Some(name) => Err(invalid(format!("the project has no SSH key {name}; `hcloud ssh-key list` shows the existing ones"))),
-            None if keys.is_empty() => Err(invalid(
+            Some(name) => Err(CloudError::invalid(format!("the project has no SSH key {name}; `hcloud ssh-key list` shows the existing ones"))),
+            None if keys.is_empty() => Err(CloudError::invalid(
                 "the project has no SSH key, and kitc needs one to log in; run `hcloud ssh-key create --name $USER --public-key-from-file ~/.ssh/id_ed25519.pub`".to_owned(),
             )),
             None => Ok(()),
@@ -86,22 +87,28 @@ impl Project {
     }
 
     async fn check_primary_ip(&self, name: &str, location: &str) -> CloudResult {
-        let ip = self.primary_ip(name).await?;
+        let (ip, uid) = tokio::try_join!(self.primary_ip(name), self.uid())?;
+        let is_own = |labels: &_| {
+            uid.iter()
+                .any(|it| labels::address_in(labels, it).is_some())
+        };
+        let own_location = &ip.location.name;
         let why = if ip.kind != "ipv4" {
             "is no IPv4 address".to_owned()
-        } else if ip.location.name != location {
-            format!(
-                "is in {}, and the machine is in {location}",
-                ip.location.name
-            )
+        } else if own_location != location {
+            format!("is in {own_location}, and the machine is in {location}")
         } else if ip.auto_delete {
             format!(
                 "would be deleted with its server; run `hcloud primary-ip update {name} --auto-delete=false`"
             )
+        } else if let Some(id) = ip.assignee_id
+            && !is_own(&self.server(&id.to_string()).await?.labels)
+        {
+            format!("is assigned to server {id}, which is not part of this cluster")
         } else {
             return Ok(());
         };
-        Err(invalid(format!("the primary IP {name} {why}")))
+        Err(CloudError::invalid(format!("the primary IP {name} {why}")))
     }
 
     /// Finds a machine that does not fit the others. One without the field `kitc` gets that of any
@@ -111,20 +118,19 @@ impl Project {
             let why = format!("the managers' placement group has room for {MAX_MANAGERS} servers");
             return Ok(Some((address.clone(), why)));
         }
+        let machines: Vec<(Address, Fields)> = machines_of(spec)?;
+        if let Some((address, _)) = machines.get(MAX_SERVERS) {
+            let why = format!("a network has room for {MAX_SERVERS} servers");
+            return Ok(Some((address.clone(), why)));
+        }
         let (types, servers) = tokio::try_join!(self.api.server_types(), self.servers())?;
         let architecture_of = |name: &str| {
-            Some(
-                types
-                    .iter()
-                    .find(|it| it.name == name)?
-                    .program_architecture(),
-            )
+            let kind = types.iter().find(|it| it.name == name)?;
+            Some(kind.program_architecture())
         };
-        let (group, machines) = (claim_name(&self.cluster), machines_of(spec)?);
-        let running = servers.iter().filter(|it| {
-            it.placement_group
-                .as_ref()
-                .is_some_and(|it| it.name == group)
+        let group = self.placement_group(&self.cluster).await?.map(|it| it.id);
+        let running = servers.iter().filter(|server| {
+            group.is_some() && server.placement_group.as_ref().map(|it| it.id) == group
         });
         let running = running.filter_map(|it| Some(&it.server_type.as_ref()?.name));
         let planned = machines
@@ -137,10 +143,8 @@ impl Project {
             if let Some(name) = &fields.primary_ip
                 && let Some(owner) = owners.insert(name, address)
             {
-                return Ok(Some((
-                    address.clone(),
-                    format!("{owner} has the primary IP {name}, too"),
-                )));
+                let why = format!("{owner} has the primary IP {name}, too");
+                return Ok(Some((address.clone(), why)));
             }
             if let Some(own) = architecture_of(&fields.kind).filter(|_| fields.kitc.is_none())
                 && let Some(other) = managers.iter().find(|other| **other != own)
@@ -162,10 +166,9 @@ impl Project {
         let Some(uid) = self.uid().await? else {
             return Ok(None);
         };
-        let moved = self.list_volumes(&uid).await?.into_iter().find_map(|mut volume| {
-            labels::decode(&mut volume.labels);
-            let owner = labels::ownership(&volume.labels, labels::PREFIX, &uid)?;
-            let (address, fields) = machines.iter().find(|(address, _)| *address == owner.address)?;
+        let moved = self.list_volumes(&uid).await?.into_iter().find_map(|volume| {
+            let owner = labels::address_in(&volume.labels, &uid)?;
+            let (address, fields) = machines.iter().find(|(address, _)| *address == owner)?;
             let zone = volume.zone.as_ref().filter(|zone| *zone != self.location_of(fields))?;
             let why = format!("its volume {} is in {zone}, and cannot move. Keep that `location`, or replace the member by one with another name", volume.id);
             volume.is_in_use().then(|| (address.clone(), why))
@@ -184,14 +187,12 @@ impl Project {
             )?;
             let Some(object) = own.first() else { continue };
             if !other.contains(object) {
-                return Err(invalid(
-                    "it belongs to another project than the token in HCLOUD_TOKEN".to_owned(),
-                ));
+                let why = "it belongs to another project than the token in HCLOUD_TOKEN";
+                return Err(CloudError::invalid(why));
             }
             // An update without fields changes nothing, and a read-only token cannot send it.
-            return candidate
-                .put(&format!("{collection}/{}", object.id), json!({}))
-                .await;
+            let path = format!("{collection}/{}", object.id);
+            return candidate.put(&path, json!({})).await;
         }
         Ok(())
     }
@@ -199,10 +200,9 @@ impl Project {
     /// Returns warnings about what would fail later: logins and repairs.
     pub(crate) async fn spec_warnings(&self, spec: &Spec) -> Vec<String> {
         let mut warnings = BTreeSet::new();
+        let is_ssh = |rule: &networks::Rule| rule.port == 22 && rule.protocol == "tcp";
         for resource in &spec.resources {
-            if parse_network(&resource.instance)
-                .is_some_and(|it| it.allow.iter().all(|rule| rule.port != 22))
-            {
+            if parse_network(&resource.instance).is_some_and(|it| !it.allow.iter().any(is_ssh)) {
                 warnings.insert(format!(
                     "port 22 of {} is closed, so kitc reaches its machines only from inside the network; add it to `allow`",
                     resource.address
@@ -213,11 +213,13 @@ impl Project {
         let Ok(types) = self.api.server_types().await else {
             return warnings.into_iter().collect();
         };
-        for (_, fields) in machines_of(spec).unwrap_or_default() {
-            // A change of `or_types` creates no machine, so the plan does not refuse it.
-            let checked = architecture_of_all(&types, &fields, self.location_of(&fields));
-            warnings.extend(checked.err().map(|error| error.to_string()));
+        for (_, fields) in machines_of::<Fields>(spec).unwrap_or_default() {
             let location = self.location_of(&fields);
+            // A change of `or_types` creates no machine, so the plan does not refuse it.
+            if offered(&types, &fields.kind, location).is_ok() {
+                let checked = architecture_of_all(&types, &fields, location);
+                warnings.extend(checked.err().map(|error| error.to_string()));
+            }
             for kind in types
                 .iter()
                 .filter(|it| fields.types().contains(&it.name.as_str()))

@@ -5,7 +5,8 @@ use std::env;
 use std::time::{Duration, Instant, SystemTime};
 
 use kit_graph::SecretText;
-use kit_model::{ErrorClass, ListingPace, TRACE_TARGET};
+use kit_model::{ClusterUid, ErrorClass, ListingPace, TRACE_TARGET};
+use kit_provider::labels::{self, Labels};
 use kit_provider::{CloudError, CloudResult, Credentials};
 use parking_lot::Mutex;
 use reqwest::{Method, Response, StatusCode, Url, redirect};
@@ -89,6 +90,14 @@ pub(crate) struct Named {
     pub(crate) name: String,
 }
 
+/// An object of which only the identity and the owner count.
+#[derive(Deserialize)]
+pub(crate) struct Labelled {
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    pub(crate) labels: Labels,
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Action {
@@ -160,7 +169,10 @@ impl Client {
         let (mut page, mut total) = (1, None);
         loop {
             let numbers = [page.to_string(), PAGE_SIZE.to_string()];
-            let query = [query, &[("page", &numbers[0]), ("per_page", &numbers[1])]].concat();
+            let mut query = [query, &[("page", &numbers[0]), ("per_page", &numbers[1])]].concat();
+            if matches!(collection, "servers" | "volumes") {
+                query.push(("sort", "id:desc"));
+            }
             let mut answer = self.send(Method::GET, collection, &query, None).await?;
             let listed: Vec<Value> = take(&mut answer, collection)?;
             let pagination = &answer["meta"]["pagination"];
@@ -182,6 +194,17 @@ impl Client {
             }
             page += 1;
         }
+    }
+
+    /// Reads the objects of a cluster from a collection.
+    pub(crate) async fn list_own<T: DeserializeOwned>(
+        &self,
+        collection: &str,
+        uid: &ClusterUid,
+    ) -> CloudResult<Vec<T>> {
+        let selector = format!("{}={uid}", labels::UID);
+        self.list(collection, &[("label_selector", &selector)])
+            .await
     }
 
     pub(crate) async fn post(&self, path: &str, body: Value) -> CloudResult {

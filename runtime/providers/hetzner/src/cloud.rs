@@ -8,35 +8,26 @@ use kit_provider::{
     Cloud, CloudMachine, CloudResource, CloudResult, CloudVolume, Launch, NewObject, NewVolume,
     Object, Power, parse_fields,
 };
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::Project;
 use crate::checks::parse_network;
+use crate::client::{Labelled, number_of};
 use crate::servers::{MAX_USER_DATA_BYTES, Server};
 
 pub(crate) const LOAD_BALANCER: &str = "hetzner.LoadBalancer";
 
-#[derive(Deserialize)]
-struct PlacementGroup {
-    id: u64,
-    labels: Labels,
-}
-
-pub(crate) fn claim_name(cluster: &str) -> String {
+fn claim_name(cluster: &str) -> String {
     format!("kit-{cluster}")
 }
 
-/// Returns the label selector for the objects of a cluster.
-pub(crate) fn selector_of(uid: &ClusterUid) -> String {
-    format!("{}={uid}", labels::UID)
-}
-
 impl Project {
-    async fn placement_group(&self, cluster: &str) -> CloudResult<Option<PlacementGroup>> {
-        self.api
-            .find("placement_groups", &claim_name(cluster))
-            .await
+    /// Finds the claim of a cluster, also if a person has renamed it.
+    pub(crate) async fn placement_group(&self, cluster: &str) -> CloudResult<Option<Labelled>> {
+        let mut groups: Vec<Labelled> = self.api.list("placement_groups", &[]).await?;
+        let has_label = |it: &Labels| it.get(labels::CLUSTER) == Some(&cluster.to_owned());
+        groups.retain(|group| group.name == claim_name(cluster) || has_label(&group.labels));
+        Ok(groups.into_iter().min_by_key(|group| group.id))
     }
 
     /// Returns the ID of the cluster, if it exists.
@@ -50,9 +41,8 @@ impl Project {
         self.delete_networks(uid, None).await?;
         match self.placement_group(cluster).await? {
             Some(group) if group.labels.get(labels::UID) == Some(&uid.to_string()) => {
-                self.api
-                    .delete(&format!("placement_groups/{}", group.id))
-                    .await
+                let path = format!("placement_groups/{}", group.id);
+                self.api.delete(&path).await
             }
             _ => Ok(()),
         }
@@ -125,6 +115,13 @@ impl Cloud for Project {
         self.label_volume(volume, flag, is_set).await
     }
 
+    async fn attach_volume(&self, server: &CloudMachine, volume: &CloudVolume) -> CloudResult {
+        let path = format!("volumes/{}/actions/attach", volume.id);
+        let attachment = json!({ "server": number_of(server.id.as_str())?, "automount": false });
+        let result = self.api.post(&path, attachment).await;
+        result.map_err(|error| error.about(&format!("cannot attach volume {}", volume.id)))
+    }
+
     async fn change_volume(&self, volume: &CloudVolume, fields: &Properties) -> CloudResult {
         self.resize_volume(volume, fields).await
     }
@@ -189,7 +186,10 @@ impl Cloud for Project {
     async fn check_resource(&self, resource: &Instance) -> CloudResult {
         match parse_network(resource) {
             Some(network) => self.existing_network(&network).await.map(drop),
-            None => Ok(()),
+            None => {
+                self.check_load_balancer(&parse_fields(&resource.properties)?)
+                    .await
+            }
         }
     }
 

@@ -67,19 +67,6 @@ impl ApiError {
     }
 }
 
-/// Returns the error with `context` before its message, if it is a refusal.
-pub(crate) fn about(context: &str, mut error: CloudError) -> CloudError {
-    if let CloudError::Refused(refusal) = &mut error {
-        refusal.message = format!("{context}: {}", refusal.message);
-    }
-    error
-}
-
-/// Returns the error of a file that does not fit the project.
-pub(crate) fn invalid(why: String) -> CloudError {
-    CloudError::fatal("InvalidField", why)
-}
-
 /// A request that failed on its way.
 #[derive(Debug, thiserror::Error)]
 #[error("{context}: {}", root_cause(source))]

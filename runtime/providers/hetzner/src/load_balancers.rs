@@ -10,7 +10,6 @@ use serde_json::json;
 
 use crate::Project;
 use crate::client::{Named, number_of};
-use crate::cloud::selector_of;
 use crate::servers::PublicNet;
 
 /// Fields of a `hetzner.LoadBalancer`.
@@ -59,6 +58,12 @@ struct Health {
     status: String,
 }
 
+#[derive(Deserialize)]
+struct Type {
+    name: String,
+    max_services: usize,
+}
+
 impl Listener {
     /// Returns it as a service. A target that fails gets no connections after about 10 s.
     fn to_service(&self) -> serde_json::Value {
@@ -76,15 +81,12 @@ impl Listener {
 
 impl Target {
     fn state(&self) -> TargetState {
-        let states = self
-            .health_status
-            .iter()
-            .flatten()
-            .map(|it| match it.status.as_str() {
-                "healthy" => TargetState::Healthy,
-                "unhealthy" => TargetState::Unhealthy,
-                _ => TargetState::Initial,
-            });
+        let checks = self.health_status.iter().flatten();
+        let states = checks.map(|it| match it.status.as_str() {
+            "healthy" => TargetState::Healthy,
+            "unhealthy" => TargetState::Unhealthy,
+            _ => TargetState::Initial,
+        });
         states.min().unwrap_or(TargetState::Initial)
     }
 }
@@ -93,18 +95,13 @@ impl Listed {
     fn into_resource(self) -> CloudResource {
         let path = format!("load_balancers/{}", self.id);
         let target = |it: &Target| {
-            Some((
-                it.server.as_ref()?.id.to_string().as_str().into(),
-                it.state(),
-            ))
+            let server = it.server.as_ref()?.id.to_string();
+            Some((server.as_str().into(), it.state()))
         };
+        let ip = self.public_net.ip().map(|ip| ip.to_string());
         let load_balancer = LoadBalancer {
             id: path.as_str().into(),
-            dns_name: self
-                .public_net
-                .ip()
-                .map(|ip| ip.to_string())
-                .unwrap_or_default(),
+            dns_name: ip.unwrap_or_default(),
             targets: self.targets.iter().filter_map(target).collect(),
             error: None,
         };
@@ -123,9 +120,23 @@ impl Project {
         &self,
         uid: &ClusterUid,
     ) -> CloudResult<Vec<CloudResource>> {
-        let query = [("label_selector", &*selector_of(uid))];
-        let listed: Vec<Listed> = self.api.list("load_balancers", &query).await?;
+        let listed: Vec<Listed> = self.api.list_own("load_balancers", uid).await?;
         Ok(listed.into_iter().map(Listed::into_resource).collect())
+    }
+
+    /// Checks that the type of a load balancer exists, and has room for its listeners.
+    pub(crate) async fn check_load_balancer(&self, fields: &Fields) -> CloudResult {
+        let (name, count) = (&fields.kind, fields.listeners.len());
+        let mut types: Vec<Type> = self.api.list("load_balancer_types", &[]).await?;
+        types.retain(|it| it.max_services >= count);
+        let names = Vec::from_iter(types.into_iter().map(|it| it.name));
+        if names.contains(name) {
+            return Ok(());
+        }
+        Err(CloudError::invalid(format!(
+            "{name} is no type of load balancer with room for {count} listeners; Hetzner has these: {}",
+            names.join(", ")
+        )))
     }
 
     pub(crate) async fn create_load_balancer(
@@ -134,21 +145,17 @@ impl Project {
         resource: &Instance,
     ) -> CloudResult {
         let (fields, uid): (Fields, _) = (parse_fields(&resource.properties)?, &new.ownership.uid);
-        let network = self
-            .list_networks(uid)
-            .await?
-            .into_iter()
-            .find_map(|mut network| {
-                labels::decode(&mut network.labels);
-                let owner = labels::ownership(&network.labels, labels::PREFIX, uid)?;
-                (fields.network == Value::Ref(owner.address.to_string())).then_some(network.id)
-            });
+        let networks = self.list_networks(uid).await?;
+        let network = networks.iter().find(|network| {
+            let address = labels::address_in(&network.labels, uid);
+            address.is_some_and(|it| fields.network == Value::Ref(it.to_string()))
+        });
         let network = network.ok_or_else(|| {
             CloudError::not_yet("NoSuchNetwork", "its network does not exist yet")
         })?;
         let load_balancer = json!({
             "name": new.name, "labels": new.labels, "load_balancer_type": fields.kind,
-            "location": self.location, "network": number_of(&network)?,
+            "location": self.location, "network": number_of(&network.id)?,
             "services": Vec::from_iter(fields.listeners.iter().map(Listener::to_service)),
         });
         self.api.post("load_balancers", load_balancer).await
@@ -197,17 +204,13 @@ impl Project {
         server: &CloudMachine,
         is_target: bool,
     ) -> CloudResult {
-        let mut target =
-            json!({ "type": "server", "server": { "id": number_of(server.id.as_str())? } });
-        if !is_target {
-            return self
-                .api
-                .post(&format!("{path}/actions/remove_target"), target)
-                .await;
+        let id = number_of(server.id.as_str())?;
+        let mut target = json!({ "type": "server", "server": { "id": id } });
+        let mut action = "remove_target";
+        if is_target {
+            (action, target["use_private_ip"]) = ("add_target", true.into());
         }
-        target["use_private_ip"] = true.into();
-        self.api
-            .post(&format!("{path}/actions/add_target"), target)
-            .await
+        let path = format!("{path}/actions/{action}");
+        self.api.post(&path, target).await
     }
 }

@@ -2,12 +2,11 @@
 
 use kit_graph::{SecretText, Value};
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
-use kit_provider::{Bytes, CloudResult, parse_fields};
+use kit_provider::{Bytes, CloudError, CloudResult, parse_fields};
 use serde::Deserialize;
 
 use crate::catalog::Image;
 use crate::client::{Client, Token};
-use crate::errors::invalid;
 use crate::prices::price_in;
 
 const BY: &str = "Hetzner Cloud";
@@ -75,7 +74,7 @@ async fn look_up(query: &MetadataQuery) -> CloudResult<MetadataAnswer> {
             ))
         }
         "server_types" => server_types(&api, query, &arguments).await,
-        other => Err(invalid(format!(
+        other => Err(CloudError::invalid(format!(
             "unknown data source `meta.hetzner.{other}`"
         ))),
     }
@@ -90,7 +89,8 @@ async fn server_types(
         .provider
         .as_ref()
         .and_then(|it| it.properties.get("location")?.as_str());
-    let location = location.ok_or_else(|| invalid("the provider has no location".to_owned()))?;
+    let location =
+        location.ok_or_else(|| CloudError::invalid("the provider has no location".to_owned()))?;
     let mebibytes = wanted.memory.map_or(0, |Bytes(bytes)| bytes >> 20);
     let mebibytes = f64::from(u32::try_from(mebibytes).unwrap_or(u32::MAX));
     let mut types = api.server_types().await?;

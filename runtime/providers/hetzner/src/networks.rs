@@ -5,16 +5,14 @@
 
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::Instance;
-use kit_model::ClusterUid;
-use kit_provider::labels::Labels;
+use kit_model::{ClusterUid, OwnershipTags};
+use kit_provider::labels::{self, Labels};
 use kit_provider::{CloudError, CloudResource, CloudResult, NewObject, parse_fields};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::Project;
-use crate::client::number_of;
-use crate::cloud::selector_of;
-use crate::errors::invalid;
+use crate::client::{Labelled, Named, number_of};
 
 /// Label of a firewall with the ID of its network.
 const NETWORK: &str = "kit.network";
@@ -38,7 +36,7 @@ pub(crate) struct Fields {
 pub(crate) struct Rule {
     pub(crate) port: u16,
     from: IpNet,
-    protocol: String,
+    pub(crate) protocol: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -46,6 +44,7 @@ pub(crate) struct Rule {
 pub(crate) struct Network {
     id: u64,
     name: String,
+    labels: Labels,
     ip_range: Ipv4Net,
     subnets: Vec<Subnet>,
     servers: Vec<u64>,
@@ -59,12 +58,6 @@ struct Subnet {
     kind: String,
     ip_range: Ipv4Net,
     network_zone: String,
-}
-
-#[derive(Deserialize)]
-struct Firewall {
-    id: u64,
-    labels: Labels,
 }
 
 impl Fields {
@@ -88,9 +81,8 @@ pub(crate) fn firewall_of(network: &CloudResource) -> CloudResult<u64> {
 
 impl Project {
     pub(crate) async fn list_networks(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudResource>> {
-        let query = [("label_selector", &*selector_of(uid))];
-        let firewalls: Vec<Firewall> = self.api.list("firewalls", &query).await?;
-        let network = |Firewall { id, labels }| {
+        let firewalls: Vec<Labelled> = self.api.list_own("firewalls", uid).await?;
+        let network = |Labelled { id, labels, .. }| {
             Some(CloudResource {
                 name: format!("{FIREWALLS}{id}").as_str().into(),
                 id: labels.get(NETWORK)?.clone(),
@@ -108,7 +100,7 @@ impl Project {
             return Ok(None);
         };
         let network: Network = self.api.find("networks", name).await?.ok_or_else(|| {
-            invalid(format!(
+            CloudError::invalid(format!(
                 "the project has no network {name}; `hcloud network list` shows the existing ones"
             ))
         })?;
@@ -118,14 +110,14 @@ impl Project {
                 "the network {name} has the addresses {}, not {}; correct `cidr`",
                 network.ip_range, fields.cidr
             );
-            return Err(invalid(why));
+            return Err(CloudError::invalid(why));
         }
         let fits = |it: &Subnet| {
             it.kind != "vswitch" && it.network_zone == zone && it.ip_range.contains(&subnet)
         };
         if !network.subnets.iter().any(fits) {
-            return Err(invalid(format!(
-                "the network {name} has no subnet in {zone} that contains {subnet}; correct `subnet`, or run `hcloud network add-subnet {name} --type cloud --network-zone {zone} --ip-range {subnet}`"
+            return Err(CloudError::invalid(format!(
+                "the network {name} has no subnet in {zone} that contains {subnet}; `hcloud network describe {name}` shows its subnets"
             )));
         }
         Ok(Some(network))
@@ -137,25 +129,32 @@ impl Project {
             Some(network) => network,
             None => self.own_network(new, &fields).await?,
         };
-        let firewall = json!({ "name": new.name, "labels": fields.labels(new, network.id), "rules": fields.rules() });
+        // The cluster has servers if a person has deleted the firewall.
+        let servers: Vec<Named> = self.api.list_own("servers", &new.ownership.uid).await?;
+        let servers = servers.iter().filter(|it| network.servers.contains(&it.id));
+        let targets = servers.map(|it| json!({ "type": "server", "server": { "id": it.id } }));
+        let firewall = json!({
+            "name": new.name, "labels": fields.labels(new, network.id), "rules": fields.rules(),
+            "apply_to": Vec::from_iter(targets),
+        });
         self.api.post("firewalls", firewall).await
     }
 
-    /// Creates a network, unless an interrupted command has done that.
+    /// Creates a network, unless it exists without its firewall.
     async fn own_network(&self, new: &NewObject, fields: &Fields) -> CloudResult<Network> {
-        match self.api.find::<Network>("networks", &new.name).await? {
-            Some(network)
-                if network.ip_range == fields.cidr
-                    && network
-                        .subnets
-                        .iter()
-                        .any(|it| it.ip_range == fields.subnet) =>
-            {
+        let OwnershipTags { uid, address, .. } = &new.ownership;
+        let mut networks: Vec<Network> = self.api.list_own("networks", uid).await?;
+        networks.retain(|it| labels::address_in(&it.labels, uid).as_ref() == Some(address));
+        if let Some(network) = networks.pop() {
+            let has_subnet = network
+                .subnets
+                .iter()
+                .any(|it| it.ip_range == fields.subnet);
+            if network.ip_range == fields.cidr && has_subnet {
                 return Ok(network);
             }
-            // The operator has corrected the file since then.
-            Some(network) => self.delete_unused(&network).await?,
-            None => {}
+            // The operator has corrected the file since an interrupted creation.
+            self.delete_unused(&network).await?;
         }
         let zone = self.api.network_zone(&self.location).await?;
         let network = json!({
@@ -202,8 +201,7 @@ impl Project {
         uid: &ClusterUid,
         only: Option<&str>,
     ) -> CloudResult {
-        let query = [("label_selector", &*selector_of(uid))];
-        for network in self.api.list::<Network>("networks", &query).await? {
+        for network in self.api.list_own::<Network>("networks", uid).await? {
             if only.is_none_or(|id| id == network.id.to_string()) {
                 self.delete_unused(&network).await?;
             }

@@ -1,7 +1,7 @@
 //! The monthly cost of a cluster, by the price list and without tax or traffic.
 
 use kit_model::{MonthlyCost, Spec};
-use kit_provider::{CloudError, CloudResult, parse_fields};
+use kit_provider::{CloudError, CloudResult, machines_of, parse_fields};
 use serde::Deserialize;
 
 use crate::cloud::LOAD_BALANCER;
@@ -86,7 +86,7 @@ impl Project {
     pub(crate) async fn cost_of(&self, spec: &Spec) -> CloudResult<MonthlyCost> {
         let list: PriceList = self.api.get("pricing").await?;
         let mut prices = Vec::new();
-        for (_, machine) in servers::machines_of(spec)? {
+        for (_, machine) in machines_of::<servers::Fields>(spec)? {
             let location = self.location_of(&machine);
             prices.push(price_of(&list.server_types, &machine.kind, location)?);
             prices.push(price_of(&list.primary_ips, "ipv4", location)?);

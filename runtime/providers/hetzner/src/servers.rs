@@ -7,16 +7,17 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use kit_model::{Address, ErrorClass, GroupSpec, MachineState, Spec};
+use kit_model::{ErrorClass, MachineState};
 use kit_provider::labels::Labels;
-use kit_provider::{CloudError, CloudMachine, CloudResult, Launch, Power, parse_fields};
+use kit_provider::{
+    Cloud as _, CloudError, CloudMachine, CloudResult, Launch, Power, parse_fields,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::Project;
 use crate::client::{Named, number_of, parse_time};
-use crate::cloud::claim_name;
-use crate::errors::{SOLD_OUT, about, invalid};
+use crate::errors::SOLD_OUT;
 use crate::networks::firewall_of;
 
 pub(crate) const MAX_USER_DATA_BYTES: usize = 32 << 10;
@@ -53,23 +54,12 @@ impl Fields {
     }
 }
 
-/// Returns the machines of `spec` with their fields.
-pub(crate) fn machines_of(spec: &Spec) -> CloudResult<Vec<(Address, Fields)>> {
-    let mut machines = Vec::new();
-    for address in spec.groups.values().flat_map(GroupSpec::addresses) {
-        if let Some(machine) = spec.machine_of(&address) {
-            machines.push((address, parse_fields(&machine.properties)?));
-        }
-    }
-    Ok(machines)
-}
-
 /// A server. The fields without a default decide about its ownership and its deletion.
 #[derive(Deserialize)]
 pub(crate) struct Server {
     id: u64,
     name: String,
-    labels: Labels,
+    pub(crate) labels: Labels,
     status: String,
     private_net: Vec<PrivateNet>,
     volumes: Vec<u64>,
@@ -78,6 +68,8 @@ pub(crate) struct Server {
     pub(crate) server_type: Option<Named>,
     pub(crate) placement_group: Option<Named>,
     created: Option<String>,
+    #[serde(default)]
+    protection: Value,
 }
 
 #[derive(Deserialize)]
@@ -111,6 +103,7 @@ pub(crate) struct PrimaryIp {
     #[serde(rename = "type")]
     pub(crate) kind: String,
     pub(crate) auto_delete: bool,
+    pub(crate) assignee_id: Option<u64>,
     pub(crate) location: Named,
 }
 
@@ -153,12 +146,12 @@ impl Project {
     }
 
     pub(crate) async fn servers(&self) -> CloudResult<Vec<Server>> {
-        self.api.list("servers", &[("sort", "id:desc")]).await
+        self.api.list("servers", &[]).await
     }
 
     pub(crate) async fn primary_ip(&self, name: &str) -> CloudResult<PrimaryIp> {
         self.api.find("primary_ips", name).await?.ok_or_else(|| {
-            invalid(format!("the project has no primary IP {name}; `hcloud primary-ip list` shows the existing ones"))
+            CloudError::invalid(format!("the project has no primary IP {name}; `hcloud primary-ip list` shows the existing ones"))
         })
     }
 
@@ -184,7 +177,7 @@ impl Project {
                     launch.check_lease()?;
                 }
                 // The image is gone. No other process will create it.
-                Err(CloudError::NotFound(why)) => return Err(invalid(why)),
+                Err(CloudError::NotFound(why)) => return Err(CloudError::invalid(why)),
                 result => return result,
             }
         }
@@ -212,11 +205,10 @@ impl Project {
             "start_after_create": false, "user_data": launch.user_data(MAX_USER_DATA_BYTES)?,
             "firewalls": [{ "firewall": firewall_of(launch.network)? }],
         });
-        if launch.boot.manager {
-            let name = claim_name(&self.cluster);
-            if let Some(Named { id, .. }) = self.api.find("placement_groups", &name).await? {
-                server["placement_group"] = id.into();
-            }
+        if launch.boot.manager
+            && let Some(group) = self.placement_group(&self.cluster).await?
+        {
+            server["placement_group"] = group.id.into();
         }
         if let Some(name) = &fields.primary_ip {
             let id = self.primary_ip(name).await?.id;
@@ -232,25 +224,29 @@ impl Project {
         launch: &Launch<'_>,
     ) -> CloudResult {
         if let Some(volume) = launch.volume.filter(|it| !server.volumes.contains(&it.id)) {
-            let path = format!("volumes/{}/actions/attach", volume.id);
-            let attachment =
-                json!({ "server": number_of(server.id.as_str())?, "automount": false });
-            let result = self.api.post(&path, attachment).await;
-            result.map_err(|error| about(&format!("cannot attach volume {}", volume.id), error))?;
+            self.attach_volume(server, volume).await?;
             launch.check_lease()?;
         }
         let path = format!("servers/{}/actions/attach_to_network", server.id);
         let attachment = json!({ "network": number_of(&launch.network.id)?, "ip": launch.ip });
         let result = self.api.post(&path, attachment).await;
-        result.map_err(|error| about(&format!("cannot assign {}", launch.ip), error))
+        result.map_err(|error| error.about(&format!("cannot assign {}", launch.ip)))
     }
 
     pub(crate) async fn set_power(&self, server: &CloudMachine, power: Power) -> CloudResult {
+        let (id, present) = (&server.id, self.server(server.id.as_str()).await?);
         let action = match power {
-            Power::Start if self.server(server).await?.name.starts_with(DISCARDED) => {
-                self.api.delete(&format!("servers/{}", server.id)).await?;
-                let why = format!("another process has discarded server {}", server.id);
+            Power::Start if present.name.starts_with(DISCARDED) => {
+                self.api.delete(&format!("servers/{id}")).await?;
+                let why = format!("another process has discarded server {id}");
                 return Err(CloudError::not_yet("Discarded", why));
+            }
+            // It would stay off, and could not be replaced.
+            Power::Off if present.protection["delete"] == true => {
+                let why = format!(
+                    "server {id} is protected against deletion; run `hcloud server disable-protection {id} delete rebuild`"
+                );
+                return Err(CloudError::fatal("Protected", why));
             }
             Power::Start => "poweron",
             Power::Off => "poweroff",
@@ -260,10 +256,8 @@ impl Project {
         self.api.post(&path, Value::Null).await
     }
 
-    /// Reads the present state of a listed server.
-    async fn server(&self, listed: &CloudMachine) -> CloudResult<CloudMachine> {
-        let server: Server = self.api.get(&format!("servers/{}", listed.id)).await?;
-        Ok(server.into_machine())
+    pub(crate) async fn server(&self, id: &str) -> CloudResult<Server> {
+        self.api.get(&format!("servers/{id}")).await
     }
 
     /// Deletes a server that does not run. The API itself would delete any, also minutes later.
@@ -276,7 +270,7 @@ impl Project {
             let name = format!("{DISCARDED}{}", listed.id);
             self.api.put(&path, json!({ "name": name })).await?;
         }
-        let server = self.server(listed).await?;
+        let server = self.server(listed.id.as_str()).await?.into_machine();
         if matches!(server.state, MachineState::Running | MachineState::Pending)
             || (server.has_run && !listed.has_run)
         {

@@ -8,7 +8,6 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::client::{Named, parse_time};
-use crate::cloud::selector_of;
 use crate::{Project, servers};
 
 /// Hetzner's unit "GB".
@@ -41,8 +40,7 @@ pub(crate) fn gibibytes(fields: &Properties) -> CloudResult<u64> {
 
 impl Project {
     pub(crate) async fn list_volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
-        let query = [("label_selector", &*selector_of(uid)), ("sort", "id:desc")];
-        let mut volumes: Vec<Volume> = self.api.list("volumes", &query).await?;
+        let mut volumes: Vec<Volume> = self.api.list_own("volumes", uid).await?;
         for volume in &mut volumes {
             if volume.name == format!("{RETIRED_NAME}{}", volume.id) {
                 let flag = labels::RETIRED.to_owned();

@@ -89,6 +89,16 @@ impl World {
         serde_json::from_str(body).unwrap_or_else(|_| body.trim().into())
     }
 
+    /// Starts actions as a person in the console, and waits for them.
+    fn act(&self, path: &str, body: &Value) {
+        let answer = self.ask("POST", path, body);
+        let id = answer.get("action").unwrap_or(&answer["actions"][0])["id"].clone();
+        let read = || self.ask("GET", &format!("api/actions/{id}"), &json!({}));
+        while read()["action"]["status"] == "running" {
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
     /// Runs a command of `tests/lab/hetzner ctl`.
     fn control(&self, words: &[&str]) -> Value {
         self.ask("POST", "ctl", &json!(words))
@@ -291,6 +301,65 @@ async fn firewall_changes_in_place_but_the_subnet_does_not() {
     network["subnet"] = "10.20.11.0/24".into();
     let outcome = world.change("net", "Network", network).await;
     assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn deleted_firewall_returns_for_the_same_network_and_servers() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    promises::new_machine_runs_with_its_tags(&world).await;
+    let (firewall, network) = (world.own("firewalls"), world.own("networks"));
+    let path = format!("api/firewalls/{}", firewall["id"]);
+    let removal = json!({ "remove_from": firewall["applied_to"] });
+    world.act(&format!("{path}/actions/remove_from_resources"), &removal);
+    world.ask("DELETE", &path, &json!({}));
+
+    let fields = json!(world.resource().1.properties);
+    assert_eq!(world.change("net", "Network", fields).await, Outcome::Done);
+    assert_eq!(world.own("firewalls")["applied_to"], firewall["applied_to"]);
+    assert_eq!(
+        world.own("firewalls")["labels"]["kit.network"],
+        network["id"].to_string()
+    );
+}
+
+#[tokio::test]
+async fn renamed_placement_group_is_still_the_claim() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    let (provider, cluster) = (&world.provider, world.cluster());
+    let claim = provider.claim_cluster(&cluster, world.uid()).await.ok();
+    let path = format!(
+        "api/placement_groups/{}",
+        world.own("placement_groups")["id"]
+    );
+    world.ask(
+        "PUT",
+        &path,
+        &json!({ "name": format!("renamed-{cluster}") }),
+    );
+    assert!(claim.is_some());
+    assert_eq!(provider.cluster_claim(&cluster).await, Ok(claim));
+}
+
+#[tokio::test]
+async fn protected_server_is_not_turned_off() {
+    let Some(world) = World::new().await else {
+        return;
+    };
+    promises::new_machine_runs_with_its_tags(&world).await;
+    let machine = world.list().await.machines[0].id.clone();
+    let path = format!("api/servers/{machine}/actions/change_protection");
+    world.act(&path, &json!({ "delete": true, "rebuild": true }));
+
+    let outcome = world.send(Action::TerminateMachine { machine }).await;
+    assert!(
+        format!("{outcome:?}").contains("disable-protection"),
+        "{outcome:?}"
+    );
+    assert_eq!(world.own("servers")["status"], "running");
 }
 
 #[tokio::test]
