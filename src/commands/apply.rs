@@ -421,7 +421,8 @@ impl Apply {
             operator
                 .check_credentials(&revision.spec, &self.cluster_args.secrets())
                 .await?;
-            operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
+            let secrets = self.cluster_args.secrets();
+            operator.set_first_secrets(&revision.spec, secrets, change.planned.restarts)?;
         }
         let progress = ProgressLine::new(&revision.spec.moves);
         let mut members = revision.spec.managers().to_vec();
@@ -571,7 +572,9 @@ impl Apply {
         let revision = change.revision;
         let spec = &revision.spec;
         let time_limit = self.time_limit(spec);
-        let cluster_state = operator.cluster_state(spec, time_limit, progress).await?;
+        let cluster_state = operator
+            .cluster_state(spec, change.planned.restarts, time_limit, progress)
+            .await?;
         self.cluster_args.share_key(operator).await?;
         operator
             .store_secrets(spec, &self.cluster_args.secrets())

@@ -65,7 +65,7 @@ impl ServerState {
         let report = status.report.as_ref().map(|(_, report)| report);
         error = error.or_else(|| status.failed.clone());
         if let Some(report) = report
-            && (report.health == kit_operator::Health::Down || report.has_only_silent_managers())
+            && report.has_no_known_leader()
         {
             error.get_or_insert_with(|| report.headline());
         }

@@ -192,7 +192,9 @@ impl Operator {
             timeout.as_secs()
         );
         let waits_for = self.translate(waits_for);
-        let help = if self.route() == Route::ProviderOnly {
+        let help = if waits_for.starts_with("cannot log in") {
+            crate::boots::LOGIN_HELP
+        } else if self.route() == Route::ProviderOnly {
             "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
         } else {
             "run the same command again to continue"

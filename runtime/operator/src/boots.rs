@@ -33,6 +33,9 @@ const BLIND_PATIENCE: Duration = Duration::from_secs(300);
 /// manager, one a line.
 const FIRST_REVISIONS: &str = "first-revisions";
 
+/// Help after a login to a new machine has failed.
+pub(crate) const LOGIN_HELP: &str = "a machine needs a minute to start. ssh needs the private key of one of its SSH keys, and port 22 must be open for this computer's address";
+
 /// Observations of booting machines.
 #[derive(Debug, Default)]
 pub(crate) struct BootWatch {
@@ -191,10 +194,7 @@ impl Operator {
                     watch.problem_since.remove(id);
                 }
                 let why = format!("cannot log in to {address} yet: {why}");
-                Err(OperatorError::new(codes::PROVIDER_SILENT, why).with_help(
-                    "a machine needs a minute to start. ssh needs the private key of one of its SSH keys, and port 22 must be open for this \
-                     computer's address",
-                ))
+                Err(OperatorError::new(codes::PROVIDER_SILENT, why).with_help(LOGIN_HELP))
             }
         }
     }

@@ -325,6 +325,19 @@ impl Operator {
                 .extend(self.provider().warnings(&new.spec, Some(committed)).await);
             let [before, after] = [committed, &new.spec].map(|spec| spec.scaled(cluster_state));
             self.add_cost(&mut plan, Some(&before), &after).await;
+            let removed = committed.resources.iter().filter(|old| {
+                plan.monthly_cost.is_some()
+                    && old.is_load_balancer()
+                    && new
+                        .spec
+                        .resources
+                        .iter()
+                        .all(|it| it.address != old.address)
+            });
+            let warnings = Vec::from_iter(removed.map(|it| {
+                format!("{} stays, and costs money in addition, until you delete it at the provider or destroy the cluster", it.address)
+            }));
+            plan.warnings.extend(warnings);
         }
         if cluster_state.revision != new.spec.revision {
             plan.values = self
@@ -356,10 +369,26 @@ impl Operator {
         );
         let planned = DryRun {
             restarts: true,
+            refused: self.check_restart(&uid, new).await.err().map(Refusal::from),
             ..dry_run_of(new, None, None, &inventory, plan, self.has_hosts())
         };
         let planned = self.with_checked_machines(planned, &new.spec).await;
         Ok(planned.at_current_addresses())
+    }
+
+    /// Checks that `new` can be committed after a restart, if this machine has the last revision.
+    async fn check_restart(&self, uid: &ClusterUid, new: &Revision) -> Result<(), OperatorError> {
+        let Some((last, committed)) = self.cached(uid).await else {
+            return Ok(());
+        };
+        let state = ClusterState {
+            destroying: false,
+            ..last.value
+        };
+        match kit_planner::commit_revision(&state, &state.revision, &committed, &new.spec) {
+            Ok(_) | Err(ChangeRefused::NothingChanged) => Ok(()),
+            Err(refusal) => Err(refused(refusal)),
+        }
     }
 
     /// Adds the monthly cost to a plan, or a warning if the provider's prices cannot be read.

@@ -34,13 +34,14 @@ struct Refusals {
 
 impl Operator {
     /// Waits until a manager returns the cluster state: after the Swarm was initialized, and during
-    /// an election.
+    /// an election. If the cluster `restarts`, also until its leader has ended the destruction.
     ///
     /// # Errors
     /// If none does within `time_limit`.
     pub async fn cluster_state(
         &self,
         spec: &Spec,
+        restarts: bool,
         time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<Versioned<ClusterState>, OperatorError> {
@@ -49,6 +50,10 @@ impl Operator {
         loop {
             let error = match self.reach_for(Some(spec)).await {
                 Ok(reached) => match reached.cluster_state {
+                    Some(cluster_state) if restarts && cluster_state.value.destroying => {
+                        let why = "the leader has not taken over the restarted cluster yet";
+                        OperatorError::new(codes::NOT_CONVERGED, why)
+                    }
                     Some(cluster_state) => return Ok(cluster_state),
                     None => self.not_formed(),
                 },

@@ -13,7 +13,7 @@ use serde::Serialize;
 use strum::IntoStaticStr;
 
 use crate::condition::{ConditionGroup, ConditionReport, grouped, list};
-use crate::report::{MemberReport, NodeReport, Report};
+use crate::report::{MemberReport, NodeReport, Report, ResourceReport};
 
 /// Health of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, IntoStaticStr)]
@@ -166,10 +166,16 @@ impl Report {
         (running.count(), managers().count())
     }
 
+    /// True if no manager names a leader, and no planned change of the leader explains that.
+    #[must_use]
+    pub fn has_no_known_leader(&self) -> bool {
+        self.health == Health::Down
+            || (self.health == Health::Unknown && self.has_only_silent_managers())
+    }
+
     /// True if most managers run, and none says that the Swarm has no leader. The fault may then be
     /// on the way from this machine.
-    #[must_use]
-    pub fn has_only_silent_managers(&self) -> bool {
+    fn has_only_silent_managers(&self) -> bool {
         let (running, all) = self.running_managers();
         self.unreachable.is_some()
             && self.swarm_visible
@@ -189,9 +195,16 @@ impl Report {
     /// True if a problem does not end without a person.
     fn needs_person(&self) -> bool {
         self.controller_down.is_some()
+            || self.resources.iter().any(|it| self.is_deleted(it))
             || self
                 .all_conditions()
                 .any(|condition| condition.action_required)
+    }
+
+    /// True if a resource is gone. An operator creates each one before the commit, and the managers
+    /// cannot.
+    fn is_deleted(&self, resource: &ResourceReport) -> bool {
+        resource.id.is_none() && self.formed && self.listed && self.revision.is_some()
     }
 
     /// Returns the conditions of the cluster, and then those of its members.
@@ -338,7 +351,7 @@ impl Report {
             Health::Unknown if !self.swarm_visible => {
                 causes.push(note(
                     "only a manager knows the state of the nodes, and none answers now. After the loss of a manager, the others elect a \
-                     leader within half a minute: try again then",
+                     leader within half a minute: try again then. After a timeout, check that the firewall admits this computer's address",
                     "kitc status",
                 ));
             }
@@ -358,6 +371,17 @@ impl Report {
         causes.extend(grouped(self.all_conditions().filter(is_new)));
         causes.extend(self.leader_cause());
         for resource in self.resources.iter().filter(|resource| !resource.ready) {
+            if self.is_deleted(resource) {
+                let text = format!(
+                    "{}: the provider no longer has it. Only an operator can create it again",
+                    resource.address
+                );
+                causes.push(ConditionGroup {
+                    action_required: true,
+                    ..note(&text, "kitc apply FILE")
+                });
+                continue;
+            }
             let state = if resource.id.is_some() {
                 "is being created"
             } else {

@@ -60,16 +60,28 @@ impl Operator {
             .check_machines(spec, &machines)
             .await
             .map_err(|(address, why)| {
-                OperatorError::new(
-                    codes::CANNOT_APPLY,
-                    format!("the machine of {address} cannot be created: {why}"),
-                )
+                let why = match spec.resources.iter().any(|it| it.address == address) {
+                    true => format!("{address}: {why}"),
+                    false => format!("the machine of {address} cannot be created: {why}"),
+                };
+                OperatorError::new(codes::CANNOT_APPLY, why)
             })
     }
 
+    /// True if a declared resource is proven to be gone. A listing that may lag proves nothing.
+    async fn lacks_a_resource(&self, spec: &Spec) -> bool {
+        if spec.resources.is_empty() {
+            return false;
+        }
+        self.try_list(Some(spec)).await.is_some_and(|inventory| {
+            let is_missing = |it: &ResourceSpec| inventory.resource(&it.address).is_none();
+            inventory.strong && inventory.complete && spec.resources.iter().any(is_missing)
+        })
+    }
+
     /// Creates the resources that `new` adds to `committed`, and changes others and the volumes to
-    /// their new configuration. Also restores a load balancer that was deleted, or whose change was
-    /// interrupted. May be repeated.
+    /// their new configuration. Also restores a resource that was deleted, and a load balancer
+    /// whose change was interrupted. May be repeated.
     ///
     /// # Errors
     /// If the provider refuses a request, or does not finish in time.
@@ -94,7 +106,9 @@ impl Operator {
         let mut machines = new.groups.values().flat_map(GroupSpec::addresses);
         let has_same_tags =
             machines.all(|address| kit_planner::changed_tags(committed, new, &address).is_empty());
-        if new.resources.iter().all(is_known) && new.volumes().all(is_same) && has_same_tags {
+        let is_unchanged =
+            new.resources.iter().all(is_known) && new.volumes().all(is_same) && has_same_tags;
+        if is_unchanged && !self.lacks_a_resource(new).await {
             return Ok(());
         }
         let uid = self.existing_uid().await?;

@@ -7,15 +7,28 @@ use kit_system::{OperatorError, codes};
 use crate::{Operator, is_simulated};
 
 impl Operator {
-    /// Sets the secrets for the first manager, by fingerprint.
+    /// Sets the secrets for the first manager, by fingerprint. A cluster that `restarts` has its
+    /// secrets, but cannot read them before the `setup` of its managers has run.
     ///
     /// # Errors
     /// If one is missing that a machine of `spec` reads.
-    pub fn set_first_secrets(&self, spec: &Spec, secrets: Secrets) -> Result<(), OperatorError> {
+    pub fn set_first_secrets(
+        &self,
+        spec: &Spec,
+        secrets: Secrets,
+        restarts: bool,
+    ) -> Result<(), OperatorError> {
         let is_missing = |(_, fingerprint): &(&str, Option<&String>)| {
             fingerprint.is_none_or(|fingerprint| secrets.get(fingerprint).is_none())
         };
-        if let Some((name, _)) = needed(spec).into_iter().find(is_missing) {
+        let is_in_setup = |name: &str| {
+            spec.managers()
+                .iter()
+                .any(|it| spec.secrets_of(it).contains(name))
+        };
+        let mut needed = needed(spec);
+        needed.retain(|(name, _)| !restarts || is_in_setup(name));
+        if let Some((name, _)) = needed.into_iter().find(is_missing) {
             return Err(missing_secret(name));
         }
         if let Some(bootstrap) = self.connection.bootstrap() {
