@@ -137,6 +137,20 @@ impl From<OperatorError> for Refusal {
     }
 }
 
+/// Returns a warning for each load balancer that `new` removes. Its cost is not in that of `new`.
+fn costs_that_stay(committed: &Spec, new: &Spec) -> Vec<String> {
+    let is_in_file = |address| new.resources.iter().any(|it| it.address == address);
+    let resources = committed.resources.iter();
+    let removed = resources.filter(|it| it.is_load_balancer() && !is_in_file(it.address.clone()));
+    let remedy = "until you delete it at the provider, or destroy the cluster";
+    Vec::from_iter(removed.map(|it| {
+        format!(
+            "{} stays, and costs money in addition, {remedy}",
+            it.address
+        )
+    }))
+}
+
 /// Plans the creation of a cluster, before any request was sent.
 fn from_nothing(new: &Revision, uid: &ClusterUid, inventory: &Inventory) -> Plan {
     kit_planner::bootstrap(
@@ -325,19 +339,9 @@ impl Operator {
                 .extend(self.provider().warnings(&new.spec, Some(committed)).await);
             let [before, after] = [committed, &new.spec].map(|spec| spec.scaled(cluster_state));
             self.add_cost(&mut plan, Some(&before), &after).await;
-            let removed = committed.resources.iter().filter(|old| {
-                plan.monthly_cost.is_some()
-                    && old.is_load_balancer()
-                    && new
-                        .spec
-                        .resources
-                        .iter()
-                        .all(|it| it.address != old.address)
-            });
-            let warnings = Vec::from_iter(removed.map(|it| {
-                format!("{} stays, and costs money in addition, until you delete it at the provider or destroy the cluster", it.address)
-            }));
-            plan.warnings.extend(warnings);
+            if plan.monthly_cost.is_some() {
+                plan.warnings.extend(costs_that_stay(committed, &new.spec));
+            }
         }
         if cluster_state.revision != new.spec.revision {
             plan.values = self

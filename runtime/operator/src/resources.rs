@@ -20,6 +20,9 @@ use crate::{Operator, Progress};
 /// Timeout for the resources of one revision. A NAT gateway takes two minutes.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
+/// Time after which a listing shows an object that exists.
+const MAX_LISTING_LAG: Duration = Duration::from_secs(60);
+
 impl Operator {
     /// Checks that the provider can create the new machines of a revision, such as that their image
     /// exists. Others are not checked: a change of the firewall must work although their image was
@@ -68,15 +71,23 @@ impl Operator {
             })
     }
 
-    /// True if a declared resource is proven to be gone. A listing that may lag proves nothing.
+    /// True if a declared resource is gone. A listing that may lag must show that twice.
     async fn lacks_a_resource(&self, spec: &Spec) -> bool {
+        let listing_without_one = async || {
+            let inventory = self.try_list(Some(spec)).await?;
+            let is_missing = |it: &ResourceSpec| inventory.resource(&it.address).is_none();
+            (inventory.complete && spec.resources.iter().any(is_missing)).then_some(inventory)
+        };
         if spec.resources.is_empty() {
             return false;
         }
-        self.try_list(Some(spec)).await.is_some_and(|inventory| {
-            let is_missing = |it: &ResourceSpec| inventory.resource(&it.address).is_none();
-            inventory.strong && inventory.complete && spec.resources.iter().any(is_missing)
-        })
+        match listing_without_one().await {
+            Some(inventory) if !inventory.strong => {
+                sleep(MAX_LISTING_LAG).await;
+                listing_without_one().await.is_some()
+            }
+            listing => listing.is_some(),
+        }
     }
 
     /// Creates the resources that `new` adds to `committed`, and changes others and the volumes to
