@@ -490,10 +490,9 @@ fn on_the_machine_itself(manager: &Manager, first: &str) {
         "{shown}"
     );
 
-    // Without the Engine, the events are still available, but the cluster state is not. Only a
-    // volume of the cluster exists, so that it looks like a destroyed cluster.
+    // Without the Engine, the events are still available, but the cluster state is not.
     manager.on_it(&["systemctl", "stop", "docker"]);
     assert_eq!(manager.on_it(&["kitc", "events"]), shown);
     let silent = manager.docker(&["exec", &manager.container, "kitc", "history"]);
-    assert!(refused(&silent).contains("KIT8020"), "{silent:?}");
+    assert!(refused(&silent).contains("KIT8005"), "{silent:?}");
 }

@@ -53,6 +53,16 @@ pub trait CloudWorld: Send + Sync {
         };
         done(self, action).await;
     }
+    /// Begins a creation in a cloud that needs several requests. Returns the action that completes
+    /// it.
+    async fn create_unfinished_machine(&self) -> Action
+    where
+        Self: Sized,
+    {
+        let action = create(&request(self, "a", 1, 1));
+        send_first_request(self, action.clone()).await;
+        action
+    }
 }
 
 /// Number of observations during the maximum time.
@@ -244,7 +254,7 @@ fn has_ended(inventory: &Inventory, id: &MachineId) -> bool {
 }
 
 /// Repeats a call until it succeeds. An earlier attempt may still be at work in the cloud.
-pub async fn repeat(world: &impl CloudWorld, member: &Address, action: Action) {
+async fn repeat(world: &impl CloudWorld, member: &Address, action: Action) {
     for _ in 0..ATTEMPTS {
         match send_for(world, member, action.clone()).await {
             Outcome::Done => return,
@@ -458,13 +468,6 @@ async fn send_first_request(world: &impl CloudWorld, action: Action) {
     };
     let call = call(&"contract.a".into(), action);
     world.provider().send(&world.uid(), &call, &lease).await;
-}
-
-/// Begins a creation in a cloud that needs several requests. Returns the action that completes it.
-pub async fn unfinished_machine(world: &impl CloudWorld) -> Action {
-    let action = create(&request(world, "a", 1, 1));
-    send_first_request(world, action.clone()).await;
-    action
 }
 
 /// The same call completes a creation whose lease has ended, and the planner can discard it.

@@ -268,7 +268,7 @@ async fn server_whose_deletion_may_be_on_its_way_is_never_started() {
     let Some(world) = World::new().await else {
         return;
     };
-    let create = promises::unfinished_machine(&world).await;
+    let create = world.create_unfinished_machine().await;
     let machine = world.list().await.unfinished[0].id.clone();
     // For the discarding process, the deletion is still on its way.
     let fault =
@@ -280,7 +280,7 @@ async fn server_whose_deletion_may_be_on_its_way_is_never_started() {
     assert_ne!(world.send(discard).await, Outcome::Done);
 
     assert_ne!(world.send(create.clone()).await, Outcome::Done);
-    promises::repeat(&world, &"contract.a".into(), create).await;
+    assert_eq!(world.send(create).await, Outcome::Done);
     let machines = world.list().await.machines;
     assert!(matches!(&machines[..], [new] if new.id != machine));
 }
