@@ -246,6 +246,20 @@ impl Connection {
         }
     }
 
+    /// Returns the pause that the managers need after an observation that took `duration`. If each
+    /// request starts a login, observations without pauses take the time that a slow manager needs
+    /// for its leases.
+    pub(crate) fn rest_after(&self, duration: Duration) -> Duration {
+        const RESTS_PER_OBSERVATION: u32 = 4;
+        const MAX_REST: Duration = Duration::from_mins(1);
+        match &self.endpoints {
+            Endpoints::Direct(machines) if !machines.connect_time().is_zero() => {
+                MAX_REST.min(duration * RESTS_PER_OBSERVATION)
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
     /// Returns the creation of the cluster, unless this connection leads to a manager.
     pub(crate) fn bootstrap(&self) -> Option<&dyn Bootstrap> {
         self.credentials_check()

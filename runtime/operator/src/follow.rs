@@ -48,6 +48,7 @@ impl Operator {
         let deadline = Instant::now() + time_limit;
         let mut lost = Lost::default();
         loop {
+            let begun = Instant::now();
             let error = match self.reach_for(Some(spec)).await {
                 Ok(reached) => match reached.cluster_state {
                     Some(cluster_state) if restarts && cluster_state.value.destroying => {
@@ -66,7 +67,7 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(error);
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(POLL_INTERVAL.max(self.connection.rest_after(begun.elapsed()))).await;
         }
     }
 
@@ -85,6 +86,7 @@ impl Operator {
         let (mut lost, mut refusals) = (Lost::default(), BTreeMap::new());
         let mut terminations = SeenTerminations::default();
         loop {
+            let begun = Instant::now();
             let observe = self.view(Some(spec)).await;
             let state = observe.as_ref().ok().and_then(ClusterView::state);
             let spec = &state.map_or_else(|| Arc::clone(spec), |state| spec.scaled(state));
@@ -152,7 +154,7 @@ impl Operator {
                 )
                 .with_help("the controllers continue; `kitc status` shows the reason"));
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(POLL_INTERVAL.max(self.connection.rest_after(begun.elapsed()))).await;
         }
     }
 
