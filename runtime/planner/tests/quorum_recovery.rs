@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use cluster::{TestCluster, UID};
 use kit_model::{
-    Action, Address, Authority, BlockedCondition, BootId, BootInstant, Call, CommitResult,
-    Condition, ControllerIdentity, Effect, EffectId, Event, Generation, Leadership, LeaseState,
-    MachineState, Now, Observation, Outcome, StateVersion, StoreError, Timestamp, Versioned,
-    VolumeState,
+    Action, Address, Approval, Authority, BlockedCondition, BootId, BootInstant, Call,
+    ClusterState, CommitResult, Condition, ControllerIdentity, Effect, EffectId, Event, Generation,
+    Leadership, LeaseState, MachineState, Now, Observation, Outcome, StateVersion, StoreError,
+    Timestamp, Versioned, VolumeState,
 };
 use kit_planner::{Next, Outlook, Reconciler, outlook};
 
@@ -46,8 +46,13 @@ struct Recovery {
 
 impl Recovery {
     fn begin() -> Self {
+        Self::with_state(|_| {})
+    }
+
+    fn with_state(change: impl FnOnce(&mut ClusterState)) -> Self {
         let mut cluster = TestCluster::new();
         cluster.apply("healthy managers.m1 managers.m2 managers.m3");
+        change(&mut cluster.state);
         let identity = ControllerIdentity {
             member: Address::from("managers.m1"),
             boot_id: BootId::from("boot"),
@@ -461,6 +466,19 @@ fn loss_of_a_new_manager_restarts_the_minute() {
 }
 
 /// An update had stopped Docker on m2 when the host of the leader died.
+#[test]
+fn running_manager_that_must_rejoin_does_not_prevent_a_recovery() {
+    let mut it = Recovery::with_state(|state| {
+        state.approvals.insert(Approval::Rejoin(M2.into()));
+    });
+    it.cluster.apply("machine managers.m3 terminated");
+    it.cluster.apply("volume managers.m3 free");
+    it.observe(1, 70, &no_leader());
+    assert!(it.calls.is_empty(), "it may have joined, and vote soon");
+    it.observe(71, 130, &no_leader());
+    assert_eq!(it.created()[..1], [M3], "{:?}", it.controller.blocked());
+}
+
 #[test]
 fn stopped_manager_starts_when_another_host_does_not_answer() {
     let mut it = Recovery::begin();

@@ -650,9 +650,10 @@ impl Reconciler {
             let is_formed = inventory
                 .volume_of(address)
                 .is_some_and(|volume| volume.formed);
-            // A member that joins as a new node has no vote before its machine runs.
+            // A member that joins as a new node needs a leader for that, even if its machine runs.
+            // The leader withdraws the order when it sees the node.
             let rejoins =
-                state.approvals.contains(&Approval::Rejoin(address.clone())) && !may_run(address);
+                address != me && state.approvals.contains(&Approval::Rejoin(address.clone()));
             // A manager that the revision removes is also demoted under an earlier operation of
             // another kind.
             let is_removed = self
