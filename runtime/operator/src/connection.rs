@@ -247,15 +247,21 @@ impl Connection {
     }
 
     /// Returns the pause that the managers need after an observation that took `duration`. If each
-    /// request starts a login, observations without pauses take the time that a slow manager needs
+    /// file is read with a login, observations without pauses take the time that a slow manager needs
     /// for its leases.
     pub(crate) fn rest_after(&self, duration: Duration) -> Duration {
         const RESTS_PER_OBSERVATION: u32 = 4;
         const MAX_REST: Duration = Duration::from_mins(1);
+        if self.connect_time().is_zero() {
+            return Duration::ZERO;
+        }
+        MAX_REST.min(duration * RESTS_PER_OBSERVATION)
+    }
+
+    /// Returns the time that a login to a machine may need, if that is long.
+    pub(crate) fn connect_time(&self) -> Duration {
         match &self.endpoints {
-            Endpoints::Direct(machines) if !machines.connect_time().is_zero() => {
-                MAX_REST.min(duration * RESTS_PER_OBSERVATION)
-            }
+            Endpoints::Direct(machines) => machines.connect_time(),
             _ => Duration::ZERO,
         }
     }

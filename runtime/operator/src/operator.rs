@@ -83,8 +83,9 @@ impl Operator {
         self
     }
 
+    /// Returns the timeout of a question to a manager, including the login to its machine.
     pub(crate) fn time_limit(&self) -> Duration {
-        self.connection.policy().call_timeout
+        self.connection.policy().call_timeout + self.connection.connect_time()
     }
 
     /// Waits before the next listing: for `interval`, or longer if the provider's budget is low.

@@ -13,10 +13,11 @@ use kit_system::private_directory;
 use kit_system::process::MAX_BACKUP_BYTES;
 use parking_lot::Mutex;
 use tempfile::TempDir;
-use tokio::io::{AsyncRead, AsyncWriteExt as _};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::io::{AsyncRead, DuplexStream};
+use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
+use super::engine_proxy::{self, Dialer};
 use super::{CloudError, CloudMachine, CloudProvider, CloudResult, Exec};
 use crate::{AccessError, MachineAccess, Shell};
 
@@ -136,39 +137,37 @@ impl Machines {
             None => Err("machine not found".into()),
         }
     }
+}
 
-    /// Connects each client to the Docker Engine of the member's current machine.
-    async fn serve(self, member: Address, listener: UnixListener) {
-        let mut connections = JoinSet::new();
-        while let Ok((client, _)) = listener.accept().await {
-            while connections.try_join_next().is_some() {}
-            connections.spawn(self.clone().connect(member.clone(), client));
+/// The Docker Engine of a member's current machine.
+struct MemberEngine {
+    machines: Machines,
+    member: Address,
+}
+
+impl MemberEngine {
+    async fn last_running(&self) -> Result<CloudMachine, AccessError> {
+        let last_running = self.machines.last_running.lock().get(&self.member).cloned();
+        match last_running {
+            Some(machine) => Ok(machine),
+            None => self.machines.running(&self.member).await,
         }
     }
+}
 
-    async fn connect(self, member: Address, mut client: UnixStream) {
-        let (mut requests, mut answers) = client.split();
-        let result = async {
-            let last_running = self.last_running.lock().get(&member).cloned();
-            let machine = match last_running {
-                Some(machine) => machine,
-                None => self.running(&member).await?,
-            };
-            let connection =
-                self.provider
-                    .exec()?
-                    .run(&machine, &DIAL_ENGINE, &mut requests, &mut answers);
-            Ok::<_, AccessError>(connection.await?)
-        };
-        if let Err(error) = result.await {
-            self.last_running.lock().remove(&member);
-            let message = format!("cannot connect to Docker inside the machine: {error}");
-            let body = serde_json::json!({ "message": message }).to_string();
-            let head = "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nConnection: close";
-            let answer = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-            // The client may be gone.
-            let _ = answers.write_all(answer.as_bytes()).await;
-        }
+#[async_trait]
+impl Dialer for MemberEngine {
+    async fn machine(&self) -> Result<MachineId, AccessError> {
+        Ok(self.last_running().await?.id)
+    }
+
+    async fn dial(&self, stream: DuplexStream) -> Result<(), AccessError> {
+        let (mut requests, mut answers) = tokio::io::split(stream);
+        let (machine, exec) = (self.last_running().await?, self.machines.provider.exec()?);
+        let result = exec.run(&machine, &DIAL_ENGINE, &mut requests, &mut answers);
+        Ok(result.await.inspect_err(|_| {
+            self.machines.last_running.lock().remove(&self.member);
+        })?)
     }
 }
 
@@ -197,11 +196,11 @@ impl MachineAccess for CloudAccess {
         }
         let directory = private_directory::temporary()?;
         let (path, mut task) = (socket(&directory), JoinSet::new());
-        task.spawn(
-            self.machines
-                .clone()
-                .serve(member.clone(), UnixListener::bind(&path)?),
-        );
+        let engine = MemberEngine {
+            machines: self.machines.clone(),
+            member: member.clone(),
+        };
+        task.spawn(engine_proxy::serve(engine, UnixListener::bind(&path)?));
         proxies.insert(member.clone(), (directory, task));
         Ok(path)
     }
