@@ -21,7 +21,7 @@ use kit_system::codes::{MANY_CLUSTERS, NO_CLUSTER};
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
 
-use crate::cluster::committed::Committed;
+use crate::cluster::committed::{Committed, CommittedLookup};
 use crate::cluster::compile::FileCluster;
 use crate::cluster::remote::ThroughManager;
 use crate::input::Input;
@@ -277,14 +277,19 @@ impl ClusterArgs {
             .filter(|operator| operator.cluster() == name))
     }
 
-    /// Returns the committed revision of the cluster in a file. None if nothing was committed, or
-    /// the revision cannot be read now. A change of the cluster then reports the error.
-    pub(crate) async fn committed(&self, file: &FileCluster) -> Result<Option<Committed>, Failure> {
+    /// Returns the committed revision of the cluster in a file.
+    pub(crate) async fn committed(&self, file: &FileCluster) -> Result<CommittedLookup, Failure> {
+        use kit_system::codes::{DESTROYED, NOT_FORMED};
         let Some(operator) = self.of_file(file).await? else {
-            return Ok(None);
+            return Ok(CommittedLookup::Nothing);
         };
-        let known = operator.last_known_graph().await;
-        Ok(known.map(|(revision, graph)| Committed { revision, graph }))
+        Ok(match operator.last_known_graph().await {
+            Ok((revision, graph)) => {
+                CommittedLookup::Found(Box::new(Committed { revision, graph }))
+            }
+            Err(error) if [NOT_FORMED, DESTROYED].contains(&error.code) => CommittedLookup::Nothing,
+            Err(error) => CommittedLookup::Unreadable(error),
+        })
     }
 
     /// Returns the cluster's name: from `--cluster`, from the file, or of the only cluster on this
@@ -597,12 +602,12 @@ impl AnyCluster {
         console: &mut Console,
     ) -> Result<DesiredRevision, Failure> {
         let (graph, is_committed) = match (operator.last_known_graph().await, self.input()) {
-            (Some((_, graph)), _) => (graph, true),
-            (None, Some(file)) => (
+            (Ok((_, graph)), _) => (graph, true),
+            (Err(_), Some(file)) => (
                 file.cluster_graph(&self.cluster_args, console).await?,
                 false,
             ),
-            (None, None) => {
+            (Err(_), None) => {
                 let why = format!(
                     "this machine does not know the committed revision of {}",
                     operator.cluster()

@@ -77,3 +77,6 @@ pub use sources::Sources;
 
 /// Error code for a file that is used as a cluster file, and has no `cluster` block.
 pub const NO_CLUSTER_BLOCK: kit_lang::Code = codes::CLUSTER_COUNT;
+
+/// Code of the error about a parameter that has neither a value nor a default.
+pub const MISSING_PARAMETER: kit_lang::Code = codes::PARAM_MISSING;

@@ -10,6 +10,7 @@ use kit_graph::{Graph, Properties, Value};
 use kit_model::RevisionId;
 use kit_operator::DryRun;
 use kit_provider::Revision;
+use kit_system::OperatorError;
 use serde::Serialize;
 
 use crate::output::printable::printable;
@@ -32,6 +33,17 @@ pub(crate) struct RefreshArgs {
 pub(crate) struct Committed {
     pub(crate) revision: RevisionId,
     pub(crate) graph: Graph,
+}
+
+/// Result of the search for a cluster's committed revision.
+#[derive(Debug)]
+pub(crate) enum CommittedLookup {
+    /// The revision, or the last one that this machine knows.
+    Found(Box<Committed>),
+    /// The cluster does not exist, or has no revision yet.
+    Nothing,
+    /// The cluster may have a revision, but does not answer.
+    Unreadable(OperatorError),
 }
 
 impl Committed {

@@ -9,10 +9,13 @@ use kit_compiler::{Inputs, MAX_LOOKUP_ROUNDS, Sources, Step};
 use kit_graph::{Graph, Instance, Value};
 use kit_lang::ast::{AstNode as _, Decl};
 use kit_lang::{Source, SourceId};
+use kit_system::OperatorError;
 use serde::Serialize;
 
 use crate::cluster::ClusterArgs;
-use crate::cluster::committed::{Committed, CompiledForCluster, ParameterSource, RefreshArgs};
+use crate::cluster::committed::{
+    Committed, CommittedLookup, CompiledForCluster, ParameterSource, RefreshArgs,
+};
 use crate::data_sources::DataSourceResolver;
 use crate::input::Input;
 use crate::input::load::{load, load_program};
@@ -147,10 +150,14 @@ impl Input {
         };
         let mut resolver = DataSourceResolver::new(&self.file, cluster_args.state_directory());
         let asks_cluster = stored.is_none();
-        let mut committed = stored;
+        let (mut committed, mut read_error) = (stored, None);
         if asks_cluster {
             let cluster = identify(root, &inputs, &mut findings.sources, &mut resolver);
-            committed = cluster_args.committed(&cluster).await?;
+            match cluster_args.committed(&cluster).await? {
+                CommittedLookup::Found(revision) => committed = Some(*revision),
+                CommittedLookup::Nothing => {}
+                CommittedLookup::Unreadable(error) => read_error = Some(error),
+            }
         }
         let mut committed_names = BTreeMap::new();
         if let Some(committed) = &committed {
@@ -176,6 +183,9 @@ impl Input {
             }
         }
         let built = self.compile_with_lookups(root, inputs, findings, &mut resolver);
+        if let Some(error) = read_error.filter(|_| !self.input_args.replaces_all()) {
+            explain_missing_parameters(findings, &error);
+        }
         for found in &mut findings.diagnostics {
             let Some(name) = committed_names.get(&found.span.source) else {
                 continue;
@@ -255,6 +265,19 @@ impl Input {
         let kind = value.split('{').next()?.trim().to_owned();
         let module = kind.strip_suffix(".Provider")?;
         kit_compiler::stdlib::module(&format!("std/{module}")).map(|_| kind)
+    }
+}
+
+/// Adds to the errors about missing parameters that the cluster may have their values.
+fn explain_missing_parameters(findings: &mut Findings, read_error: &OperatorError) {
+    let diagnostics = findings.diagnostics.iter_mut();
+    for missing in diagnostics.filter(|it| it.code == kit_compiler::MISSING_PARAMETER) {
+        missing.message += ", and the committed revision cannot be read";
+        let remedy = missing.help.take().unwrap_or_default();
+        missing.help = Some(format!(
+            "{}. Try again when `kitc status` shows a leader, or {remedy}",
+            read_error.in_one_line()
+        ));
     }
 }
 

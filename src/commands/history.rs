@@ -140,7 +140,7 @@ async fn write_source(
     let (revision, graph) = match operator.committed_graph().await {
         Ok(committed) => committed,
         Err(error) => {
-            let known = operator.last_known_graph().await.ok_or(error)?;
+            let known = operator.cached_graph().await.ok_or(error)?;
             let why = "no manager answers for the Swarm, so this is the last known revision";
             writeln!(console.err(), "warning: {why}: {}", known.0.short())?;
             known

@@ -728,6 +728,30 @@ fn kept_parameters_that_do_not_fit_are_named() {
 }
 
 #[test]
+fn missing_parameter_says_that_the_cluster_does_not_answer() {
+    let cluster = Cluster::applied();
+    let text = std::fs::read_to_string(FILE).expect("the example");
+    let text = text.replace("size: int = 4", "size: int");
+    std::fs::write(cluster.path("required.kit"), text).expect("written");
+    cluster.ok(&["commit", "required.kit", "--set", "size=5", "--yes"]);
+    cluster.ok(&[
+        "simulate",
+        "kill",
+        "managers.m1",
+        "managers.m2",
+        "managers.m3",
+    ]);
+    // As on the computer of a colleague, which has no copy of the revision.
+    for cache in ["members", "operator"] {
+        let _ = std::fs::remove_dir_all(cluster.path(".kit/clusters/demo").join(cache));
+    }
+    let refused = cluster.run(&["plan", "required.kit"]);
+    let printed = String::from_utf8_lossy(&refused.stderr);
+    let message = "missing parameter `size`, and the committed revision cannot be read";
+    assert!(printed.contains(message), "{printed}");
+}
+
+#[test]
 fn commands_that_need_only_a_name_take_any_file() {
     let cluster = Cluster::applied();
     for (file, text) in [

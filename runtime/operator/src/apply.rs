@@ -523,10 +523,18 @@ impl Operator {
 
     /// Returns the committed revision and its graph. While no manager answers, returns the last one
     /// that this machine knows, which may be outdated.
-    pub async fn last_known_graph(&self) -> Option<(RevisionId, Graph)> {
-        if let Ok(committed) = self.committed_graph().await {
-            return Some(committed);
+    ///
+    /// # Errors
+    /// Those of [`Self::committed_graph`], if this machine knows no revision.
+    pub async fn last_known_graph(&self) -> Result<(RevisionId, Graph), OperatorError> {
+        match self.committed_graph().await {
+            Ok(committed) => Ok(committed),
+            Err(error) => self.cached_graph().await.ok_or(error),
         }
+    }
+
+    /// Returns the last revision that this machine knows, and its graph.
+    pub async fn cached_graph(&self) -> Option<(RevisionId, Graph)> {
         let (cluster_state, bytes) = self
             .cached_revision(&self.cluster_claim().await.ok()??.uid)
             .await?;
@@ -651,6 +659,7 @@ impl Operator {
         let known = self
             .last_known_graph()
             .await
+            .ok()
             .and_then(|(_, graph)| Spec::from_graph(&graph).ok());
         let why = match known
             .as_ref()
