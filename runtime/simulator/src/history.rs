@@ -65,6 +65,8 @@ pub(crate) struct History {
     pub(crate) voters_changed_at: Option<Timestamp>,
     /// Members that an operator allowed to join as a new node.
     pub(crate) may_rejoin: BTreeSet<Address>,
+    /// Members that any cluster state ordered to join as a new node.
+    pub(crate) ordered_to_rejoin: BTreeSet<Address>,
     /// Members and generations for which a request to reboot was sent. A recovery keeps the
     /// generation.
     pub(crate) rebooted: BTreeSet<(Address, Generation)>,
@@ -317,6 +319,9 @@ impl History {
             if !self.is_approved(approval) {
                 self.creations.remove(approval.address());
                 self.repeats.remove(approval.address());
+            }
+            if let Approval::Rejoin(member) = approval {
+                self.ordered_to_rejoin.insert(member.clone());
             }
         }
         self.state = Some(state);

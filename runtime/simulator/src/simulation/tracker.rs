@@ -277,9 +277,9 @@ impl Simulation {
             let healthy = voters.iter().filter(|voter| voter.healthy).count();
             let has_quorum =
                 present > managers.len().max(voters.len()) / 2 && voting > voters.len() / 2;
-            // A recovery cannot know the vote of a manager whose volume is not tagged yet, or that
-            // a revision removes: it may not know the rollback. It is right if the Swarm really has
-            // no quorum.
+            // A recovery cannot know the vote of a manager whose volume is not tagged yet, that
+            // joins as a new node, or that a revision removes: it may not know the later cluster
+            // state. It is right if the Swarm really has no quorum.
             let is_removed = |voter: &SimNode| {
                 history
                     .specs
@@ -291,11 +291,13 @@ impl Simulation {
                     .volumes_at(&voter.address)
                     .any(|volume| !volume.formed)
             };
-            let has_quorum = has_quorum
-                && (healthy > voters.len() / 2
-                    || !voters
-                        .iter()
-                        .any(|voter| is_untagged(voter) || is_removed(voter)));
+            let is_uncertain = |voter: &SimNode| {
+                is_untagged(voter)
+                    || is_removed(voter)
+                    || history.ordered_to_rejoin.contains(&voter.address)
+            };
+            let has_quorum =
+                has_quorum && (healthy > voters.len() / 2 || !voters.iter().any(is_uncertain));
             // A new machine without its volume has no vote, and no listing may show it yet.
             let has_state = |voter: &&SimNode| {
                 cloud
