@@ -25,7 +25,7 @@ use ipnet::Ipv4Net;
 use kit_graph::{Instance, Properties, Script, SecretText, Secrets};
 use kit_model::{
     Address, Admission, BootDocument, ClusterUid, LoadBalancer, MachineId, MachineState,
-    OwnershipTags, ResourceId, SnapshotId, Spec, StepLog, VolumeId,
+    OwnershipTags, ResourceId, ResourceSpec, SnapshotId, Spec, StepLog, VolumeId,
 };
 use kit_system::OperatorError;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -181,8 +181,8 @@ pub trait Cloud: Send + Sync {
         Ok(None)
     }
 
-    /// Checks that a declared resource exists as described, or can be created. Changes nothing.
-    async fn check_resource(&self, _resource: &Instance) -> CloudResult {
+    /// Checks that a resource of `spec` exists as described, or can be created. Changes nothing.
+    async fn check_resource(&self, _resource: &ResourceSpec, _spec: &Spec) -> CloudResult {
         Ok(())
     }
 

@@ -309,12 +309,9 @@ impl Provider for CloudProvider {
         machines: &[MachineRequest],
     ) -> Result<(), (Address, String)> {
         for resource in &spec.resources {
-            read(
-                "check resource",
-                self.cloud.check_resource(&resource.instance),
-            )
-            .await
-            .map_err(|error| (resource.address.clone(), error.to_string()))?;
+            read("check resource", self.cloud.check_resource(resource, spec))
+                .await
+                .map_err(|error| (resource.address.clone(), error.to_string()))?;
         }
         let Some(first) = machines.first() else {
             return Ok(());

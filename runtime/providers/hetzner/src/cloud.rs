@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use kit_graph::{Instance, Properties, SecretText};
-use kit_model::{Address, ClusterUid, ListingPace, MonthlyCost, Spec};
+use kit_model::{Address, ClusterUid, ListingPace, MonthlyCost, ResourceSpec, Spec};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{
     Cloud, CloudMachine, CloudResource, CloudResult, CloudVolume, Launch, NewObject, NewVolume,
@@ -183,13 +183,10 @@ impl Cloud for Project {
         self.find_misfit(spec).await
     }
 
-    async fn check_resource(&self, resource: &Instance) -> CloudResult {
-        match parse_network(resource) {
+    async fn check_resource(&self, resource: &ResourceSpec, spec: &Spec) -> CloudResult {
+        match parse_network(&resource.instance) {
             Some(network) => self.existing_network(&network).await.map(drop),
-            None => {
-                self.check_load_balancer(&parse_fields(&resource.properties)?)
-                    .await
-            }
+            None => self.check_load_balancer(resource, spec).await,
         }
     }
 

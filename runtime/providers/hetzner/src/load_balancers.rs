@@ -2,7 +2,7 @@
 //! only while it is a ready node.
 
 use kit_graph::{Instance, Value};
-use kit_model::{ClusterUid, LoadBalancer, TargetState};
+use kit_model::{ClusterUid, GroupSpec, LoadBalancer, ResourceSpec, Spec, TargetState};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{CloudError, CloudMachine, CloudResource, CloudResult, NewObject, parse_fields};
 use serde::Deserialize;
@@ -62,6 +62,7 @@ struct Health {
 struct Type {
     name: String,
     max_services: usize,
+    max_targets: usize,
 }
 
 impl Listener {
@@ -124,17 +125,25 @@ impl Project {
         Ok(listed.into_iter().map(Listed::into_resource).collect())
     }
 
-    /// Checks that the type of a load balancer exists, and has room for its listeners.
-    pub(crate) async fn check_load_balancer(&self, fields: &Fields) -> CloudResult {
+    /// Checks that the type of a load balancer exists, and has room for its listeners and targets.
+    pub(crate) async fn check_load_balancer(
+        &self,
+        resource: &ResourceSpec,
+        spec: &Spec,
+    ) -> CloudResult {
+        let fields: Fields = parse_fields(&resource.instance.properties)?;
+        let machines = spec.groups.values().flat_map(GroupSpec::addresses);
+        let targets = machines.filter(|it| spec.is_target_of(it, &resource.address));
+        let targets = targets.count();
         let (name, count) = (&fields.kind, fields.listeners.len());
         let mut types: Vec<Type> = self.api.list("load_balancer_types", &[]).await?;
-        types.retain(|it| it.max_services >= count);
+        types.retain(|it| it.max_services >= count && it.max_targets >= targets);
         let names = Vec::from_iter(types.into_iter().map(|it| it.name));
         if names.contains(name) {
             return Ok(());
         }
         Err(CloudError::invalid(format!(
-            "{name} is no type of load balancer with room for {count} listeners; Hetzner has these: {}",
+            "{name} is no type of load balancer with room for {count} listeners and {targets} targets; Hetzner has these: {}",
             names.join(", ")
         )))
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use ipnet::Ipv4Net;
 use kit_graph::{Instance, Properties, SecretText};
-use kit_model::{ClusterUid, Spec};
+use kit_model::{ClusterUid, ResourceSpec, Spec};
 use kit_provider::labels::Labels;
 use kit_provider::{
     Cloud, CloudError, CloudMachine, CloudResource, CloudResult, CloudSnapshots, CloudVolume, Exec,
@@ -157,8 +157,8 @@ impl Cloud for Incus {
             .await
     }
 
-    async fn check_resource(&self, resource: &Instance) -> CloudResult {
-        self.check_network(&parse_fields(&resource.properties)?)
+    async fn check_resource(&self, resource: &ResourceSpec, _spec: &Spec) -> CloudResult {
+        self.check_network(&parse_fields(&resource.instance.properties)?)
             .await
     }
 
