@@ -646,14 +646,15 @@ impl Reconciler {
             observed.member(address).assess(Role::Plain, true).may_run()
                 && !inventory.has_unreachable_host(address)
         };
+        let must_rejoin =
+            |address: &Address| state.approvals.contains(&Approval::Rejoin(address.clone()));
         let votes = |address: &Address| {
             let is_formed = inventory
                 .volume_of(address)
                 .is_some_and(|volume| volume.formed);
             // A member that joins as a new node needs a leader for that, even if its machine runs.
             // The leader withdraws the order when it sees the node.
-            let rejoins =
-                address != me && state.approvals.contains(&Approval::Rejoin(address.clone()));
+            let rejoins = address != me && must_rejoin(address);
             // A manager that the revision removes is also demoted under an earlier operation of
             // another kind.
             let is_removed = self
@@ -685,7 +686,13 @@ impl Reconciler {
         let obstacle = (answering < needed).then(|| {
             format!("{me} reaches the hosts of {answering} of {} managers, and the Swarm needs {needed}", voters.len())
         });
-        let turn = running.iter().position(|address| **address == me)?;
+        let position = running.iter().position(|address| **address == me)?;
+        // The others leave no turn for a manager that must rejoin, so it comes last.
+        let turn = if must_rejoin(me) {
+            running.len() - 1
+        } else {
+            position
+        };
         // A host reports its own state, which proves nothing.
         let is_gone = |it: &&&Address| {
             !inventory.self_reported && is_terminated(state, &observed, inventory, it)
