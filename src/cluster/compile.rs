@@ -272,10 +272,9 @@ impl Input {
 fn explain_missing_parameters(findings: &mut Findings, read_error: &OperatorError) {
     let diagnostics = findings.diagnostics.iter_mut();
     for missing in diagnostics.filter(|it| it.code == kit_compiler::MISSING_PARAMETER) {
-        missing.message += ", and the committed revision cannot be read";
         let remedy = missing.help.take().unwrap_or_default();
         missing.help = Some(format!(
-            "{}. Try again when `kitc status` shows a leader, or {remedy}",
+            "{remedy}. If you have committed a value before, kitc cannot read it now: {}",
             read_error.in_one_line()
         ));
     }

@@ -747,7 +747,7 @@ fn missing_parameter_says_that_the_cluster_does_not_answer() {
     }
     let refused = cluster.run(&["plan", "required.kit"]);
     let printed = String::from_utf8_lossy(&refused.stderr);
-    let message = "missing parameter `size`, and the committed revision cannot be read";
+    let message = "If you have committed a value before";
     assert!(printed.contains(message), "{printed}");
 }
 
