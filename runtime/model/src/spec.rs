@@ -581,12 +581,21 @@ impl Spec {
     /// `load_balancers`.
     #[must_use]
     pub fn is_target_of(&self, address: &Address, load_balancer: &Address) -> bool {
-        let listed = self
-            .machine_of(address)
-            .and_then(|machine| machine.properties.get("load_balancers"));
-        let is_it =
-            |value: &Value| matches!(value, Value::Ref(name) if name == load_balancer.as_str());
-        self.contains(address) && matches!(listed, Some(Value::List(all)) if all.iter().any(is_it))
+        let machine = self.machine_of(address).filter(|_| self.contains(address));
+        machine.is_some_and(|machine| lists_load_balancer(machine, load_balancer))
+    }
+
+    /// Returns the number of targets of a load balancer if each range has its maximum.
+    #[must_use]
+    pub fn max_targets_of(&self, load_balancer: &Address) -> usize {
+        let targets = |group: &GroupSpec| match &group.autoscale {
+            Some(range) if lists_load_balancer(&group.machine, load_balancer) => range.max as usize,
+            _ => group
+                .addresses()
+                .filter(|address| self.is_target_of(address, load_balancer))
+                .count(),
+        };
+        self.groups.values().map(targets).sum()
     }
 
     /// Returns the group of a member or slot.
@@ -632,6 +641,11 @@ impl Spec {
         let slot = address.slot()?;
         (group.members.is_empty() && slot >= 1 && slot <= group.count).then_some(&group.content)
     }
+}
+
+fn lists_load_balancer(machine: &Instance, load_balancer: &Address) -> bool {
+    let is_it = |value: &Value| matches!(value, Value::Ref(name) if name == load_balancer.as_str());
+    matches!(machine.properties.get("load_balancers"), Some(Value::List(all)) if all.iter().any(is_it))
 }
 
 /// Checks that no `setup` of a group reads the credentials of the provider.

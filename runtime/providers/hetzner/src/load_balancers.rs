@@ -2,7 +2,7 @@
 //! only while it is a ready node.
 
 use kit_graph::{Instance, Value};
-use kit_model::{ClusterUid, GroupSpec, LoadBalancer, ResourceSpec, Spec, TargetState};
+use kit_model::{ClusterUid, LoadBalancer, ResourceSpec, Spec, TargetState};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{CloudError, CloudMachine, CloudResource, CloudResult, NewObject, parse_fields};
 use serde::Deserialize;
@@ -132,9 +132,7 @@ impl Project {
         spec: &Spec,
     ) -> CloudResult {
         let fields: Fields = parse_fields(&resource.instance.properties)?;
-        let machines = spec.groups.values().flat_map(GroupSpec::addresses);
-        let targets = machines.filter(|it| spec.is_target_of(it, &resource.address));
-        let targets = targets.count();
+        let targets = spec.max_targets_of(&resource.address);
         let (name, count) = (&fields.kind, fields.listeners.len());
         let mut types: Vec<Type> = self.api.list("load_balancer_types", &[]).await?;
         types.retain(|it| it.max_services >= count && it.max_targets >= targets);
