@@ -33,11 +33,11 @@ pub(crate) struct Conformance {
 impl Conformance {
     /// Runs the tests one at a time, and prints a line for each.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let filter = self.filter.as_deref().unwrap_or_default().replace(' ', "_");
+        let filter = self.filter.as_deref().unwrap_or_default();
         let mut promises = Suite::promises();
-        promises.retain(|(name, _)| name.contains(&filter));
+        promises.retain(|(name, _)| name.contains(&filter.replace(' ', "_")));
         if promises.is_empty() {
-            let why = format!("no test has \"{}\" in its name", printable_line(&filter));
+            let why = format!("no test has \"{}\" in its name", printable_line(filter));
             return Err(Failure::new(codes::NO_TEST, why));
         }
         let suite = self.suite(console)?;

@@ -323,6 +323,11 @@ fn faulty_plugin_is_named_and_changes_nothing() {
         (LISTING, "return listing", "missing field `complete`"),
         (
             LISTING,
+            "return {**listing, \"complete\": 1}",
+            "complete: invalid type",
+        ),
+        (
+            LISTING,
             "return {\"complete\": True}",
             "missing field `machines`",
         ),

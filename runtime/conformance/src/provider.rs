@@ -131,11 +131,28 @@ async fn until<T>(world: &impl CloudWorld, what: &str, see: impl Fn(&Inventory) 
         }
         world.pass(world.timeout() / ATTEMPTS).await;
     }
-    panic!(
-        "no {what} within {} ms: {:#?}",
-        world.timeout().as_millis(),
-        list(world).await
-    );
+    let last = summary(&list(world).await);
+    panic!("no {what} in {ATTEMPTS} listings; the last one has {last}");
+}
+
+/// Describes the machines and volumes of a listing in one line.
+fn summary(inventory: &Inventory) -> String {
+    let machines = inventory.machines.iter();
+    let machines = Vec::from_iter(machines.map(|it| format!("{} ({:?})", it.id, it.state)));
+    let volumes = inventory.volumes.iter();
+    let volumes = Vec::from_iter(volumes.map(|it| format!("{} ({:?})", it.id, it.state)));
+    format!(
+        "the machines [{}], the volumes [{}], {} unfinished machines and {} retired volumes{}",
+        machines.join(", "),
+        volumes.join(", "),
+        inventory.unfinished.len(),
+        inventory.retired.len(),
+        if inventory.complete {
+            ""
+        } else {
+            ", and is incomplete"
+        }
+    )
 }
 
 fn request_of(
@@ -507,11 +524,13 @@ pub async fn call_without_a_reply_can_be_repeated(world: &impl CloudWorld) {
         let machine = until(world, "running machine", is_running).await.id;
 
         let seen = list(world).await;
-        assert_eq!(seen.machines_of(&request.address).count(), 1, "{seen:#?}");
-        assert_eq!(seen.volumes.len() as u64, step, "{seen:#?}");
         assert!(
-            seen.unfinished.is_empty() && seen.retired.is_empty(),
-            "{seen:#?}"
+            seen.machines_of(&request.address).count() == 1
+                && seen.volumes.len() as u64 == step
+                && seen.unfinished.is_empty()
+                && seen.retired.is_empty(),
+            "expected one new machine and {step} volumes, found {}",
+            summary(&seen)
         );
 
         let terminate = Action::TerminateMachine {

@@ -211,7 +211,8 @@ fn parse<T: DeserializeOwned>(
         let line = quote(reason_in(&errors).unwrap_or("no error output"), secrets);
         return Err(Fault::Failed(output.status, line));
     }
-    let invalid = |error: serde_json::Error| Fault::Invalid(quote(&error.to_string(), secrets));
+    let invalid =
+        |error: serde_path_to_error::Error<_>| Fault::Invalid(quote(&error.to_string(), secrets));
     let mut answer: serde_json::Map<_, _> =
         serde_json::from_slice(&output.answer).map_err(|error| {
             let text = quote(&String::from_utf8_lossy(&output.answer), secrets);
@@ -221,9 +222,11 @@ fn parse<T: DeserializeOwned>(
             }
         })?;
     match (answer.remove("result"), answer.remove("error")) {
-        (Some(result), None) => serde_json::from_value(result).map(Ok).map_err(invalid),
+        (Some(result), None) => serde_path_to_error::deserialize(result)
+            .map(Ok)
+            .map_err(invalid),
         (None, Some(error)) => {
-            let mut refusal: Refusal = serde_json::from_value(error).map_err(invalid)?;
+            let mut refusal: Refusal = serde_path_to_error::deserialize(error).map_err(invalid)?;
             refusal.message = quote(&refusal.message, secrets);
             Ok(Err(refusal))
         }

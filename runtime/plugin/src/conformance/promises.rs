@@ -15,6 +15,9 @@ use crate::protocol::{Launch, Listing, Machine, State, Target, Verb, Volume};
 /// Number of listings while a machine starts or stops.
 const ATTEMPTS: u32 = 40;
 
+/// Number of times that two creations of one name race. A plugin without a lock passes most races.
+const RACES: u32 = 10;
+
 macro_rules! list {
     ($($promise:ident,)*) => {
         &[$((stringify!($promise), |suite| Box::pin($promise(suite))),)*]
@@ -75,8 +78,18 @@ impl Suite {
         }
     }
 
-    /// Sends two creations of one name at once, and returns the label of the one that succeeds.
+    /// Runs several races, and returns the winner of the last one. Only its object stays.
     async fn race(&self, create: impl Fn(&str) -> Verb) -> &'static str {
+        for _ in 1..RACES {
+            self.race_once(&create).await;
+            self.clean().await.unwrap_or_else(|error| panic!("{error}"));
+            self.set_up().await;
+        }
+        self.race_once(&create).await
+    }
+
+    /// Sends two creations of one name at once, and returns the label of the one that succeeds.
+    async fn race_once(&self, create: impl Fn(&str) -> Verb) -> &'static str {
         let (first, second) = (create("first"), create("second"));
         let name = first.name();
         let (label, error) =
