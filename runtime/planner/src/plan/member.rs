@@ -330,6 +330,13 @@ impl<'s> Planner<'s> {
             }
             return self.restart_creation(it, operation, gone);
         }
+        if !it.has_volume() && has_former_node(it, operation) {
+            // Another leader created its machine, and the provider has forgotten it. A second
+            // machine of this generation could not join.
+            input.check_machine_absence(address)?;
+            let wanted = self.wanted_revision(it, operation, it.observed.dead());
+            return self.next_state.start(address, operation.kind, wanted, 0);
+        }
         if retries.is_lost(address, &request.token, input.inventory.at) {
             return self.count_failure(
                 it,
@@ -995,4 +1002,13 @@ pub(super) fn is_former(operation: &Operation, machine: &Machine) -> bool {
     operation.kind == OperationKind::Update
         && operation.pending_termination.is_empty()
         && machine.ownership.generation < operation.generation
+}
+
+/// True if a machine of `operation` has joined the Swarm, and its node is no longer ready.
+fn has_former_node(it: &MemberContext<'_>, operation: &Operation) -> bool {
+    it.observed.nodes.iter().any(|node| {
+        node.generation == Some(operation.generation)
+            && node.claims(&it.address)
+            && node.state != NodeState::Ready
+    })
 }
