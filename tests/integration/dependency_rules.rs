@@ -194,8 +194,11 @@ const BELONGS_TO: &[(&str, &[&str])] = &[
     ("bollard", &[CLOUD, "kit-swarm"]),
     ("reqwest", &["kit-loader", "kit-controller", CLOUD]),
     ("axum", &["kitc"]),
-    ("hyper", &["kitc", "kit-join", "kit-swarm"]),
-    ("hyper-util", &["kitc", "kit-join", "kit-swarm"]),
+    ("hyper", &["kitc", "kit-join", "kit-provider", "kit-swarm"]),
+    (
+        "hyper-util",
+        &["kitc", "kit-join", "kit-provider", "kit-swarm"],
+    ),
 ];
 
 /// Files that may use these paths.
