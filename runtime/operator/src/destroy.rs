@@ -15,7 +15,7 @@ use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
 use crate::apply::check_not_fatal;
-use crate::{Operator, Progress};
+use crate::{Operator, Progress, Route};
 
 /// Timeout of a destruction. Machines may take some minutes to terminate.
 const TIME_LIMIT: Duration = Duration::from_secs(1800);
@@ -347,6 +347,9 @@ impl Operator {
         if changed.now.value.lease == LeaseState::Open {
             progress.waits_for("the controller's lease to expire");
             sleep(self.connection.policy().takeover_wait).await;
+        } else if self.route() != Route::Simulated {
+            // A controller that loses the quorum before it has read this state would recover it.
+            sleep(3 * self.connection.policy().standby_every).await;
         }
         Ok(0)
     }
