@@ -545,9 +545,13 @@ impl Specs {
             && inventory
                 .machines_of(address)
                 .any(|machine| machine.state.is_terminal());
+        // Its node was removed, but a machine that was requested since may have joined.
+        let operation = state.operations.get(address);
+        let has_no_node = state.approvals.contains(&Approval::Rejoin(address.clone()))
+            && operation.is_none_or(|it| it.request_hash.is_none());
         is_stopped_host
-            || state.approvals.contains(&Approval::Rejoin(address.clone()))
-            || state.operations.get(address).is_some_and(is_demoted)
+            || has_no_node
+            || operation.is_some_and(is_demoted)
             || (nodes.peek().is_some() && nodes.all(|node| node.manager.is_none()))
     }
 
