@@ -330,7 +330,8 @@ impl<'s> Planner<'s> {
             }
             return self.restart_creation(it, operation, gone);
         }
-        if !it.has_volume() && has_former_node(it, operation) {
+        // A listing that lags may lack a machine whose node has just joined.
+        if input.inventory.strong && !it.has_volume() && has_former_node(it, operation) {
             // Another leader created its machine, and the provider has forgotten it. A second
             // machine of this generation could not join.
             input.check_machine_absence(address)?;
