@@ -179,32 +179,35 @@ pub async fn new_leader_has_the_committed_state(world: &impl SwarmWorld) {
     assert_eq!(cluster_state(world, next).await, before);
 }
 
-/// Running nodes may be unknown for a while, but never down.
+/// The new leader first reports the lost node as unknown, and in the end only that node as down.
+///
+/// In between, a running worker can be down too. The leader gives each node about 30 s to register,
+/// and a worker picks a manager at random for each attempt, also the lost one. Seen with Docker
+/// 20.10.24; see swarmkit's `agent/agent.go` and `manager/dispatcher/nodes.go`.
 pub async fn only_the_lost_node_is_down_after_an_election(world: &impl SwarmWorld) {
     let first = leader(world).await;
-    let dead = world.managers()[first].0.clone();
-    world.kill(&dead).await;
+    let lost = world.managers()[first].0.clone();
+    world.kill(&lost).await;
     let next = leader_among(world, &others(first)).await;
-    let is_dead = |node: &Node| node.claims(&dead);
+
+    let first_state = until(world, "new state of the lost node", async || {
+        let state = node_of(world, next, &lost).await.state;
+        (state != NodeState::Ready).then_some(state)
+    })
+    .await;
+    assert_eq!(first_state, NodeState::Unknown);
+
+    let has_final_state = |node: &Node| match node.state {
+        NodeState::Down => node.claims(&lost),
+        NodeState::Ready => !node.claims(&lost),
+        _ => false,
+    };
     until(
         world,
         "state in which only the lost node is down",
         async || {
-            let seen = nodes(world, next).await;
-            let misreported = seen
-                .iter()
-                .find(|node| !is_dead(node) && node.state == NodeState::Down);
-            assert_eq!(misreported, None, "a running node is down");
-            seen.iter()
-                .all(|node| {
-                    node.state
-                        == if is_dead(node) {
-                            NodeState::Down
-                        } else {
-                            NodeState::Ready
-                        }
-                })
-                .then_some(())
+            let nodes = nodes(world, next).await;
+            nodes.iter().all(has_final_state).then_some(())
         },
     )
     .await;
