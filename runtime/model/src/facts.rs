@@ -37,6 +37,9 @@ pub struct MachineFacts {
     pub mtu: Option<u32>,
     /// True if the package manager asks for a reboot.
     pub reboot_required: bool,
+    /// Bytes of its volumes that lie beyond the end of their file systems: a volume has grown, and
+    /// its file system has not. 0 if the machine mounts no disk, and from earlier versions.
+    pub unused_volume_bytes: u64,
     /// Results of its probes. None from earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkFacts>,

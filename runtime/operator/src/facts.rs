@@ -143,7 +143,25 @@ fn fact_warnings(members: &[MemberReport]) -> Vec<String> {
         let names = list(&names, MAX_MEMBERS);
         warnings.push(format!("{names}: updated packages require a reboot"));
     }
+    warnings.extend(growth_warning(members));
     warnings
+}
+
+/// Returns the warning about file systems that have not grown with their volumes.
+fn growth_warning(members: &[MemberReport]) -> Option<String> {
+    let unused_bytes = |member: &MemberReport| {
+        let facts = member.facts.as_ref();
+        facts.map_or(0, |it| it.unused_volume_bytes)
+    };
+    let affected = Vec::from_iter(members.iter().filter(|it| unused_bytes(it) > 0));
+    let first = affected.first()?;
+    let names = Vec::from_iter(affected.iter().map(|member| member.address.as_str()));
+    let (address, unused) = (&first.address, size(unused_bytes(first)));
+    Some(format!(
+        "{}: the file system has not grown with its volume ({unused} unused on {address}). \
+         `kitc ssh {address} -- sudo kitc boot` grows it, or prints the reason",
+        list(&names, MAX_MEMBERS)
+    ))
 }
 
 /// Returns the usage of what is scarcer: `85% used, 3.0GiB free`.

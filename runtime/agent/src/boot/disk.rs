@@ -10,7 +10,8 @@ mod tools;
 mod watch;
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
+use std::io::{Seek as _, SeekFrom};
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -42,6 +43,9 @@ const MAX_MOUNTED_BYTES: usize = 4096;
 
 /// Free space below which a warning is reported, in percent.
 const LOW_SPACE_PERCENT: u64 = 5;
+
+/// Size of a block group of ext4 with blocks of 4 KiB. A file system may omit an incomplete one.
+const BLOCK_GROUP_BYTES: u64 = 128 << 20;
 
 /// A disk and its mount point.
 pub(super) struct Disk<'a> {
@@ -350,6 +354,23 @@ async fn grow(device: &str, warnings: &mut Vec<String>) -> bool {
         warnings.push(format!("the file system on {device} cannot grow: {why}"));
         false
     })
+}
+
+/// Returns the bytes by which the file system that is mounted at `place` could grow. None if it
+/// fills its disk, or if the disk cannot be read.
+pub(super) fn room_to_grow(place: &Path) -> Option<u64> {
+    let number = fs::metadata(place).ok()?.dev();
+    let is_its_disk = |entry: &fs::DirEntry| {
+        let metadata = entry.metadata();
+        metadata.is_ok_and(|it| it.file_type().is_block_device() && it.rdev() == number)
+    };
+    let devices = fs::read_dir(DevicePaths::of_linux().dev).ok()?;
+    let mut disk = fs::File::open(devices.flatten().find(is_its_disk)?.path()).ok()?;
+    // The kernel keeps the superblock of a mounted file system in memory, so a defective disk does
+    // not block this read.
+    let file_system_bytes = superblock::bytes_of(&disk).ok()??;
+    let disk_bytes = disk.seek(SeekFrom::End(0)).ok()?;
+    Some(disk_bytes.saturating_sub(file_system_bytes)).filter(|bytes| *bytes >= BLOCK_GROUP_BYTES)
 }
 
 /// Returns a device number as the kernel prints it, such as `259:0`.

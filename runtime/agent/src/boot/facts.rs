@@ -1,4 +1,5 @@
-//! Reports of a node's facts to all managers, the probes that they order, and the removal of unused images.
+//! Reports of a node's facts to all managers, the probes that they order, and the removal of unused
+//! images.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -18,6 +19,7 @@ use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::disk::room_to_grow;
 use super::new_cluster::DOCKER_STATE;
 use super::{BootPaths, Machine, Steps, document_of};
 use crate::probe::Prober;
@@ -90,6 +92,9 @@ pub async fn report_facts(
     let engine = Engine::at(&paths.socket);
     let mut managers = document.manager_ips.clone();
     let mut directories = vec![paths.state.clone()];
+    let state_mount = document.disk.as_ref().map(|_| paths.state.as_path());
+    let data_mount = document.data_disk.as_ref().map(|it| Path::new(&it.mount));
+    let volume_mounts = Vec::from_iter(state_mount.into_iter().chain(data_mount));
     let (mut packages_checked, mut pruned) = (None, None);
     let (mut needs_restart, mut was_heard) = (false, true);
     let (mut prober, refusal) = Prober::start();
@@ -129,6 +134,7 @@ pub async fn report_facts(
                 .chain(&managers)
                 .find_map(|ip| own_address::mtu_toward(*ip)),
             reboot_required: needs_restart || Path::new(REBOOT_REQUIRED).exists(),
+            unused_volume_bytes: volume_mounts.iter().copied().filter_map(room_to_grow).sum(),
             network: Some(prober.facts(data_path_ip)),
         };
         let used = facts.disks.iter().map(DiskFacts::percent).max();

@@ -367,6 +367,26 @@ async fn read_only_disk_is_refused() {
 }
 
 #[tokio::test]
+async fn file_system_has_room_to_grow_after_its_disk_grew() {
+    if !in_child_process("file_system_has_room_to_grow_after_its_disk_grew") {
+        return;
+    }
+    let (machine, disk) = with_a_file().await;
+    machine.mount(&told(false)).await.unwrap();
+    let place = machine.path("place");
+    assert_eq!(room_to_grow(&place), None);
+
+    disk.image.set_len(BYTES + 1024 * MIB).unwrap();
+    run("losetup", &["--set-capacity", &disk.device]);
+    assert_eq!(room_to_grow(&place), Some(1024 * MIB));
+
+    machine.unmount();
+    run("resize2fs", &["-f", &disk.device]);
+    machine.mount(&told(false)).await.unwrap();
+    assert_eq!(room_to_grow(&place), None);
+}
+
+#[tokio::test]
 async fn full_disk_is_mounted_with_a_warning() {
     if !in_child_process("full_disk_is_mounted_with_a_warning") {
         return;
