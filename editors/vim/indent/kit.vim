@@ -24,7 +24,14 @@ function! s:Is(line, column, name) abort
   return !empty(filter(map(synstack(a:line, a:column), 'synIDattr(v:val, "name")'), 'v:val =~# a:name'))
 endfunction
 
+" Asking for a syntax group takes milliseconds, so the plain cases are decided first. Only a script has several lines.
 function! s:IsText(line, column) abort
+  let l:before = strpart(getline(a:line), 0, a:column)
+  if l:before =~# '^\s*#'
+    return 1
+  elseif l:before !~# '["#]' && !s:has_script
+    return 0
+  endif
   return s:Is(a:line, a:column, '^kit\%(String\|Script\|Comment\|DocComment\|Interpolation\)')
 endfunction
 
@@ -46,7 +53,9 @@ function! KitIndent() abort
   if l:line =~# '^\s*[]})]'
     call cursor(v:lnum, matchend(l:line, '^\s*') + 1)
   endif
-  let l:opened = searchpairpos('[{(\[]', '', '[})\]]', 'bnW', 's:IsText(line("."), col("."))', s:DeclarationAbove())
+  let l:declaration = s:DeclarationAbove()
+  let s:has_script = match(getline(max([l:declaration, 1]), v:lnum), '"""') >= 0
+  let l:opened = searchpairpos('[{(\[]', '', '[})\]]', 'bnW', 's:IsText(line("."), col("."))', l:declaration)
   let l:at = l:opened[0] == 0 ? 0 : indent(l:opened[0])
   if l:line =~# '^\s*[]})]'
     return l:at
