@@ -57,7 +57,7 @@ pub(super) async fn check(device: &str) -> Result<Check, ToolError> {
     let (code, printed) = run("e2fsck", &["-p", device]).await?;
     match code {
         Some(0..4) => Ok(Check::Intact),
-        Some(4..8) => Ok(Check::Damaged(first_line(&printed))),
+        Some(4..8) => Ok(Check::Damaged(first_line("e2fsck", &printed))),
         code => Err(failed("e2fsck", code, &printed)),
     }
 }
@@ -105,10 +105,17 @@ async fn run(
     Ok((output.status.code(), printed))
 }
 
-fn first_line(printed: &str) -> String {
+/// Returns the first line of a program's output. It skips the version, with which the programs of
+/// e2fsprogs begin their standard error: `resize2fs 1.47.0 (5-Feb-2023)`.
+fn first_line(program: &str, printed: &str) -> String {
+    let is_version = |line: &str| {
+        line.split_once(' ').is_some_and(|(name, rest)| {
+            name == program && rest.starts_with(|first: char| first.is_ascii_digit())
+        })
+    };
     printed
         .lines()
-        .find(|line| !line.trim().is_empty())
+        .find(|line| !line.trim().is_empty() && !is_version(line))
         .unwrap_or("no output")
         .trim()
         .to_owned()
@@ -122,6 +129,22 @@ fn failed(program: &'static str, code: Option<i32>, printed: &str) -> ToolError 
     ToolError::Failed {
         program,
         status,
-        output: first_line(printed),
+        output: first_line(program, printed),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_has_the_reason_and_not_the_version() {
+        let printed = "resize2fs 1.47.0 (5-Feb-2023)\n\
+                       resize2fs: Permission denied to resize filesystem\n\
+                       Filesystem at /dev/sdb is mounted on /var/lib/docker\n";
+        assert_eq!(
+            failed("resize2fs", Some(1), printed).to_string(),
+            "`resize2fs` failed (exit status 1): resize2fs: Permission denied to resize filesystem"
+        );
     }
 }
