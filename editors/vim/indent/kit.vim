@@ -27,7 +27,7 @@ endfunction
 " Asking for a syntax group takes milliseconds, so the plain cases are decided first. Only a script has several lines.
 function! s:IsText(line, column) abort
   let l:before = strpart(getline(a:line), 0, a:column)
-  if l:before =~# '^\s*#'
+  if l:before =~# '^\s*#' && l:before !~# '"""'
     return 1
   elseif l:before !~# '["#]' && !s:has_script
     return 0

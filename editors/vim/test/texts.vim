@@ -72,6 +72,17 @@ if synIDattr(synID(4, 1, 0), 'name') !=# 'kitDeclaration'
 endif
 bwipeout!
 
+" A script can end in a shell comment. The brackets after it are code.
+let s:before = ['let a = {', '  b = sh"""', '  echo hi', '  # done""" with {', '    A = "1"', '  }', '  c = 1', '}']
+enew
+setfiletype kit
+call setline(1, s:before)
+silent normal! gg=G
+if getline(1, '$') !=# s:before
+  call add(s:wrong, 'after a script that ends in a comment, the indentation is ' . string(getline(5, '$')))
+endif
+bwipeout!
+
 let s:files = glob(s:root . '/examples/*.kit', 0, 1) + glob(s:root . '/examples/team/**/*.kit', 0, 1)
       \ + glob(s:root . '/runtime/providers/*/schema.kit', 0, 1)
       \ + glob(s:root . '/stdlib/std/*.kit', 0, 1) + [s:root . '/lang/tests/syntax.kit']
