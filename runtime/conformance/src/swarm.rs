@@ -182,8 +182,9 @@ pub async fn new_leader_has_the_committed_state(world: &impl SwarmWorld) {
 /// The new leader first reports the lost node as unknown, and in the end only that node as down.
 ///
 /// In between, a running worker can be down too. The leader gives each node about 30 s to register,
-/// and a worker picks a manager at random for each attempt, also the lost one. Seen with Docker
-/// 20.10.24; see swarmkit's `agent/agent.go` and `manager/dispatcher/nodes.go`.
+/// and a worker picks a manager at random for each attempt, also the lost one. A manager uses its
+/// own engine. Seen with Docker 20.10.24; see swarmkit's `agent/agent.go` and
+/// `manager/dispatcher/nodes.go`.
 pub async fn only_the_lost_node_is_down_after_an_election(world: &impl SwarmWorld) {
     let first = leader(world).await;
     let lost = world.managers()[first].0.clone();
@@ -207,6 +208,11 @@ pub async fn only_the_lost_node_is_down_after_an_election(world: &impl SwarmWorl
         "state in which only the lost node is down",
         async || {
             let nodes = nodes(world, next).await;
+            let mut running_managers = nodes
+                .iter()
+                .filter(|node| node.manager.is_some() && !node.claims(&lost));
+            let down = running_managers.find(|node| node.state == NodeState::Down);
+            assert_eq!(down, None, "a running manager is down");
             nodes.iter().all(has_final_state).then_some(())
         },
     )
