@@ -22,6 +22,7 @@ pub mod labels;
 mod operator;
 mod registry;
 mod revision;
+mod ssh_rules;
 pub mod user_data;
 
 pub use cloud::{
@@ -35,3 +36,4 @@ pub use first_manager::FirstManager;
 pub use operator::{AccessError, Bootstrap, MachineAccess, OperatorProvider, Shell};
 pub use registry::Registry;
 pub use revision::{Revision, damaged};
+pub use ssh_rules::{lockout_warning, ssh_rules};

@@ -328,8 +328,11 @@ impl Provider for CloudProvider {
         }
     }
 
-    async fn warnings(&self, spec: &Spec, _committed: Option<&Spec>) -> Vec<String> {
-        self.cloud.warnings(spec).await
+    async fn warnings(&self, spec: &Spec, committed: Option<&Spec>) -> Vec<String> {
+        let mut warnings = self.cloud.warnings(spec).await;
+        let lockout = |before: &Spec| crate::lockout_warning(&before.resources, &spec.resources);
+        warnings.extend(committed.and_then(lockout));
+        warnings
     }
 
     async fn monthly_cost(

@@ -4,16 +4,16 @@
 //! A check passes if AWS does not answer it. The launch then reports the reason.
 
 use aws_sdk_ec2::types::{self as ec2, ResourceType};
-use ipnet::IpNet;
 use kit_graph::{Properties, Value};
-use kit_model::{Address, GroupSpec, ResourceSpec, Spec};
+use kit_model::{Address, GroupSpec, Spec};
+use kit_provider::ssh_rules;
 
 use crate::connection::Connection;
 use crate::errors::Failure;
 use crate::listing::filter;
 use crate::machines::is_spot;
 use crate::policy::types_of;
-use crate::references::{list, security_groups, text};
+use crate::references::{security_groups, text};
 use crate::tags;
 
 /// "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances", in vCPUs. A new account has 5.
@@ -60,42 +60,6 @@ pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
          to the network"
             .to_owned()
     })
-}
-
-/// Returns a warning if a change closes port 22 for some addresses. Kit does not know the
-/// operator's public address.
-pub(crate) fn lockout_warning(before: &[ResourceSpec], after: &[ResourceSpec]) -> Option<String> {
-    let closed = closed_sources(ssh_sources(before), &ssh_sources(after));
-    (!closed.is_empty()).then(|| {
-        format!(
-            "port 22 closes for addresses in {}. If this computer has one of them, only the EC2 console can let it in again",
-            closed.join(", ")
-        )
-    })
-}
-
-/// Returns the rules of a security group that open port 22.
-fn ssh_rules(group: &ResourceSpec) -> impl Iterator<Item = &Value> {
-    let rules = list(group.instance.properties.get("allow")).iter();
-    rules.filter(|rule| rule.get("port") == Some(&Value::Int(22)))
-}
-
-/// Returns the addresses for which security groups open port 22.
-fn ssh_sources(groups: &[ResourceSpec]) -> Vec<IpNet> {
-    groups
-        .iter()
-        .flat_map(ssh_rules)
-        .filter_map(|rule| rule.get("from")?.as_str()?.parse().ok())
-        .collect()
-}
-
-fn closed_sources(before: Vec<IpNet>, after: &[IpNet]) -> Vec<String> {
-    let after = IpNet::aggregate(&after.to_vec());
-    before
-        .iter()
-        .filter(|source| !after.iter().any(|open| open.contains(*source)))
-        .map(IpNet::to_string)
-        .collect()
 }
 
 impl Connection {
@@ -216,22 +180,5 @@ impl Connection {
         (!denied.is_empty()).then(|| {
             format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc aws iam FILE` prints the policy that it needs")
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_smaller_range_closes_port_22() {
-        let closed = |before: &str, after: &str| {
-            let ranges =
-                |text: &str| Vec::from_iter(text.split(' ').map(|range| range.parse().unwrap()));
-            closed_sources(ranges(before), &ranges(after))
-        };
-        assert_eq!(closed("10.0.0.0/24", "10.0.0.0/25"), ["10.0.0.0/24"]);
-        assert_eq!(closed("10.0.0.0/24", "10.0.0.0/25 10.0.0.128/25"), [""; 0]);
-        assert_eq!(closed("10.0.0.0/24", "0.0.0.0/0"), [""; 0]);
     }
 }

@@ -423,7 +423,7 @@ impl Provider for AwsProvider {
 
     async fn warnings(&self, spec: &Spec, committed: Option<&Spec>) -> Vec<String> {
         if let Some(committed) = committed {
-            return Vec::from_iter(account::lockout_warning(
+            return Vec::from_iter(kit_provider::lockout_warning(
                 &committed.resources,
                 &spec.resources,
             ));
