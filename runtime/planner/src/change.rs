@@ -851,6 +851,23 @@ fn check_groups(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     Ok(())
 }
 
+/// Describes a change of a volume's fields that the provider cannot make in place, such as "the
+/// size of its volume from 30GiB to 20GiB". `kind` is the volume's type, such as `aws.Volume`.
+fn refused_change(kind: &str, noun: &str, was: &Properties, is: &Properties) -> Option<String> {
+    let first = differing(was, is).filter(|_| !can_change(kind, was, is))?;
+    let is_refused_alone = |name: &&String| {
+        let mut changed = was.clone();
+        changed.insert((*name).clone(), is[*name].clone());
+        !can_change(kind, was, &changed)
+    };
+    let name = is.keys().find(is_refused_alone).unwrap_or(first);
+    let [before, after] = [was, is].map(|fields| fields.get(name).and_then(Value::as_str));
+    Some(match before.zip(after) {
+        Some((before, after)) => format!("the {name} of its {noun} from {before} to {after}"),
+        None => format!("the {name} of its {noun}"),
+    })
+}
+
 fn same_pairing(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     let volume_kind = new.provider.kind.replace(".Provider", ".Volume");
     let text =
@@ -880,9 +897,7 @@ fn same_pairing(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
             }
             let what = match (&known.volume, &member.volume) {
                 (None, None) => None,
-                (Some(was), Some(is)) => differing(was, is)
-                    .filter(|_| !can_change(&volume_kind, was, is))
-                    .map(|name| format!("the {name} of its volume")),
+                (Some(was), Some(is)) => refused_change(&volume_kind, "volume", was, is),
                 (None, Some(_)) => Some("that it has no volume".to_owned()),
                 (Some(_), None) => Some("that it has a volume".to_owned()),
             };
@@ -891,8 +906,7 @@ fn same_pairing(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
                     known.data_volume()?.properties,
                     member.data_volume()?.properties,
                 );
-                let name = differing(was, is).filter(|_| !can_change(&volume_kind, was, is))?;
-                Some(format!("the {name} of its data volume"))
+                refused_change(&volume_kind, "data volume", was, is)
             });
             if let Some(what) = what {
                 return refuse(what);
@@ -1151,7 +1165,7 @@ mod tests {
         );
         for (wrong, said) in [
             (&moved, "the IP address from 10.0.0.1 to 10.0.0.9"),
-            (&grown, "the size of its volume"),
+            (&grown, "the size of its volume from 20GiB to 40GiB"),
         ] {
             let refused = commit(&state, &old.revision, &old, wrong);
             assert!(
@@ -1163,6 +1177,19 @@ mod tests {
         assert!(
             matches!(refused, Err(ChangeRefused::IpCrossed { .. })),
             "{refused:?}"
+        );
+    }
+
+    #[test]
+    fn refusal_names_the_field_of_a_volume_that_cannot_change() {
+        let volume = |json| serde_json::from_str::<Properties>(json).unwrap();
+        let was = volume(r#"{"iops": 3000, "size": "30GiB"}"#);
+        let faster = volume(r#"{"iops": 4000, "size": "30GiB"}"#);
+        let faster_and_smaller = volume(r#"{"iops": 4000, "size": "20GiB"}"#);
+        assert_eq!(refused_change("aws.Volume", "volume", &was, &faster), None);
+        assert_eq!(
+            refused_change("aws.Volume", "volume", &was, &faster_and_smaller).as_deref(),
+            Some("the size of its volume from 30GiB to 20GiB")
         );
     }
 
