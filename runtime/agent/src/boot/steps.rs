@@ -1,5 +1,7 @@
 //! Events for the steps of a boot.
 
+use std::sync::OnceLock;
+
 use kit_model::{Address, Level, Report};
 use kit_system::OperatorError;
 use kit_system::clock::{Clock as _, SystemClock};
@@ -9,6 +11,7 @@ pub(super) struct Steps<'a> {
     address: Address,
     events: &'a dyn EventSink,
     changed: usize,
+    first_warning: OnceLock<String>,
 }
 
 impl<'a> Steps<'a> {
@@ -17,6 +20,7 @@ impl<'a> Steps<'a> {
             address: address.clone(),
             events,
             changed: 0,
+            first_warning: OnceLock::new(),
         }
     }
 
@@ -38,6 +42,8 @@ impl<'a> Steps<'a> {
 
     /// Reports a warning.
     pub(super) fn warn(&self, kind: &str, what: impl Into<String>) {
+        let what = what.into();
+        self.first_warning.get_or_init(|| what.clone());
         self.emit(report(Level::Warn, kind, what), None);
     }
 
@@ -45,13 +51,17 @@ impl<'a> Steps<'a> {
         self.changed
     }
 
+    /// Reports the end of the boot. It repeats the first warning, which the other steps would hide.
     pub(super) fn end(&self, changed: usize) {
         let what = if changed == 0 {
             "booted; nothing to change"
         } else {
             "booted"
         };
-        self.is("booted", what);
+        match self.first_warning.get() {
+            Some(warning) => self.is("booted", format!("{what}. Warning: {warning}")),
+            None => self.is("booted", what),
+        }
     }
 
     pub(super) fn failed(&self, error: &OperatorError) {
