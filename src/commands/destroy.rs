@@ -49,6 +49,8 @@ impl Destroy {
                 ),
             ));
         }
+        // Without a cluster, the file would be compiled, and might ask for its parameters.
+        operator.check_exists().await?;
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
         let spec = &desired_revision.revision.spec;
         console.moves.clone_from(&spec.moves);

@@ -6,6 +6,8 @@ use crate::{Console, Failure};
 
 /// Prompts for confirmation unless `yes` is set. Fails if the answer is not `yes`.
 pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Result<(), Failure> {
+    // The plan appears before the work begins, also without a prompt.
+    console.flush()?;
     if yes {
         return Ok(());
     }
@@ -26,6 +28,7 @@ pub(crate) fn confirm_by_name(
     name: &str,
     confirmed_name: Option<&str>,
 ) -> Result<(), Failure> {
+    console.flush()?;
     if confirmed_name == Some(name) {
         return Ok(());
     }
@@ -47,7 +50,6 @@ fn prompt(
     expected: &str,
     help: &str,
 ) -> Result<String, Failure> {
-    console.flush()?;
     if !std::io::stdin().is_terminal() {
         return Err(
             refused("a confirmation is needed, but standard input is not a terminal")

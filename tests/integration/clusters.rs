@@ -799,6 +799,27 @@ fn commands_that_need_only_a_name_take_any_file() {
 }
 
 #[test]
+fn destroy_prints_its_plan_first_and_finds_no_cluster_afterwards() {
+    let cluster = Cluster::applied();
+    let volumes = pairing(&cluster.status());
+    let volumes = Vec::from_iter(volumes.into_iter().map(|it| it.2)).join(",");
+    let log = std::fs::File::create(cluster.path("log")).expect("a file");
+    let mut destroy = cluster.command(&["destroy", FILE, "--yes", "demo", "--volumes", &volumes]);
+    destroy.stdout(log.try_clone().expect("a copy")).stderr(log);
+    assert!(destroy.status().expect("kitc starts").success());
+    let printed = std::fs::read_to_string(cluster.path("log")).expect("text");
+    assert!(printed.starts_with("Destroy cluster demo"), "{printed}");
+
+    let file = std::fs::read_to_string(FILE).expect("the example");
+    let file = format!("{file}param owner: string\noutput contact = owner\n");
+    std::fs::write(cluster.path("owned.kit"), file).expect("a file");
+    assert_eq!(
+        cluster.refused(&["destroy", "owned.kit", "--yes", "demo"]),
+        "KIT8001"
+    );
+}
+
+#[test]
 fn plan_changes_nothing_and_destroy_deletes_selection() {
     let nothing = Cluster {
         directory: tempfile::tempdir().expect("a directory"),

@@ -166,22 +166,29 @@ impl Operator {
         }
     }
 
+    /// Checks that the provider has something of the cluster to destroy. Returns the cluster's ID.
+    ///
+    /// # Errors
+    /// If it has nothing, or does not answer.
+    pub async fn check_exists(&self) -> Result<ClusterUid, OperatorError> {
+        let claim = self.cluster_claim().await?.ok_or_else(|| {
+            let why = format!("cluster {} does not exist", self.cluster());
+            OperatorError::new(codes::NO_CLUSTER, why)
+                .with_help("it was destroyed with its volumes, or never created")
+        })?;
+        Ok(claim.uid)
+    }
+
     /// Checks that the cluster exists and has `volumes`. Returns its ID and a complete listing.
     async fn check_destruction(
         &self,
         spec: &Spec,
         volumes: &BTreeSet<VolumeId>,
     ) -> Result<(ClusterUid, Inventory), OperatorError> {
-        let Some(claim) = self.cluster_claim().await? else {
-            return Err(OperatorError::new(
-                codes::NO_CLUSTER,
-                format!("cluster {} does not exist", self.cluster()),
-            )
-            .with_help("it was destroyed with its volumes, or never created"));
-        };
-        let inventory = self.list_complete(&claim.uid, spec).await?;
+        let uid = self.check_exists().await?;
+        let inventory = self.list_complete(&uid, spec).await?;
         check_volumes(volumes, &inventory)?;
-        Ok((claim.uid, inventory))
+        Ok((uid, inventory))
     }
 
     /// Destroys the cluster. May be interrupted and repeated.
