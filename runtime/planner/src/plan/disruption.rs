@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, ClusterState, Condition, Machine, MachineState, Node, NodeRole,
-    NodeState, Operation, OperationKind, Role, Step,
+    NodeState, Operation, OperationKind, Role, Step, WaveStage,
 };
 
 use super::{MemberContext, Planner, StepResult, outcome_unknown};
@@ -586,6 +586,21 @@ impl<'s> Planner<'s> {
         {
             return Ok(());
         }
+        // A cancelled wave does not explain why the machine that it leaves running is down.
+        let is_spared_by_wave = |address: &Address| {
+            input.state.wave_of(address).is_some_and(|wave| {
+                let is_former_and_runs = |machine: &Machine| {
+                    machine.state == MachineState::Running
+                        && machine.ownership.generation < wave.generation
+                };
+                wave.stage == Some(WaveStage::Cancel)
+                    && input
+                        .observed
+                        .member(address)
+                        .live()
+                        .any(is_former_and_runs)
+            })
+        };
         let is_expected = |address: &Address| {
             let failures = input
                 .state
@@ -605,7 +620,7 @@ impl<'s> Planner<'s> {
                     Some(OperationKind::Remove) => {
                         address.slot().is_none() || !input.spec.contains(address)
                     }
-                    Some(OperationKind::Update) => true,
+                    Some(OperationKind::Update) => !is_spared_by_wave(address),
                 }
         };
         let is_lost = |address: &Address| {
