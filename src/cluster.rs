@@ -1,5 +1,6 @@
 //! Options that select a cluster, and the connection to it.
 
+pub(crate) mod change;
 pub(crate) mod committed;
 pub(crate) mod compile;
 pub(crate) mod expect;
@@ -456,7 +457,7 @@ impl ClusterArgs {
     /// Completes a suggested command, so that it works when pasted: replaces `FILE` by the
     /// cluster's file, and adds the options that select the cluster.
     pub(crate) fn complete(&self, command: &str, cluster: &str, file: Option<&Path>) -> String {
-        if !command.starts_with("kitc ") {
+        if !command.starts_with("kitc ") || command.starts_with("kitc explain ") {
             return command.to_owned();
         }
         let has_name = command.contains("FILE");

@@ -14,9 +14,9 @@ use clap::Args;
 use itertools::Itertools as _;
 use kit_controller::{ControllerExit, Hooks, IfRunning, ThisMachine};
 use kit_graph::Graph;
-use kit_model::{Address, Hook, RevisionId, Spec};
+use kit_model::{Address, Consent, Hook, RevisionId, Spec};
 use kit_operator::{
-    Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Report, Route,
+    Bootstrapped, Connection, ControllerSet, DryRun, Operator, Order, Progress as _, Report, Route,
 };
 use kit_provider::Revision;
 use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
@@ -24,6 +24,7 @@ use kit_system::{OperatorError, codes};
 use serde_json::json;
 use tokio::time::sleep;
 
+use crate::cluster::change::{ConsentArgs, TIMEOUT};
 use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
 use crate::cluster::expect::PlanId;
 use crate::cluster::{ClusterArgs, notices, remote};
@@ -46,9 +47,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Attempts to connect to a manager of a cluster that has just started.
 const CONNECT_ATTEMPTS: u32 = 3;
-
-/// Default of `--timeout`, with the default `start_timeout`.
-const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Create or change a cluster and wait until it is up to date
 #[derive(Debug, Default, Args)]
@@ -86,21 +84,15 @@ pub(crate) struct Apply {
     #[arg(long, value_name = "PLAN", requires = "file", conflicts_with_all = ["controller", "evict"])]
     expect: Option<PlanId>,
 
-    /// Skip the confirmation prompt
-    #[arg(long, short)]
-    yes: bool,
-
-    /// Allow the replacement of the only manager, which stops the Swarm for some minutes, and
-    /// drains that may end a service permanently
-    #[arg(long)]
-    allow_outage: bool,
+    #[command(flatten)]
+    consent: ConsentArgs,
 
     /// Cut off the stolen host of a worker that the file no longer has, without its help
     #[arg(long, value_name = "MEMBER", conflicts_with = "watch")]
     evict: Option<Address>,
 
     /// Run the controllers in this terminal until Ctrl-C; simulated clusters need this
-    #[arg(long)]
+    #[arg(long, conflicts_with = "dry_run")]
     watch: bool,
 
     /// Let controllers in this terminal run the file's autoscaling hooks, with your rights
@@ -140,7 +132,10 @@ impl Apply {
     pub(crate) fn of_file(file: PathBuf, yes: bool) -> Self {
         Self {
             file: Some(file),
-            yes,
+            consent: ConsentArgs {
+                yes,
+                ..ConsentArgs::default()
+            },
             ..Self::default()
         }
     }
@@ -414,7 +409,9 @@ impl Apply {
     ) -> Result<Exit, Failure> {
         let begun = Instant::now();
         let graph = &compiled.graph;
-        let change = self.plan_and_confirm(compiled, revision, console).await?;
+        let Some(change) = self.plan_and_confirm(compiled, revision, console).await? else {
+            return Ok(Exit::Success);
+        };
         // After the confirmation, so that a rejected plan leaves no files.
         let mut operator = last_operator.insert(self.operator(graph).await?).clone();
         if change.planned.base.is_none() {
@@ -490,13 +487,13 @@ impl Apply {
             .await
     }
 
-    /// Prints the plan, checks that it is allowed, and asks for confirmation.
+    /// Prints the plan, checks that it is allowed, and asks for confirmation. `None` for a dry run.
     async fn plan_and_confirm<'a>(
         &self,
         compiled: &CompiledForCluster,
         revision: &'a Revision,
         console: &mut Console,
-    ) -> Result<ConfirmedChange<'a>, Failure> {
+    ) -> Result<Option<ConfirmedChange<'a>>, Failure> {
         let graph = &compiled.graph;
         let evicted = self.evict.as_ref().map(|it| it.first(&revision.spec.moves));
         if let Some(address) = &evicted {
@@ -509,7 +506,7 @@ impl Apply {
         {
             // Managers without a permission may be unable to restore their quorum, and then none of
             // them answers.
-            if self.yes && self.expect.is_none() {
+            if self.consent.yes && !self.consent.dry_run && self.expect.is_none() {
                 update_iam_policy(
                     &operator,
                     revision,
@@ -527,13 +524,22 @@ impl Apply {
         if self.format == Format::Human {
             plan::write(&planned, &compiled.parameters, console)?;
             console.flush()?;
+        } else if self.consent.dry_run {
+            writeln!(
+                console.out(),
+                "{}",
+                json!({ "kind": "plan", "plan": planned })
+            )?;
         }
         compiled.warn(console);
         self.show_hooks(&revision.spec, console)?;
         if let Some(expected) = &self.expect {
             expected.check(compiled, &planned)?;
         }
-        plan::check_allowed(&planned, self.allow_outage)?;
+        plan::check_allowed(&planned)?;
+        let Some(consent) = self.consent.check(&planned.review, console)? else {
+            return Ok(None);
+        };
         let has_changes =
             !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
         if let Some(address) = &evicted {
@@ -544,22 +550,23 @@ impl Apply {
                 printable_line(address.as_str())
             )?;
         }
-        if has_changes || evicted.is_some() {
+        if has_changes || evicted.is_some() || !consent.is_empty() {
             let question = match &planned.paused {
                 Some(_) => {
                     "The cluster is paused: changes start after `kitc resume`. Commit them now?"
                 }
                 None => "Apply these changes?",
             };
-            confirm::confirm(console, question, self.yes)?;
+            confirm::confirm(console, question, self.consent.yes)?;
         }
-        Ok(ConfirmedChange {
+        Ok(Some(ConfirmedChange {
             revision,
             planned,
+            consent,
             last_known: compiled.committed_revision().cloned(),
             has_changes,
             evicted,
-        })
+        }))
     }
 
     /// Stores the secrets and the revision in a formed cluster, then evicts and allows outages.
@@ -579,7 +586,7 @@ impl Apply {
         operator
             .store_secrets(spec, &self.cluster_args.secrets())
             .await?;
-        if change.has_changes || self.yes {
+        if change.has_changes || self.consent.yes {
             update_iam_policy(operator, revision, progress).await;
         }
         if cluster_state.value.revision != spec.revision {
@@ -591,6 +598,9 @@ impl Apply {
                 .remember(&cluster_state, Some(&revision.bytes))
                 .await;
             operator.update_resources(spec, spec, progress).await?;
+            if !change.consent.is_empty() {
+                operator.order(&Order::Continue, &change.consent).await?;
+            }
         }
         if change.has_changes || change.evicted.is_some() {
             operator.record_command().await;
@@ -598,10 +608,8 @@ impl Apply {
         if let Some(address) = &change.evicted {
             operator.evict(spec, address, progress).await?;
         }
-        if self.allow_outage && change.planned.may_end_services() {
-            operator.allow_ending_services(spec).await?;
-        }
-        if self.allow_outage && spec.manager_group().is_some_and(|group| group.count == 1) {
+
+        if self.consent.allow_outage && spec.manager_group().is_some_and(|group| group.count == 1) {
             operator
                 .carry_out_outage(spec, time_limit, progress)
                 .await?;
@@ -633,7 +641,10 @@ impl Apply {
             None => revision.spec.revision.clone(),
         };
         let committed = if base == *current || planned.base.is_some() {
-            operator.commit(&base, revision, progress).await.map(|_| ())
+            operator
+                .commit(&base, revision, &change.consent, progress)
+                .await
+                .map(|_| ())
         } else {
             Err(operator.formed_by_another(current))
         };
@@ -962,6 +973,7 @@ async fn replaced() {
 struct ConfirmedChange<'a> {
     revision: &'a Revision,
     planned: DryRun,
+    consent: Consent,
     /// The last revision that this command knew, also of a destroyed cluster.
     last_known: Option<RevisionId>,
     /// False if the cluster is already up to date with `revision`.

@@ -4,12 +4,14 @@ use std::io::Write as _;
 
 use clap::Args;
 use kit_model::RevisionId;
+use kit_operator::Order;
 use kit_provider::Revision;
 
 use crate::cluster::ClusterArgs;
+use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::RefreshArgs;
 use crate::cluster::expect::PlanId;
-use crate::cluster::notices::{update_permissions, warn_if_on_hold};
+use crate::cluster::notices::update_permissions;
 use crate::input::Input;
 use crate::output::progress::ProgressLine;
 use crate::output::{confirm, plan};
@@ -41,13 +43,8 @@ pub(crate) struct Commit {
     #[arg(long, value_name = "REVISION", hide = true)]
     pub(crate) base: Option<String>,
 
-    /// Allow drains that may end a service permanently, such as one with a restart limit
-    #[arg(long)]
-    pub(crate) allow_outage: bool,
-
-    /// Skip the confirmation prompt
-    #[arg(long, short)]
-    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) change: ChangeArgs,
 }
 
 impl Commit {
@@ -71,30 +68,41 @@ impl Commit {
         if let Some(expected) = &self.expect {
             expected.check(&compiled, &planned)?;
         }
-        plan::check_allowed(&planned, self.allow_outage)?;
+        plan::check_allowed(&planned)?;
+        let Some(consent) = self.change.consent.check(&planned.review, console)? else {
+            return Ok(Exit::Success);
+        };
+        let (yes, paused) = (self.change.consent.yes, planned.paused.as_deref());
         if base == revision.spec.revision {
             writeln!(
                 console.out(),
                 "revision {} is already committed",
                 base.short()
             )?;
-            if self.yes {
+            if yes {
                 update_permissions(&operator, &revision.spec, console).await;
             }
-            return Ok(Exit::Success);
+            if !consent.is_empty() {
+                confirm::confirm(console, "Continue with these changes?", yes)?;
+                operator.order(&Order::Continue, &consent).await?;
+            }
+            return self.change.wait(&operator, console).await;
         }
-        confirm::confirm(console, "Commit these changes?", self.yes)?;
+        confirm::confirm(console, "Commit these changes?", yes)?;
         update_permissions(&operator, &revision.spec, console).await;
         self.cluster_args.store_key(graph).await?;
         operator
             .store_secrets(&revision.spec, &self.cluster_args.secrets())
             .await?;
         let changed = operator
-            .commit(&base, &revision, &ProgressLine::new(&revision.spec.moves))
+            .commit(
+                &base,
+                &revision,
+                &consent,
+                &ProgressLine::new(&revision.spec.moves),
+            )
             .await?;
-        if planned.may_end_services() {
-            operator.allow_ending_services(&revision.spec).await?;
-        }
+
         self.cluster_args
             .remember_file(&graph.cluster.name, &self.input.file);
         writeln!(
@@ -103,14 +111,9 @@ impl Commit {
             changed.now.value.revision.short(),
             base.short()
         )?;
-        warn_if_on_hold(
-            &operator,
-            planned.paused.as_deref(),
-            &self.cluster_args,
-            console,
-        )
-        .await?;
-        Ok(Exit::Success)
+        self.change
+            .finish(&operator, paused, &self.cluster_args, console)
+            .await
     }
 }
 

@@ -6,14 +6,16 @@ use std::time::Duration;
 use clap::Args;
 use kit_model::Availability;
 
+use crate::cluster::change::ConsentArgs;
 use crate::cluster::{ClusterArgs, first_address, instead_of_file};
+use crate::output::plan;
 use crate::output::printable::printable_line;
 use crate::{Console, Exit, Failure};
 
 /// Move the tasks of a node to other nodes, and give it no new ones
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
+    after_help = "A service with data on the node waits for it. Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
 
 Examples:
   kitc drain workers.3
@@ -24,7 +26,7 @@ pub(crate) struct Drain {
     address: String,
 
     /// Let the node accept tasks again
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["dry_run", "allow_outage", "allow_data_loss"])]
     undo: bool,
 
     /// Fail if its tasks do not run elsewhere after this time
@@ -33,6 +35,8 @@ pub(crate) struct Drain {
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
+    #[command(flatten)]
+    consent: ConsentArgs,
 }
 
 impl Drain {
@@ -45,8 +49,23 @@ impl Drain {
         } else {
             Availability::Drain
         };
+        let data_loss = self.consent.data_loss();
+        if !self.undo {
+            let review = operator
+                .review_drain(&address, &data_loss)
+                .await
+                .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+            plan::write_review(&review, console.out())?;
+            if self
+                .consent
+                .confirm(&review, &format!("Drain {}?", self.address), console)?
+                .is_none()
+            {
+                return Ok(Exit::Success);
+            }
+        }
         let unplaced = operator
-            .set_availability(&address, wanted, self.timeout)
+            .set_availability(&address, wanted, &data_loss, self.timeout)
             .await
             .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
         let address = &self.address;

@@ -3,15 +3,17 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_model::{Address, Maintenance, RebootPolicy};
+use kit_model::{Address, Consent, Maintenance, RebootPolicy};
+use kit_operator::Order;
 
-use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::cluster::change::ChangeArgs;
+use crate::cluster::{ClusterArgs, instead_of_file};
 use crate::{Console, Exit, Failure};
 
 /// Patch and reboot hosts, with the drains and quorum rules of an update
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The managers do the work, so this command does not wait. It does not wait for a maintenance window either.
+    after_help = "The managers do the work, and do not wait for a maintenance window.
 Only hosts of std/ssh are rebooted; on other providers, use `kitc replace`.
 
 Examples:
@@ -33,15 +35,17 @@ pub(crate) struct Reboot {
     patch: bool,
 
     /// Cancel an earlier `kitc reboot`; a host that has begun its work completes it
-    #[arg(long, conflicts_with_all = ["if_required", "patch"])]
+    #[arg(long, conflicts_with_all = ["if_required", "patch", "dry_run", "wait"])]
     cancel: bool,
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 impl Reboot {
-    /// Commits the order.
+    /// Shows the forecast, prompts and commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
         let work = (!self.cancel).then_some(Maintenance {
@@ -55,11 +59,12 @@ impl Reboot {
         let first = self.targets.first().map(Address::as_str);
         console.moves = operator.moves().await;
         let targets = Vec::from_iter(self.targets.iter().map(|it| it.first(&console.moves)));
-        let changed = operator
-            .order_maintenance(&targets, work)
-            .await
-            .map_err(|error| instead_of_file(error.into(), first))?;
+        let order = Order::Reboot(targets, work);
         if self.cancel {
+            let changed = operator
+                .order(&order, &Consent::default())
+                .await
+                .map_err(|error| instead_of_file(error.into(), first))?;
             let text = if changed.unchanged {
                 "nothing to cancel"
             } else {
@@ -68,12 +73,8 @@ impl Reboot {
             writeln!(console.out(), "{text}")?;
             return Ok(Exit::Success);
         }
-        let status = self
-            .cluster_args
-            .complete("kitc status", operator.cluster(), None);
-        writeln!(
-            console.out(),
-            "Kit {}reboots {}{}; `{status}` shows the progress",
+        let effect = format!(
+            "Kit {}reboots {}{}",
             if self.patch { "patches and " } else { "" },
             Vec::from_iter(self.targets.iter().map(Address::as_str)).join(", "),
             if self.if_required {
@@ -81,9 +82,23 @@ impl Reboot {
             } else {
                 ""
             },
-        )?;
-        let paused = changed.now.value.paused.as_deref();
-        notices::warn_if_on_hold(&operator, paused, &self.cluster_args, console).await?;
-        Ok(Exit::Success)
+        );
+        let Some(consent) = self
+            .change
+            .confirm_order(
+                &operator,
+                &order,
+                first.unwrap_or_default(),
+                &format!("{effect}."),
+                console,
+            )
+            .await?
+        else {
+            return Ok(Exit::Success);
+        };
+        let changed = operator.order(&order, &consent).await?;
+        self.change
+            .finish_order(&effect, &operator, &changed, &self.cluster_args, console)
+            .await
     }
 }

@@ -1,10 +1,10 @@
 //! `kitc replace`: gives a node a new machine.
 
-use std::io::Write as _;
-
 use clap::Args;
+use kit_operator::Order;
 
-use crate::cluster::{ClusterArgs, first_address, instead_of_file, notices};
+use crate::cluster::change::ChangeArgs;
+use crate::cluster::{ClusterArgs, first_address};
 use crate::{Console, Exit, Failure};
 
 /// Replace a machine, although it is up to date
@@ -23,33 +23,37 @@ pub(crate) struct Replace {
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 impl Replace {
-    /// Commits the order.
+    /// Shows the forecast, prompts and commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
         let address = first_address(&operator, &self.address, console).await;
-        let changed = operator
-            .order(&address, None)
+        let order = Order::Replace(address, None);
+        let effect = format!(
+            "{} {}",
+            self.address,
+            operator.translate("will get a new machine")
+        );
+        let Some(consent) = self
+            .change
+            .confirm_order(
+                &operator,
+                &order,
+                &self.address,
+                &format!("{effect}."),
+                console,
+            )
+            .await?
+        else {
+            return Ok(Exit::Success);
+        };
+        let changed = operator.order(&order, &consent).await?;
+        self.change
+            .finish_order(&effect, &operator, &changed, &self.cluster_args, console)
             .await
-            .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
-        let status = self
-            .cluster_args
-            .complete("kitc status", operator.cluster(), None);
-        let effect = operator.translate("will get a new machine");
-        writeln!(
-            console.out(),
-            "{} {effect}; `{status}` shows the progress",
-            self.address
-        )?;
-        notices::warn_if_on_hold(
-            &operator,
-            changed.now.value.paused.as_deref(),
-            &self.cluster_args,
-            console,
-        )
-        .await?;
-        Ok(Exit::Success)
     }
 }

@@ -5,9 +5,11 @@ use std::io::Write as _;
 
 use clap::Args;
 use kit_model::{Snapshot, Volume, VolumeSource};
+use kit_operator::Order;
 
-use crate::cluster::{ClusterArgs, first_address, instead_of_file, notices};
-use crate::output::{confirm, timestamp};
+use crate::cluster::change::ChangeArgs;
+use crate::cluster::{ClusterArgs, first_address, instead_of_file};
+use crate::output::timestamp;
 use crate::{Console, Exit, Failure};
 
 /// Restore a member's volume from a snapshot
@@ -41,10 +43,8 @@ pub(crate) struct Restore {
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
-
-    /// Skip the confirmation prompt
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 impl Restore {
@@ -85,7 +85,14 @@ impl Restore {
             "{} returns to {data}. If it has a volume now, that is kept, but no longer used.",
             self.address
         );
-        confirm::confirm(console, &question, self.yes)?;
+        let order = Order::Replace(address.clone(), Some(source.clone()));
+        let Some(consent) = self
+            .change
+            .confirm_order(&operator, &order, &self.address, &question, console)
+            .await?
+        else {
+            return Ok(Exit::Success);
+        };
         // A person may take hours to answer, and a newer snapshot replaces the oldest one.
         let (snapshots, retired) = operator.restore_sources(&address).await?;
         let (kind, id, exists) = match &source {
@@ -105,22 +112,11 @@ impl Restore {
                 "{kind} {id} does not exist any more; nothing was changed"
             )));
         }
-        let changed = operator.order(&address, Some(&source)).await?;
-        let status = self
-            .cluster_args
-            .complete("kitc status", operator.cluster(), None);
-        writeln!(
-            console.out(),
-            "{address} will be restored from {id}; `{status}` shows the progress"
-        )?;
-        notices::warn_if_on_hold(
-            &operator,
-            changed.now.value.paused.as_deref(),
-            &self.cluster_args,
-            console,
-        )
-        .await?;
-        Ok(Exit::Success)
+        let changed = operator.order(&order, &consent).await?;
+        let effect = format!("{address} will be restored from {id}");
+        self.change
+            .finish_order(&effect, &operator, &changed, &self.cluster_args, console)
+            .await
     }
 
     /// Returns the source that the arguments select, and its description for the confirmation.

@@ -4,8 +4,11 @@ use std::io::Write as _;
 
 use clap::Args;
 use kit_model::Address;
+use kit_operator::Order;
 
+use crate::cluster::change::ConsentArgs;
 use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::output::plan;
 use crate::{Console, Exit, Failure};
 
 /// End a pause, or retry after repeated failures
@@ -38,6 +41,12 @@ pub(crate) struct Resume {
     /// another node, allow drains that may end a service permanently
     #[arg(long, value_name = "ADDRESS")]
     allow_outage: Vec<Address>,
+    /// Continue a change that is on hold, and give up the data of these services or containers
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with_all = ["member", "replace_volume", "rejoin", "allow_outage"])]
+    allow_data_loss: Vec<String>,
+    /// Skip the confirmation prompt of --allow-data-loss
+    #[arg(long, short, requires = "allow_data_loss")]
+    yes: bool,
 }
 
 impl Resume {
@@ -52,9 +61,23 @@ impl Resume {
             outages: self.allow_outage.iter().map(first).collect(),
             rejoins: self.rejoin.iter().map(first).collect(),
         };
-        let changed = operator.resume(None, &what).await.map_err(|error| {
-            instead_of_file(error.into(), what.address.as_ref().map(Address::as_str))
-        })?;
+        let changed = if self.allow_data_loss.is_empty() {
+            operator.resume(None, &what).await.map_err(|error| {
+                instead_of_file(error.into(), what.address.as_ref().map(Address::as_str))
+            })?
+        } else {
+            let review = operator.review_order(&Order::Continue).await?;
+            plan::write_review(&review, console.out())?;
+            let arguments = ConsentArgs {
+                yes: self.yes,
+                allow_data_loss: self.allow_data_loss,
+                ..ConsentArgs::default()
+            };
+            let consent = arguments.confirm(&review, "Give up this data?", console)?;
+            operator
+                .order(&Order::Continue, &consent.unwrap_or_default())
+                .await?
+        };
         let text = if changed.unchanged {
             "nothing to resume"
         } else {

@@ -4,10 +4,11 @@ use std::io::Write as _;
 
 use clap::Args;
 
+use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::Committed;
 use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::output::plan;
 use crate::output::progress::ProgressLine;
-use crate::output::{confirm, plan};
 use crate::{Console, Exit, Failure};
 
 /// Commit an earlier revision again
@@ -23,13 +24,8 @@ pub(crate) struct Rollback {
     #[command(flatten)]
     cluster_args: ClusterArgs,
 
-    /// Allow drains that may end a service permanently, such as one with a restart limit
-    #[arg(long)]
-    allow_outage: bool,
-
-    /// Skip the confirmation prompt
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 impl Rollback {
@@ -44,33 +40,39 @@ impl Rollback {
         let former_parameters = Committed::read(&older)?.parameters();
         let planned = operator.dry_run(&older).await?;
         plan::write(&planned, &former_parameters, console)?;
-        plan::check_allowed(&planned, self.allow_outage)?;
+        plan::check_allowed(&planned)?;
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
-        confirm::confirm(
-            console,
-            &format!("Go back to revision {}?", target.short()),
-            self.yes,
-        )?;
+        let question = format!("Go back to revision {}?", target.short());
+        let Some(consent) = self
+            .change
+            .consent
+            .confirm(&planned.review, &question, console)?
+        else {
+            return Ok(Exit::Success);
+        };
         notices::update_permissions(&operator, &older.spec, console).await;
         let changed = operator
-            .commit(&base, &older, &ProgressLine::new(&older.spec.moves))
+            .commit(
+                &base,
+                &older,
+                &consent,
+                &ProgressLine::new(&older.spec.moves),
+            )
             .await?;
-        if planned.may_end_services() {
-            operator.allow_ending_services(&older.spec).await?;
-        }
+
         writeln!(
             console.out(),
             "committed revision {} again (was {})",
             changed.now.value.revision.short(),
             changed.before.revision.short()
         )?;
-        notices::warn_if_on_hold(
-            &operator,
-            planned.paused.as_deref(),
-            &self.cluster_args,
-            console,
-        )
-        .await?;
-        Ok(Exit::Success)
+        self.change
+            .finish(
+                &operator,
+                planned.paused.as_deref(),
+                &self.cluster_args,
+                console,
+            )
+            .await
     }
 }

@@ -8,6 +8,7 @@ use itertools::Itertools as _;
 use kit_graph::Population;
 
 use crate::cluster::ClusterArgs;
+use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
 use crate::commands::commit::Commit;
 use crate::input::Input;
@@ -34,13 +35,8 @@ pub(crate) struct Scale {
     #[command(flatten)]
     cluster_args: ClusterArgs,
 
-    /// Allow drains that may end a service permanently, such as one with a restart limit
-    #[arg(long)]
-    allow_outage: bool,
-
-    /// Skip the confirmation prompt
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
 }
 
 fn group_and_count(text: &str) -> Result<(String, u32), &'static str> {
@@ -57,8 +53,7 @@ impl Scale {
             wanted: (group, count),
             file,
             mut cluster_args,
-            allow_outage,
-            yes,
+            change: change_args,
         } = self;
         // The name in the file may be a parameter, whose value only the cluster knows.
         if file.is_none() || cluster_args.via().is_some() {
@@ -128,8 +123,7 @@ impl Scale {
             keep: RefreshArgs::default(),
             expect: None,
             base: Some(now.graph.hash),
-            allow_outage,
-            yes,
+            change: change_args,
         }
         .run(console)
         .await

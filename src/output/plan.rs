@@ -2,8 +2,9 @@
 
 use std::io::Write;
 
+use itertools::Itertools as _;
 use kit_graph::{Properties, Value};
-use kit_operator::{ChangeKind, ChangedValue, CostForecast, DryRun, PlannedChange};
+use kit_operator::{ChangeKind, ChangedValue, CostForecast, DryRun, PlannedChange, Review};
 use kit_planner::Move;
 use similar::{ChangeTag, TextDiff};
 
@@ -55,6 +56,7 @@ pub(crate) fn write(
     }
     if plan.changes.is_empty()
         && plan.steps.is_empty()
+        && plan.review.forecast.losses().next().is_none()
         && !plan
             .conditions
             .iter()
@@ -177,17 +179,31 @@ fn write_forecast(plan: &DryRun, out: &mut impl Write) -> Result<(), Failure> {
             writeln!(out, "  Run: {}", printable_line(command))?;
         }
     }
-    if let Some(quorum) = &plan.quorum {
-        writeln!(out, "{quorum}")?;
+    write_review(&plan.review, out)
+}
+
+/// Prints the forecast of a change, and the consent that it needs.
+pub(crate) fn write_review(review: &Review, out: &mut impl Write) -> Result<(), Failure> {
+    let mut lines = review.forecast.lines();
+    if review.needs_consent.outage {
+        lines.push("A change that may end a service needs --allow-outage [KIT7093]".to_owned());
     }
-    if let Some(services) = &plan.services {
-        writeln!(out, "{}", printable_line(&services.to_string()))?;
+    for (text, owners) in [
+        (
+            "Needs consent to the loss of data",
+            &review.needs_consent.data_loss,
+        ),
+        (
+            "On hold until there is consent to the loss of data",
+            &review.on_hold_for,
+        ),
+    ] {
+        if !owners.is_empty() {
+            lines.push(format!("{text}: {} [KIT7096]", owners.iter().join(", ")));
+        }
     }
-    if plan.may_end_services() {
-        writeln!(
-            out,
-            "A change that may end a service needs --allow-outage [KIT7093]"
-        )?;
+    for line in lines {
+        writeln!(out, "{}", printable_line(&line))?;
     }
     Ok(())
 }
@@ -224,17 +240,15 @@ pub(crate) fn counts<'c>(changes: impl Iterator<Item = &'c PlannedChange> + Clon
     }
 }
 
-/// Fails if the planned change would be refused, or may end a service without `allow_outage`.
-pub(crate) fn check_allowed(plan: &DryRun, allow_outage: bool) -> Result<(), Failure> {
+/// Fails if the planned change would be refused.
+pub(crate) fn check_allowed(plan: &DryRun) -> Result<(), Failure> {
     if let Some(refused) = &plan.refused {
         return Err(Failure::Coded(CodedFailure {
             help: refused.help.clone(),
             ..CodedFailure::new(refused.code, &refused.why)
         }));
     }
-    if !allow_outage {
-        plan.check_services()?;
-    }
+
     Ok(())
 }
 

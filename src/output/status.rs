@@ -11,6 +11,9 @@ use crate::{Console, Failure};
 /// Commands that are printed for one cause.
 const MAX_COMMANDS: usize = 5;
 
+/// Data at risk that is printed with its remedy.
+const MAX_RISKS: usize = 5;
+
 /// Header lines up to this length get the quorum and the controller at their right.
 const MAX_LEFT: usize = 72;
 
@@ -91,6 +94,27 @@ pub(crate) fn write(
     }
     for warning in &report.warnings {
         line(&format!("Warning: {warning}"))?;
+    }
+    let risks = &report.data_at_risk;
+    let limit = if all { risks.len() } else { MAX_RISKS };
+    for risk in risks.iter().take(limit) {
+        line(&format!("Data at risk: {}", risk.message))?;
+        line(&format!("  To keep it: {}", risk.remedy))?;
+    }
+    if risks.len() > limit {
+        line(&format!(
+            "Data at risk, with details in `kitc status --all`: {}",
+            risks[limit..]
+                .iter()
+                .map(|risk| &risk.owner)
+                .unique()
+                .join(", ")
+        ))?;
+    }
+    if !risks.is_empty() {
+        line(
+            "Data that needs no protection gets the label `kit.data: disposable` or `shared` [KIT7096]",
+        )?;
     }
     if !report.destroyed {
         line("")?;

@@ -677,7 +677,11 @@ impl Executor {
         } else {
             swarm.nodes()
         };
-        self.answer_of("the Swarm", request).await.map(Arc::new)
+        let mut swarm = self.answer_of("the Swarm", request).await?;
+        if with_tasks {
+            swarm.add_contents(self.context.host.node_contents());
+        }
+        Ok(Arc::new(swarm))
     }
 
     /// Caches each version of the cluster state once, for quorum recovery.

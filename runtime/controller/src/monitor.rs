@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use kit_join::{NodeAnswer, NodeIdentity, NodeRequest, PORT, ask_as_node};
 use kit_model::{
-    MachineFacts, Monitoring, NodeId, NotifierState, ProbeTarget, ProbeTargets, Timestamp,
+    MachineFacts, Monitoring, NodeContents, NodeId, NotifierState, ProbeTarget, ProbeTargets,
+    Timestamp,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{atomic_file, private_directory};
@@ -20,6 +21,9 @@ use tokio::time::{sleep, timeout};
 
 /// Age from which the facts of a node are unknown. A node reports every 20 s.
 const FACTS_LIFETIME: Duration = Duration::from_secs(90);
+
+/// Time for which the contents of a node stay known, so that its repair can keep its data.
+const CONTENTS_LIFETIME: Duration = Duration::from_hours(48);
 
 /// Age from which a node is not probed: it has missed a report.
 const PROBED_FOR: Duration = Duration::from_secs(45);
@@ -61,15 +65,36 @@ impl ReceivedFacts {
     }
 }
 
+/// Last contents of each node, with the time of its last report.
+type ReceivedContents = BTreeMap<NodeId, (Timestamp, NodeContents)>;
+
 /// Content of [`kit_system::machine::MONITOR_FILE`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishedMonitor {
     nodes: BTreeMap<NodeId, ReceivedFacts>,
+    #[serde(default)]
+    contents: ReceivedContents,
     /// Error of the last run of the script `notify`.
     pub notify_failure: Option<String>,
 }
 
 impl PublishedMonitor {
+    /// Reads the file of a manager. Empty after an error.
+    #[must_use]
+    pub fn read(path: &Path) -> Self {
+        let bytes = std::fs::read(path).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
+    }
+
+    /// Returns the last contents of each node, also of one that no longer reports.
+    #[must_use]
+    pub fn contents(&self) -> BTreeMap<NodeId, NodeContents> {
+        self.contents
+            .iter()
+            .map(|(node, (_, contents))| (node.clone(), contents.clone()))
+            .collect()
+    }
+
     /// Returns the facts of a node. None if it has not reported recently.
     #[must_use]
     pub fn facts_of(&self, node: &NodeId, now: Timestamp) -> Option<&MachineFacts> {
@@ -83,6 +108,9 @@ impl PublishedMonitor {
         for (node, received) in other.nodes {
             self.nodes.entry(node).or_insert(received);
         }
+        for (node, received) in other.contents {
+            self.contents.entry(node).or_insert(received);
+        }
     }
 }
 
@@ -92,6 +120,7 @@ pub struct Monitor {
     /// Directory with the certificate of this node.
     certificates: PathBuf,
     nodes: Mutex<BTreeMap<NodeId, ReceivedFacts>>,
+    contents: Mutex<ReceivedContents>,
     /// Nodes that have reported as managers.
     managers: Mutex<BTreeSet<NodeId>>,
     notifier: Mutex<NotifierState>,
@@ -102,6 +131,7 @@ impl Monitor {
         Self {
             certificates,
             nodes: Mutex::default(),
+            contents: Mutex::default(),
             managers: Mutex::default(),
             notifier: Mutex::default(),
         }
@@ -122,7 +152,12 @@ impl Monitor {
         let now = SystemClock.now().wall;
         match request {
             NodeRequest::Facts { group, facts } => {
-                let facts = facts.sanitized();
+                let mut facts = facts.sanitized();
+                if let Some(contents) = facts.contents.take() {
+                    self.contents
+                        .lock()
+                        .insert(sender.node.clone(), (now, contents));
+                }
                 let received = ReceivedFacts {
                     at: now,
                     facts,
@@ -215,17 +250,20 @@ impl Monitor {
 
     /// Adds the facts in the file of the previous process, so that a restart leaves no gap.
     pub(crate) fn restore(&self, path: &Path) {
-        let former = std::fs::read(path).ok();
-        let former = former.and_then(|it| serde_json::from_slice::<PublishedMonitor>(&it).ok());
-        self.nodes.lock().extend(former.unwrap_or_default().nodes);
+        let former = PublishedMonitor::read(path);
+        self.nodes.lock().extend(former.nodes);
+        self.contents.lock().extend(former.contents);
     }
 
     fn content(&self, now: Timestamp) -> PublishedMonitor {
         let notify_failure = self.notifier().failure.clone();
         let mut nodes = self.nodes.lock();
         nodes.retain(|_, received| received.is_recent(now));
+        let mut contents = self.contents.lock();
+        contents.retain(|_, (at, _)| now - *at < CONTENTS_LIFETIME);
         PublishedMonitor {
             nodes: nodes.clone(),
+            contents: contents.clone(),
             notify_failure,
         }
     }

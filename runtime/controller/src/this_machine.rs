@@ -1,11 +1,14 @@
 //! The machine on which a controller runs, if it is a real one.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{fs, io};
 
 use async_trait::async_trait;
 use kit_graph::{Graph, sha256_hex};
-use kit_model::{Address, BootDocument, BootId, BootReport, Host, HostState, RevisionId};
+use kit_model::{
+    Address, BootDocument, BootId, BootReport, Host, HostState, NodeContents, NodeId, RevisionId,
+};
 use kit_system::OperatorError;
 use kit_system::clock::boot_id;
 use kit_system::machine::{self, boot_document_at};
@@ -62,6 +65,10 @@ impl Host for ThisMachine {
     async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         // Each machine that does not start Docker reports that to the Swarm leader.
         self.findings.all()
+    }
+
+    fn node_contents(&self) -> BTreeMap<NodeId, NodeContents> {
+        crate::PublishedMonitor::read(machine::MONITOR_FILE.as_ref()).contents()
     }
 }
 

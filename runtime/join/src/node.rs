@@ -19,10 +19,13 @@ use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate}
 use super::certificate::{CertificateError, KnownCas, NodeCertificate};
 use super::client::{ANSWERED_WITHIN, JoinRequestError, broken, connect, handshake};
 use super::pin::{MANAGER, PinnedManager};
-use super::wire::{MAX_REQUEST_BYTES, read, write_json};
+use super::wire::{read, write_json};
 
 /// Maximum size of a message of a manager, in bytes. It has the record of sent notifications.
 const MAX_MANAGER_BYTES: usize = 1 << 20;
+
+/// The same for a worker. Its facts list its containers and volumes.
+const MAX_WORKER_BYTES: usize = 64 << 10;
 
 /// Request of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +82,7 @@ impl NodeIdentity {
         if self.is_manager {
             MAX_MANAGER_BYTES
         } else {
-            MAX_REQUEST_BYTES
+            MAX_WORKER_BYTES
         }
     }
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Address, Availability, BootDocument, BootInstant, ContentHash, Epoch, Generation, MachineId,
-    NodeId, NodeRole, ResourceId, SnapshotId, Timestamp, Token, VolumeId,
+    NodeId, NodeRole, Pin, ResourceId, SnapshotId, Timestamp, Token, VolumeId,
 };
 
 /// Request to the provider or the Swarm.
@@ -152,7 +152,7 @@ pub enum Action {
     RemoveNode {
         node: NodeId,
     },
-    /// Gives a service of the Swarm temporary settings that move its tasks, or takes them back.
+    /// Gives a service of the Swarm temporary settings for its placement, or takes them back.
     ChangeService {
         /// Name of the service.
         service: String,
@@ -170,6 +170,8 @@ pub enum ServiceChange {
     /// Replaces its tasks on this node. Each one stops when its successor on another node is
     /// healthy. The node must be paused: Docker stops the task at once when an active node changes.
     LeaveNode(NodeId),
+    /// Keeps its tasks on their nodes. No task restarts.
+    Pin(Pin),
     /// Replaces all its tasks, so that the scheduler spreads them again.
     Spread {
         /// Number of tasks that are replaced at a time.
@@ -340,6 +342,10 @@ impl Action {
                 change: ServiceChange::Restore,
                 ..
             } => "restore service",
+            Self::ChangeService {
+                change: ServiceChange::Pin(_),
+                ..
+            } => "pin service",
             Self::ChangeService { .. } => "move tasks",
         }
     }

@@ -114,11 +114,28 @@ impl Autoscale {
 }
 
 impl Spec {
-    /// Returns the revision with the current counts of its autoscaled groups. Only this function
-    /// reads them from the cluster state.
+    /// Returns the revision with the current counts of its autoscaled groups, and with its current
+    /// slots. Only this function reads the counts from the cluster state.
     #[must_use]
     pub fn scaled(self: &Arc<Self>, state: &ClusterState) -> Arc<Self> {
         self.with_counts(|group| state.scaling.get(group).map_or(0, |scaling| scaling.count))
+            .with_slots_of(state)
+    }
+
+    /// Returns the revision with the gaps that its slots have in `state`.
+    #[must_use]
+    pub fn with_slots_of(self: &Arc<Self>, state: &ClusterState) -> Arc<Self> {
+        let mut spec = Arc::clone(self);
+        for (name, group) in &self.groups {
+            let skipped = state.skipped.get(name).cloned().unwrap_or_default();
+            if skipped != group.skipped {
+                Arc::make_mut(&mut spec)
+                    .groups
+                    .entry(name.clone())
+                    .and_modify(|group| group.skipped = skipped);
+            }
+        }
+        spec
     }
 
     /// Returns the revision with every slot that its autoscaled groups can have.

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Address, Availability, BootId, ClusterUid, ContentHash, Epoch, Generation, LastGood, MachineId,
     MaintenanceOrder, NodeRole, OwnershipTags, Redemption, RevisionId, Scaling, ServiceGuard,
-    SnapshotId, StateVersion, Timestamp, Volume, VolumeId,
+    SkippedSlots, SnapshotId, StateVersion, Timestamp, Volume, VolumeId,
 };
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the
 /// state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 10;
+pub const STATE_FORMAT: u32 = 11;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every
 /// write to each manager.
@@ -99,6 +99,9 @@ pub struct ClusterState {
     /// Current counts of the groups with a range.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scaling: BTreeMap<String, Scaling>,
+    /// Gaps in the slots of groups with a count, which have kept nodes with data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub skipped: BTreeMap<String, SkippedSlots>,
     /// Reason of a pause, if an operator paused the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<String>,
@@ -386,7 +389,15 @@ impl Approval {
         }
     }
 
-    /// Returns the member.
+    /// Returns the member, also for an order about its data volume.
+    #[must_use]
+    pub fn member(&self) -> Address {
+        self.address()
+            .owner()
+            .unwrap_or_else(|| self.address().clone())
+    }
+
+    /// Returns the member or data volume.
     #[must_use]
     pub const fn address(&self) -> &Address {
         let (Self::ReplaceVolume(address)
@@ -518,6 +529,7 @@ impl ClusterState {
             approvals: BTreeSet::new(),
             services: BTreeMap::new(),
             scaling: BTreeMap::new(),
+            skipped: BTreeMap::new(),
             paused: None,
             paused_members: BTreeMap::new(),
             maintenance: BTreeMap::new(),
@@ -529,10 +541,13 @@ impl ClusterState {
     /// Returns the oldest format that has everything in this state. Format 2 has the orders of
     /// operators, format 3 stateful services, format 4 the reason of a stopped update, format 5
     /// autoscaling, format 6 confirmed reboots, format 7 the Swarm's services, format 8 waves,
-    /// moves of services and many groups, format 9 paused members and the maintenance of hosts.
+    /// moves of services and many groups, format 9 paused members and the maintenance of hosts,
+    /// format 11 the data of services.
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
+            () if self.guard.pinning || !self.skipped.is_empty() => 11,
+            () if !self.guard.may_lose.is_empty() || !self.guard.kept.is_empty() => 11,
             () if !self.paused_members.is_empty() || !self.maintenance.is_empty() => 9,
             () if self.waves().next().is_some()
                 || self.guard.moving

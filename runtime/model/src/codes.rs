@@ -102,6 +102,8 @@ pages! {
     "KIT7093": "a drain may end a service permanently",
     "KIT7094": "an update waits for the health script",
     "KIT7095": "no capacity for additional machines",
+    "KIT7096": "a change would lose the data of a service",
+    "KIT7097": "a service has no node",
     "KIT7100": "the disk with Docker's data is full",
     "KIT7101": "a port of the Swarm is closed",
 }

@@ -68,6 +68,26 @@ impl<'a> Constraint<'a> {
             .or_else(|| label(ENGINE_LABELS))
     }
 
+    /// Returns the name of its node label, if it is about one.
+    #[must_use]
+    pub fn node_label(&self) -> Option<&'a str> {
+        let (start, name) = self.key.split_at_checked(NODE_LABELS.len())?;
+        start.eq_ignore_ascii_case(NODE_LABELS).then_some(name)
+    }
+
+    /// True if a node fits whose label, role or name has this value.
+    #[must_use]
+    pub fn allows_value(&self, actual: &str) -> bool {
+        actual.eq_ignore_ascii_case(self.value) == self.is_equal
+    }
+
+    /// True unless it is about a node label, and a node with these labels does not fit.
+    #[must_use]
+    pub fn allows_labels(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.node_label()
+            .is_none_or(|name| self.allows_value(labels.get(name).map_or("", String::as_str)))
+    }
+
     /// True if a node fits. Values are compared without regard to case, and a missing label is
     /// empty.
     #[must_use]
@@ -76,13 +96,15 @@ impl<'a> Constraint<'a> {
             return false;
         };
         let actual = node.get(&key).map_or("", String::as_str);
-        let is_same = match self.value.parse::<IpNet>() {
-            Ok(network) if key == "node.ip" => actual
-                .parse::<IpAddr>()
-                .is_ok_and(|ip| network.contains(&ip)),
-            _ => actual.eq_ignore_ascii_case(self.value),
-        };
-        is_same == self.is_equal
+        match self.value.parse::<IpNet>() {
+            Ok(network) if key == "node.ip" => {
+                actual
+                    .parse::<IpAddr>()
+                    .is_ok_and(|ip| network.contains(&ip))
+                    == self.is_equal
+            }
+            _ => self.allows_value(actual),
+        }
     }
 }
 

@@ -1,9 +1,9 @@
-//! Facts that a machine reports about itself. They are information: Kit shows them, and no decision
-//! of the planner depends on them.
+//! Facts that a machine reports about itself. Kit shows them. The planner uses only
+//! [`NodeContents`], to protect the data on that machine.
 
 use serde::{Deserialize, Serialize};
 
-use crate::NetworkFacts;
+use crate::{NetworkFacts, NodeContents};
 
 /// Share of a disk's space or inodes from which Kit warns, in percent.
 pub const DISK_WARNING_PERCENT: u32 = 80;
@@ -43,6 +43,9 @@ pub struct MachineFacts {
     /// Results of its probes. None from earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkFacts>,
+    /// Its containers and volumes. None until Docker has answered, and from earlier versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub contents: Option<NodeContents>,
 }
 
 /// Usage of one file system.
@@ -111,6 +114,7 @@ impl MachineFacts {
         }
         self.disks.dedup_by(|one, other| one.path == other.path);
         self.network = self.network.map(NetworkFacts::sanitized);
+        self.contents = self.contents.map(NodeContents::sanitized);
         self
     }
 }

@@ -20,6 +20,8 @@ mod capabilities;
 mod cluster_state;
 mod codes;
 mod constraint;
+mod contents;
+mod data;
 mod docker_api;
 mod effect_error;
 mod event;
@@ -37,6 +39,7 @@ mod network;
 mod plan;
 mod policy;
 mod service_guard;
+mod slots;
 mod spec;
 mod store;
 mod swarm;
@@ -67,6 +70,8 @@ pub use cluster_state::{
 };
 pub use codes::{ConditionPage, REASONS};
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
+pub use contents::{Container, NodeContents};
+pub use data::{DATA_LABEL, DATA_LABEL_VALUES, LocalData, Mount, MountKind, is_on_local_disk};
 pub use docker_api::DockerApiVersion;
 pub use effect_error::EffectError;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
@@ -97,7 +102,8 @@ pub use network::{
 };
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
-pub use service_guard::{ServiceGuard, ServiceHarm, ServiceShortage};
+pub use service_guard::{Consent, ServiceGuard, ServiceHarm, ServiceShortage};
+pub use slots::SkippedSlots;
 pub use spec::{
     Amount, DOCKER_POOL, GroupSpec, MemberSpec, NodeSettings, ResourceSpec, Role, SERVICE_TIMEOUT,
     ServiceScripts, ServiceSpec, SnapshotPolicy, Spec, SpecError, VolumeSpec, can_change,
@@ -118,6 +124,6 @@ pub use traits::{
 };
 pub use wording::Wording;
 pub use workload::{
-    BUDGET_LABEL, DrainHazard, ORDER_LABEL, START_FIRST, ServiceMode, SwarmService, Task,
+    BUDGET_LABEL, DrainHazard, ORDER_LABEL, Pin, START_FIRST, ServiceMode, SwarmService, Task,
     TaskState, Workload,
 };

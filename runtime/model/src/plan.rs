@@ -460,6 +460,27 @@ pub enum Condition {
         "its drain may end service {service} permanently: {why}. Change the service, or allow that"
     )]
     ServiceWouldEnd { service: String, why: String },
+    /// A voluntary change would delete the data of these services and containers, or leave it behind.
+    #[display(
+        "its change is on hold, because {} would lose data. Move the data, or consent to its loss",
+        joined(owners)
+    )]
+    DataAtRisk { owners: Vec<String> },
+    /// A failed machine is not deleted, because of the data of these services and containers.
+    #[display(
+        "its node is down, and Kit keeps machine {machine}, whose disk has data of {}. Repair the machine, or save the data and consent to its loss",
+        joined(owners)
+    )]
+    DataKept {
+        machine: MachineId,
+        owners: Vec<String>,
+    },
+    /// A node keeps its tasks until this service has a [`crate::Pin`].
+    #[display("{}", match is_updating {
+        true => format!("waiting for the rollout of service {service}, which has data here"),
+        false => format!("pinning service {service} to the nodes with its data"),
+    })]
+    PinningService { service: String, is_updating: bool },
     /// An update does not start before the group's maintenance window opens, in `left`.
     #[display(
         "its update waits for the maintenance window, which opens in {}",
@@ -510,6 +531,8 @@ impl Condition {
                 | Self::StateFull { .. }
                 | Self::ServiceHarmed(_)
                 | Self::ServiceWouldEnd { .. }
+                | Self::DataAtRisk { .. }
+                | Self::DataKept { .. }
         )
     }
 
@@ -553,6 +576,10 @@ impl Condition {
                 "kitc apply FILE --allow-outage".to_owned()
             }
             Self::PairingChanged { .. } => "kitc rollback".to_owned(),
+            // The consent deletes data, so it is never a line to paste.
+            Self::DataAtRisk { .. } | Self::DataKept { .. } => {
+                format!("kitc explain {}", self.code())
+            }
             _ => return None,
         })
     }
@@ -635,11 +662,13 @@ impl Condition {
             | Self::ServiceBudget { .. }
             | Self::WaitingForTasks { .. }
             | Self::MovingTasks { .. }
+            | Self::PinningService { .. }
             | Self::RestoringService { .. } => "KIT7091",
             Self::HealthCheck { .. } => "KIT7094",
             Self::NoSurge { .. } => "KIT7095",
             Self::ServiceHarmed(_) => "KIT7092",
             Self::ServiceWouldEnd { .. } => "KIT7093",
+            Self::DataAtRisk { .. } | Self::DataKept { .. } => "KIT7096",
             Self::ServiceDown { .. } => "KIT7058",
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",

@@ -1,11 +1,11 @@
 //! The part of the cluster state with which any leader can tell whether an update harms a service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::identity::{Address, ContentHash};
+use crate::identity::{Address, ContentHash, MachineId};
 
 /// Maximum number of services that are recorded as broken. Each has 13 bytes. An update waits for
 /// further ones, and then stops.
@@ -27,6 +27,16 @@ pub struct ServiceGuard {
     /// the cluster is up to date.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_end: bool,
+    /// Hashes of the names in [`Consent::data_loss`]. They last until the cluster is up to date.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub may_lose: BTreeSet<String>,
+    /// Failed machines that Kit does not delete, with the services and containers whose data they
+    /// have. Docker forgets the tasks of a node that stays down.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept: BTreeMap<MachineId, Vec<String>>,
+    /// True while a service may have a [`crate::Pin`], so that each leader looks for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pinning: bool,
     /// True while a service may have Kit's temporary settings for a move, so that each leader looks
     /// for them and restores the service.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -35,6 +45,15 @@ pub struct ServiceGuard {
     /// them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<ServiceHarm>,
+}
+
+/// Harm that an operator allows for one change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Consent {
+    /// True if services may be left without a node, or end permanently.
+    pub outage: bool,
+    /// Services and containers whose data may be deleted or left behind.
+    pub data_loss: BTreeSet<String>,
 }
 
 /// Service that did not recover in time.
@@ -60,6 +79,14 @@ pub struct ServiceShortage {
     pub why: Option<String>,
 }
 
+impl Consent {
+    /// True if it allows nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 impl ServiceGuard {
     /// True if it records nothing.
     #[must_use]
@@ -76,6 +103,19 @@ impl ServiceGuard {
         } else {
             self.excused.get(&key_of(service)).copied()
         }
+    }
+
+    /// Records the consent of an operator.
+    pub fn allow(&mut self, consent: &Consent) {
+        self.may_end |= consent.outage;
+        self.may_lose
+            .extend(consent.data_loss.iter().map(|name| key_of(name)));
+    }
+
+    /// True if an operator has given up the data of this service or container.
+    #[must_use]
+    pub fn may_lose_data_of(&self, name: &str) -> bool {
+        !self.may_lose.is_empty() && self.may_lose.contains(&key_of(name))
     }
 
     /// Records that a service may lack `tasks`, if there is space for it.

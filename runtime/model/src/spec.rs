@@ -13,7 +13,10 @@ use kit_graph::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Autoscale, Availability, ContentHash, MaintenanceWindow, RevisionId, millis};
+use crate::{
+    Address, Autoscale, Availability, ContentHash, MaintenanceWindow, RevisionId, SkippedSlots,
+    millis,
+};
 
 /// Fingerprints of secrets by name.
 type Fingerprints = BTreeMap<String, String>;
@@ -115,6 +118,8 @@ pub struct GroupSpec {
     /// Number of machines. For a range, it is the minimum until [`Spec::scaled`] sets the current
     /// one.
     pub count: u32,
+    /// Gaps in its slots. Empty until [`Spec::scaled`] sets them.
+    pub skipped: SkippedSlots,
     /// Members in the order of the file. Empty for a group with a count.
     pub members: Vec<Address>,
     /// Maximum number of unavailable members in a rolling update.
@@ -342,11 +347,11 @@ impl GroupSpec {
 
     /// Returns the addresses of all members or slots.
     pub fn addresses(&self) -> impl Iterator<Item = Address> + '_ {
-        let slots = 1..=if self.members.is_empty() {
+        let slots = self.skipped.slots(if self.members.is_empty() {
             self.count
         } else {
             0
-        };
+        });
         self.members
             .iter()
             .cloned()
@@ -639,7 +644,8 @@ impl Spec {
         }
         let group = self.group_of(address)?;
         let slot = address.slot()?;
-        (group.members.is_empty() && slot >= 1 && slot <= group.count).then_some(&group.content)
+        (group.members.is_empty() && group.skipped.has_slot(group.count, slot))
+            .then_some(&group.content)
     }
 }
 
@@ -854,6 +860,7 @@ fn group_of(
         Population::Members(_) | Population::Count(_) => None,
     };
     Ok(GroupSpec {
+        skipped: SkippedSlots::default(),
         name: group.name.clone(),
         role,
         content,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Generation, NodeId, ServiceReport, SwarmService, Workload};
+use crate::{Address, Container, Generation, NodeId, ServiceReport, SwarmService, Workload};
 
 /// Leadership, as reported by the local Docker Engine. Only a committed write proves it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +47,10 @@ pub struct SwarmView {
     /// Services of the Swarm with their tasks.
     #[serde(default)]
     pub workload: Workload,
+    /// Containers outside of services, as their nodes have reported them last. Empty unless
+    /// `workload` was read.
+    #[serde(default)]
+    pub containers: BTreeMap<NodeId, Vec<Container>>,
 }
 
 /// Overlay network of the Swarm.
@@ -217,6 +221,11 @@ impl SwarmView {
                 .unwrap_or(0);
         }
         self.workload = Workload::Services(services);
+    }
+
+    #[must_use]
+    pub fn node(&self, id: &NodeId) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.id == *id)
     }
 
     /// Returns the nodes of `address`.

@@ -1,6 +1,7 @@
 //! Interfaces to the provider, the Docker Engine and the store. All implementations pass the tests
 //! of `kit-conformance`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -10,8 +11,8 @@ use ipnet::IpNet;
 use crate::{
     Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid,
     CommitResult, Console, EffectError, Hosts, Inventory, JoinCredentials, Leadership,
-    MachineRequest, MonthlyCost, Outcome, Permissions, RevisionId, SecretStore, Snapshots, Spec,
-    StateVersion, StoreError, SwarmView, Versioned,
+    MachineRequest, MonthlyCost, NodeContents, NodeId, Outcome, Permissions, RevisionId,
+    SecretStore, Snapshots, Spec, StateVersion, StoreError, SwarmView, Versioned,
 };
 
 /// Final check of a provider before it sends a signed request. An error has the reason why the
@@ -181,6 +182,11 @@ pub trait Host: Send + Sync {
 
     /// Returns the boot reports of other machines that this machine has received.
     async fn boot_reports(&self) -> Vec<(Address, BootReport)>;
+
+    /// Returns the last contents that nodes have reported to this machine.
+    fn node_contents(&self) -> BTreeMap<NodeId, NodeContents> {
+        BTreeMap::new()
+    }
 }
 
 /// State of a controller's machine.

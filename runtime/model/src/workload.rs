@@ -1,13 +1,15 @@
 //! Services of the Swarm and their tasks. Kit deploys none of them: it reads them so that its
 //! updates keep them up.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_graph::parse_percent;
 use serde::{Deserialize, Serialize};
 
-use crate::{Action, Address, Amount, NodeId, ServiceChange};
+use crate::{
+    Action, Address, Amount, Constraint, Generation, LocalData, Node, NodeId, ServiceChange,
+};
 
 /// Label of a service with its disruption budget: a number of tasks, or a percentage. With `100%`,
 /// Kit never waits for the service.
@@ -54,16 +56,43 @@ pub struct SwarmService {
     pub leaving: Option<BTreeSet<NodeId>>,
     /// True while Docker rolls out an update of it, or rolls one back.
     pub is_updating: bool,
-    /// Nodes that fit its constraints and platforms, in any state. `None` if all do.
+    /// Nodes that fit its platforms, and its constraints except those on node labels, in any state.
+    /// `None` if all do.
     pub eligible: Option<BTreeSet<NodeId>>,
-    /// Keys of its constraints with `==`, such as `node.hostname` or `node.labels.disk`.
-    pub required_keys: Vec<String>,
+    /// Its own placement constraints, such as `node.labels.disk == ssd`.
+    pub constraints: Vec<String>,
+    /// Places of its data on each of [`Self::used_nodes`].
+    pub data: Vec<LocalData>,
+    /// Value of [`crate::DATA_LABEL`], as its owner wrote it.
+    pub data_label: Option<String>,
+    /// Nodes on which a task of it has started, as far as Docker remembers, or that have its volume.
+    pub used_nodes: BTreeSet<NodeId>,
+    /// True if it has had a node, also one that no longer exists.
+    pub was_placed: bool,
+    /// Kit's temporary placement. The other fields ignore it.
+    pub pin: Option<Pin>,
     /// Maximum number of its tasks on one node.
     pub max_per_node: Option<u32>,
     /// Why Docker may not replace a task that a drain stops.
     pub hazard: Option<DrainHazard>,
     /// Its tasks, the oldest first, without those that ended normally.
     pub tasks: Vec<Task>,
+}
+
+/// Temporary placement that keeps the tasks of a service on the nodes with their data. The task of
+/// a drained node then waits for that node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pin {
+    /// The only nodes that fit, by their member. The key of another node is its ID.
+    pub nodes: BTreeMap<Address, NodeId>,
+    /// Limit of tasks on a node. It is 1 during a drain, so that no task joins another one on its
+    /// volume. `None` with one node.
+    pub max_per_node: Option<u32>,
+    /// Number of tasks on the fullest node before the pin.
+    pub most_per_node: u32,
+    /// Generation of the last operation that relies on it. Each one writes the service again, so
+    /// that Docker refuses a late request to remove the pin.
+    pub generation: Generation,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +120,16 @@ pub enum DrainHazard {
     /// It has `max_attempts` without a `window`. Each drain counts as an attempt.
     #[display("it has `max_attempts` without a `window`, and each drain counts as an attempt")]
     RestartLimit,
+    /// A task has used up `max_attempts`. Docker counts the `window` back from the task's start, and
+    /// not from the drain.
+    #[display("it has used up `max_attempts`, and its `window` does not pass while the task runs")]
+    AttemptsUsed,
+    /// It is a job with finished tasks, and with reservations or constraints on labels. Docker checks
+    /// these tasks like running ones whenever their node changes.
+    #[display(
+        "Docker may run it again, or stop other tasks for its reservations, when a node changes"
+    )]
+    FinishedJob,
 }
 
 /// Task of a service.
@@ -123,10 +162,19 @@ pub enum TaskState {
 }
 
 impl Workload {
+    /// Returns the services and jobs. Empty if they are unknown.
+    #[must_use]
+    pub fn services(&self) -> &[SwarmService] {
+        match self {
+            Self::Services(services) => services,
+            Self::NotRead | Self::Unreadable(_) => &[],
+        }
+    }
+
     /// True if the Swarm is known to have a service or a job.
     #[must_use]
     pub fn has_services(&self) -> bool {
-        matches!(self, Self::Services(services) if !services.is_empty())
+        !self.services().is_empty()
     }
 }
 
@@ -161,7 +209,12 @@ impl SwarmService {
             leaving: None,
             is_updating: false,
             eligible: None,
-            required_keys: Vec::new(),
+            constraints: Vec::new(),
+            data: Vec::new(),
+            data_label: None,
+            used_nodes: BTreeSet::new(),
+            was_placed: false,
+            pin: None,
             max_per_node: None,
             hazard: None,
             tasks: Vec::new(),
@@ -186,11 +239,12 @@ impl SwarmService {
     }
 
     /// True if Kit moves its tasks before a drain. An update of a service whose last one is paused
-    /// would roll out the failed version.
+    /// would roll out the failed version, and a task with data would start without it.
     #[must_use]
     pub fn starts_first(&self) -> bool {
         self.order_label.as_deref() == Some(START_FIRST)
             && matches!(self.mode, ServiceMode::Replicated(_))
+            && self.data.is_empty()
             && self.hazard != Some(DrainHazard::PausedUpdate)
     }
 
@@ -226,12 +280,52 @@ impl SwarmService {
         }
     }
 
-    /// True if its constraints allow tasks on `node`.
+    /// Returns its own constraints.
+    pub fn constraints(&self) -> impl Iterator<Item = Constraint<'_>> {
+        self.constraints
+            .iter()
+            .filter_map(|text| Constraint::parse(text))
+    }
+
+    /// True if its constraints and Kit's pin allow tasks on `node`.
     #[must_use]
-    pub fn fits(&self, node: &NodeId) -> bool {
+    pub fn fits(&self, node: &Node) -> bool {
+        self.fits_with(&node.id, &node.labels)
+            && (self.pin.is_none() || self.is_pinned_to(&node.id))
+    }
+
+    /// True if its own constraints allow tasks on `node` while that has these labels.
+    #[must_use]
+    pub fn fits_with(&self, node: &NodeId, labels: &BTreeMap<String, String>) -> bool {
         self.eligible
             .as_ref()
             .is_none_or(|eligible| eligible.contains(node))
+            && self
+                .constraints()
+                .all(|constraint| constraint.allows_labels(labels))
+    }
+
+    /// True if it has a [`Pin`] with this node.
+    #[must_use]
+    pub fn is_pinned_to(&self, node: &NodeId) -> bool {
+        self.pin
+            .iter()
+            .flat_map(|pin| pin.nodes.values())
+            .any(|pinned| pinned == node)
+    }
+
+    /// Returns the node of each task that Docker wants to run.
+    pub fn task_nodes(&self) -> impl Iterator<Item = &NodeId> {
+        self.tasks
+            .iter()
+            .filter(|task| task.is_wanted())
+            .filter_map(|task| task.node.as_ref())
+    }
+
+    /// True if Docker wants a task of it to run on `node`.
+    #[must_use]
+    pub fn has_task_on(&self, node: &NodeId) -> bool {
+        self.task_nodes().any(|other| other == node)
     }
 }
 

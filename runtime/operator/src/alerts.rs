@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kit_model::{
     Address, BootInstant, DISK_WARNING_PERCENT, DiskFacts, MAX_OPEN_ALERTS, Now, OperationKind,
-    SentAlerts, Timestamp,
+    SentAlerts, ServiceShortage, Timestamp,
 };
 use kit_planner::Next;
 use serde::Serialize;
@@ -20,6 +20,7 @@ use crate::health::MemberState;
 use crate::mtu::MtuCheck;
 use crate::network::{PORT_CLOSED, PortCheck, unheard_warning};
 use crate::report::{MEMBER_PAUSED, MemberReport, Report};
+use crate::swarm_services::NO_NODE;
 
 // Kinds of alerts. A condition that requires action has its code as its kind.
 const NOT_READY: &str = "not-ready";
@@ -87,6 +88,8 @@ pub(crate) struct Findings<'a> {
     conditions: &'a [ConditionReport],
     /// True if the plan of the controller is known.
     has_plan: bool,
+    /// None if the tasks of services are unknown.
+    lacking_services: Option<&'a [ServiceShortage]>,
     mtu: &'a MtuCheck,
     ports: &'a PortCheck,
     observed_at: Timestamp,
@@ -98,6 +101,10 @@ impl<'a> From<&'a Report> for Findings<'a> {
             members: &report.members,
             conditions: &report.conditions,
             has_plan: report.next != Next::Unknown,
+            lacking_services: report
+                .services
+                .as_ref()
+                .map(|services| &services.lacking[..]),
             mtu: &report.mtu,
             ports: &report.ports,
             observed_at: report.observed_at,
@@ -334,6 +341,11 @@ fn is_over(key: &str, report: Findings<'_>, knows_conditions: bool) -> bool {
     match kind {
         NO_LEADER | NO_CONTROLLER | NOT_OBSERVED | NEW_SCRIPT => true,
         NOT_READY | REPAIR => is_ready,
+        NO_NODE => report.lacking_services.is_some_and(|lacking| {
+            !lacking.iter().any(|shortage| {
+                shortage.running == 0 && subject.strip_prefix("service/") == Some(&shortage.service)
+            })
+        }),
         MTU => *report.mtu == MtuCheck::Fits,
         _ if kind.starts_with(PORT_CLOSED) => report.ports.is_complete,
         NO_FACTS => report

@@ -13,8 +13,8 @@ use kit_controller::{describe_failure, logged, spec_of};
 use kit_graph::Graph;
 use kit_model::{
     Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid,
-    Commit, Condition, ErrorClass, Generation, Inventory, MachineId, Maintenance, Outcome, Plan,
-    RevisionId, Snapshot, Spec, Step, StoreError, Token, Volume, VolumeSource,
+    Commit, Condition, Consent, ErrorClass, Generation, Inventory, MachineId, Outcome, Plan,
+    RevisionId, Snapshot, Spec, Step, StoreError, Token, Volume,
 };
 use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
 use kit_provider::user_data::UserDataError;
@@ -421,6 +421,7 @@ impl Operator {
         &self,
         base: &RevisionId,
         new: &Revision,
+        consent: &Consent,
         progress: &dyn Progress,
     ) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(Some(&new.spec)).await?;
@@ -446,7 +447,10 @@ impl Operator {
             Some((&new.spec.revision, &new.bytes)),
             &|cluster_state| {
                 match commits(cluster_state) {
-                    Ok(next) => Ok(next.signed(commit.clone())),
+                    Ok(mut next) => {
+                        next.guard.allow(consent);
+                        Ok(next.signed(commit.clone()))
+                    }
                     // Committed before, possibly by an earlier attempt whose answer was lost.
                     Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
                     Err(ChangeRefused::BaseMoved { .. })
@@ -587,32 +591,6 @@ impl Operator {
         Ok(changed)
     }
 
-    /// Orders `work` for each host of `targets`, which are groups or members. Without `work`,
-    /// cancels their orders.
-    ///
-    /// # Errors
-    /// If no manager answers, the machines are not hosts, or a target cannot be rebooted.
-    pub async fn order_maintenance(
-        &self,
-        targets: &[Address],
-        work: Option<Maintenance>,
-    ) -> Result<Changed, OperatorError> {
-        if !self.has_hosts() {
-            let why =
-                "only hosts of std/ssh are rebooted: Kit replaces the machines of this provider";
-            return Err(OperatorError::new(codes::CHANGE_REFUSED, why).with_help(
-                "`kitc replace ADDRESS` creates a new machine; a new image in the file updates all",
-            ));
-        }
-        let committed = self.committed_spec(None).await?;
-        self.change_state(None, None, &|state| {
-            targets.iter().try_fold(state.clone(), |state, target| {
-                kit_planner::order_maintenance(&state, &committed, target, work).map_err(refused)
-            })
-        })
-        .await
-    }
-
     /// Continues after a pause or failures.
     ///
     /// # Errors
@@ -625,24 +603,6 @@ impl Operator {
         let committed = self.committed_spec(spec).await?;
         self.change_state(spec, None, &|cluster_state| {
             kit_planner::resume(cluster_state, &committed, what).map_err(refused)
-        })
-        .await
-    }
-
-    /// Orders a new machine for `address`, or a new volume with the data of `snapshot`. The leader
-    /// carries it out.
-    ///
-    /// # Errors
-    /// If no manager answers, the member does not exist or cannot be replaced, or the cluster is
-    /// being destroyed.
-    pub async fn order(
-        &self,
-        address: &Address,
-        source: Option<&VolumeSource>,
-    ) -> Result<Changed, OperatorError> {
-        let committed = self.committed_spec(None).await?;
-        self.change_state(None, None, &|cluster_state| {
-            kit_planner::order(cluster_state, &committed, address, source).map_err(refused)
         })
         .await
     }
@@ -748,10 +708,10 @@ impl Operator {
     }
 
     /// Returns the specification of the committed revision.
-    pub(crate) async fn committed_spec(
-        &self,
-        spec: Option<&Spec>,
-    ) -> Result<Arc<Spec>, OperatorError> {
+    ///
+    /// # Errors
+    /// If no manager answers, or the revision cannot be read.
+    pub async fn committed_spec(&self, spec: Option<&Spec>) -> Result<Arc<Spec>, OperatorError> {
         let reached = self.reach_for(spec).await?;
         self.spec_at(&reached, &self.state_at(&reached)?.revision)
             .await

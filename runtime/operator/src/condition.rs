@@ -80,7 +80,11 @@ pub(crate) fn grouped<'c>(
     let mut causes: Vec<Vec<&ConditionReport>> = Vec::new();
     for condition in conditions {
         let is_same = |other: &ConditionReport| {
-            other.code == condition.code && same_words(&other.message, &condition.message)
+            // Names of services and nodes may differ only in their digits.
+            let has_names = ["KIT7096", crate::swarm_services::NO_NODE].contains(&other.code);
+            other.code == condition.code
+                && (other.message == condition.message
+                    || (!has_names && same_words(&other.message, &condition.message)))
         };
         match causes.iter_mut().find(|all| is_same(all[0])) {
             Some(all) => all.push(condition),

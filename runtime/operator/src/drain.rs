@@ -1,22 +1,51 @@
 //! Availability of a node, set by an operator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_controller::describe_failure;
-use kit_model::{Action, Address, Availability, Node, NodeState, ServiceChange, ServiceShortage};
-use kit_planner::{ChangeRefused, ServiceHealth};
+use kit_model::{
+    Action, Address, Availability, ClusterState, Generation, Node, NodeState, ServiceChange,
+    ServiceShortage,
+};
+use kit_planner::{ChangeRefused, ManualDrain, ServiceHealth, needs_pin, pin_in_place};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::Operator;
 use crate::apply::refused;
 use crate::swarm_services::{has_unknown_tasks, health_of_services};
 use crate::view::ClusterView;
+use crate::{Operator, Review};
 
 impl Operator {
+    /// Forecasts the drain of `address`. The `moving` services leave their data. Changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Self::set_availability`].
+    pub async fn review_drain(
+        &self,
+        address: &Address,
+        moving: &BTreeSet<String>,
+    ) -> Result<Review, OperatorError> {
+        let spec = self.committed_spec(None).await?;
+        let view = self.view_with_contents(Some(&spec)).await?;
+        self.changeable_node(&view, address, Availability::Drain)?;
+        let mut state = view.state().ok_or_else(|| self.not_formed())?.clone();
+        let mut review = self
+            .review(
+                &view,
+                &view.specs,
+                &mut state,
+                Some(ManualDrain { address, moving }),
+            )
+            .await?;
+        review.forecast.use_current_addresses(&spec.moves);
+        Ok(review)
+    }
+
     /// Sets the availability of the node of `address`. After a drain, waits up to `time_limit`
     /// until its tasks run elsewhere, and returns the services with tasks that no other node fits.
+    /// A service with data waits for the node, unless it is in `data_loss`.
     ///
     /// # Errors
     /// If no manager answers, the address has no node, Kit controls its availability, no other node
@@ -25,13 +54,14 @@ impl Operator {
         &self,
         address: &Address,
         availability: Availability,
+        data_loss: &BTreeSet<String>,
         time_limit: Duration,
     ) -> Result<Vec<ServiceShortage>, OperatorError> {
         let begun = Instant::now();
         let mut broken_before = None;
         loop {
             let reached = self.reach_for(None).await?;
-            let view = self.view(None).await?;
+            let view = self.view_with_contents(None).await?;
             let node = self.changeable_node(&view, address, availability)?;
             let swarm = view.swarm.as_ref().ok();
             let services = swarm
@@ -58,12 +88,29 @@ impl Operator {
             let moving = moving.filter(|_| {
                 availability == Availability::Drain && node.availability != availability
             });
-            let request = next_request(
-                node,
-                availability,
-                services.as_deref().unwrap_or_default(),
-                moving.is_some(),
-            );
+            let pin =
+                pin_request(&view, node, data_loss).filter(|_| availability == Availability::Drain);
+            let is_pinned = services
+                .iter()
+                .flatten()
+                .any(|health| health.service.pin.is_some());
+            if is_pinned && view.state().is_some_and(|state| !state.guard.pinning) {
+                // The controller removes the pins when the tasks are back.
+                let set_flag = |state: &ClusterState| {
+                    let mut next = state.clone();
+                    next.guard.pinning = true;
+                    Ok(next)
+                };
+                self.change_state(None, None, &set_flag).await?;
+            }
+            let request = pin.or_else(|| {
+                next_request(
+                    node,
+                    availability,
+                    services.as_deref().unwrap_or_default(),
+                    moving.is_some(),
+                )
+            });
             let pending = if services.is_none() && node.availability != availability {
                 "the tasks of services are not known".to_owned()
             } else if moving.is_some() && view.state().is_some_and(|state| state.guard.moving) {
@@ -209,4 +256,38 @@ fn next_request(
     } else {
         restore.or(change)
     }
+}
+
+/// Returns the next request that lets the services with data on `node` wait for it, except those in
+/// `data_loss`. The node is paused first, because the controller removes a pin on an active node.
+fn pin_request(view: &ClusterView, node: &Node, data_loss: &BTreeSet<String>) -> Option<Action> {
+    let (swarm, spec) = (view.swarm.as_ref().ok()?, view.committed()?);
+    swarm.workload.services().iter().find_map(|service| {
+        if data_loss.contains(&service.name) {
+            return service
+                .is_pinned_to(&node.id)
+                .then(|| service.action(ServiceChange::Restore));
+        }
+        if !needs_pin(service, node, swarm, spec) {
+            return None;
+        }
+        if node.availability == Availability::Active {
+            return Some(Action::SetAvailability {
+                node: node.id.clone(),
+                version: node.version,
+                availability: Availability::Pause,
+            });
+        }
+        let is_pinned = service
+            .pin
+            .as_ref()
+            .is_some_and(|pin| pin.max_per_node <= Some(1));
+        (!is_pinned).then(|| {
+            service.action(ServiceChange::Pin(pin_in_place(
+                service,
+                swarm,
+                Generation(0),
+            )))
+        })
+    })
 }

@@ -10,17 +10,16 @@ use kit_model::{
     Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory,
     MonthlyCost, Now, Plan, RevisionId, Spec, SwarmView,
 };
-use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker, ServiceForecast, Specs};
+use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker, Specs};
 use kit_provider::Revision;
 use kit_system::{OperatorError, ResultExt as _, codes};
 use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::apply::refused;
-use crate::changes::{ChangeKind, PlannedChange, changes};
+use crate::changes::{PlannedChange, changes};
 use crate::condition::{ConditionGroup, ConditionReport, grouped};
-use crate::quorum::QuorumForecast;
-use crate::swarm_services::forecast_services;
+use crate::review::Review;
 use crate::versions::NeededFormat;
 use crate::view::ClusterView;
 use crate::{Operator, Route};
@@ -57,12 +56,9 @@ pub struct DryRun {
     pub steps: Vec<PlannedStep>,
     /// Why changes are pending.
     pub conditions: Vec<ConditionReport>,
-    /// Forecast of the quorum. None before the Swarm is formed.
-    pub quorum: Option<QuorumForecast>,
-    /// Forecast of the Swarm's services. None without any, if their tasks are unknown, and if no
-    /// node is replaced or removed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub services: Option<ServiceForecast>,
+    /// Effects on the quorum, the services and their data.
+    #[serde(flatten)]
+    pub review: Review,
     /// Cost of the declared machines, volumes and resources, if the provider has prices.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub monthly_cost: Option<CostForecast>,
@@ -186,6 +182,7 @@ impl DryRun {
         for (address, why) in changes.chain(steps) {
             (*address, *why) = (address.current(moves), moves.in_text(why));
         }
+        self.review.forecast.use_current_addresses(moves);
         for condition in &mut self.conditions {
             condition.use_current_addresses(moves);
         }
@@ -270,7 +267,7 @@ impl Operator {
     }
 
     async fn plan_commit(&self, new: &Revision) -> Result<DryRun, OperatorError> {
-        let mut view = self.view(Some(&new.spec)).await?;
+        let mut view = self.view_with_contents(Some(&new.spec)).await?;
         let mut repair = None;
         if let Some(base) = view.state().map(|state| state.revision.clone())
             && view.committed().is_none()
@@ -445,7 +442,7 @@ impl Operator {
             spec: new.spec.scaled(state),
             ..new.clone()
         };
-        let (next, unknown_versions) = match view.committed() {
+        let (mut next, unknown_versions) = match view.committed() {
             Some(committed) => match self.state_after_commit(cluster_state, committed, new).await {
                 Ok(accepted) => accepted,
                 Err(error) => {
@@ -463,6 +460,7 @@ impl Operator {
             },
             None => (cluster_state.clone(), Vec::new()),
         };
+        let review = self.review(view, &specs, &mut next, None).await;
         let new = &scaled(&next);
         let policy = self.connection.policy();
         let now = self.connection.clock_now();
@@ -484,7 +482,17 @@ impl Operator {
             boot_id: BootId::from("operator"),
             uid: Some(cluster_state.uid.clone()),
         };
-        let plan = kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
+        let mut plan =
+            kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
+        // The forecast names all of them, and the flags.
+        let has_outages = review
+            .as_ref()
+            .is_ok_and(|review| review.forecast.outages().next().is_some());
+        plan.blocked.retain(|blocked| match blocked.reason {
+            Condition::ServiceWouldEnd { .. } => !has_outages,
+            Condition::DataAtRisk { .. } => false,
+            _ => true,
+        });
         let mut planned = dry_run_of(
             new,
             Some(cluster_state),
@@ -500,9 +508,10 @@ impl Operator {
                  `kitc upgrade` installs this one"
             ));
         }
-        planned.quorum = Some(forecast_quorum(swarm, &new.spec, &planned.changes));
-        planned.services = forecast_services(swarm, &new.spec, &next, &planned.changes);
-        self.check_service_forecast(view, &mut planned).await;
+        match review {
+            Ok(review) => planned.review = review,
+            Err(error) => planned.refused = Some(error.into()),
+        }
         planned
     }
 
@@ -535,44 +544,6 @@ impl Operator {
         };
         Ok((next, unknown_versions))
     }
-
-    /// Drops a forecast that the managers cannot honor, and conditions that the forecast repeats.
-    async fn check_service_forecast(&self, view: &ClusterView, planned: &mut DryRun) {
-        if let Some(committed) = view.committed().filter(|_| planned.services.is_some())
-            && self
-                .check_versions(committed, Some(NeededFormat::SERVICE_BUDGETS))
-                .await
-                .is_err()
-        {
-            planned.services = None;
-            let warning = "the kitc on a manager is too old to keep services up during this change; run `kitc upgrade` first";
-            planned.warnings.push(warning.to_owned());
-        }
-        if planned.may_end_services() {
-            // The forecast names all of them, and the flag.
-            let would_end = Condition::ServiceWouldEnd {
-                service: String::new(),
-                why: String::new(),
-            }
-            .code();
-            planned
-                .conditions
-                .retain(|condition| condition.code != would_end);
-        }
-    }
-}
-
-fn forecast_quorum(swarm: &SwarmView, spec: &Spec, changes: &[PlannedChange]) -> QuorumForecast {
-    let managers = spec.manager_group();
-    let interrupts = |change: &PlannedChange| {
-        matches!(change.change, ChangeKind::Replace | ChangeKind::Delete)
-            && managers.is_some_and(|group| group.name == change.address.group())
-    };
-    QuorumForecast::of(
-        swarm,
-        changes.iter().any(interrupts),
-        managers.map_or(0, |group| group.count),
-    )
 }
 
 pub(crate) fn dry_run_of(
@@ -606,8 +577,7 @@ pub(crate) fn dry_run_of(
             })
             .collect(),
         conditions: plan.blocked.iter().map(ConditionReport::from).collect(),
-        quorum: None,
-        services: None,
+        review: Review::default(),
         monthly_cost: None,
         warnings: Vec::new(),
         refused: None,

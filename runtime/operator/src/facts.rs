@@ -19,6 +19,19 @@ pub(crate) const DISK_FULL: &str = "KIT7100";
 const MAX_MEMBERS: usize = 5;
 
 impl Operator {
+    /// [`Self::view`] with the containers and volumes that the nodes have reported.
+    pub(crate) async fn view_with_contents(
+        &self,
+        spec: Option<&kit_model::Spec>,
+    ) -> Result<ClusterView, kit_system::OperatorError> {
+        let mut view = self.view(spec).await?;
+        let contents = self.read_monitor(&view, &[]).await.contents();
+        if let Ok(swarm) = &mut view.swarm {
+            swarm.add_contents(contents);
+        }
+        Ok(view)
+    }
+
     /// Reads the facts from the manager that answered. If it lacks those of a ready member, which
     /// may not reach it, the other managers fill in.
     pub(crate) async fn read_monitor(
@@ -30,7 +43,7 @@ impl Operator {
             return PublishedMonitor::default();
         };
         if self.route() == Route::OnManager {
-            return parse_monitor(std::fs::read(MONITOR_FILE).ok()).unwrap_or_default();
+            return PublishedMonitor::read(MONITOR_FILE.as_ref());
         }
         let Some(mut monitor) = self.monitor_of(via).await else {
             return PublishedMonitor::default();

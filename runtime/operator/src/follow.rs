@@ -96,7 +96,7 @@ impl Operator {
                     Ok(_) if let Some(error) = stopped_for_services(&view) => return Err(error),
                     Ok(found) if found.iter().all(|drift| is_postponed(drift, spec, &view)) => {
                         progress.waiting(total, total, "done");
-                        return Ok(view);
+                        return check_services_have_nodes(&view).map(|()| view);
                     }
                     Ok(found) if let Some(error) = held_by_pause(&found, spec, &view) => {
                         return Err(error);
@@ -260,13 +260,28 @@ fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
     });
     let leader = view.leader_status();
     let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&state.revision));
-    let mut blocked = view
-        .leader_conditions()
-        .iter()
-        .filter(|_| is_current && !state.guard.may_end);
+    let is_idle = state
+        .operations
+        .values()
+        .all(|operation| operation.kind != kit_model::OperationKind::Create)
+        && state.batches.is_empty()
+        && leader.is_some_and(|leader| leader.status.steps.is_empty());
+    // The leader may not have seen a consent yet.
+    let lacks_consent = |blocked: &&BlockedCondition| match &blocked.reason {
+        Condition::ServiceWouldEnd { .. } => !state.guard.may_end,
+        Condition::DataAtRisk { owners } | Condition::DataKept { owners, .. } => {
+            is_idle
+                && !owners
+                    .iter()
+                    .all(|owner| state.guard.may_lose_data_of(owner))
+        }
+        _ => false,
+    };
+    let conditions = view.leader_conditions().iter();
     let blocked = harmed.or_else(|| {
-        blocked
-            .find(|it| matches!(it.reason, Condition::ServiceWouldEnd { .. }))
+        conditions
+            .filter(|_| is_current)
+            .find(lacks_consent)
             .cloned()
     })?;
     let command = blocked.reason.command(blocked.address.as_ref())?;
@@ -274,10 +289,34 @@ fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
         codes::NOT_CONVERGED,
         about_address(blocked.address.as_ref(), &blocked.reason),
     );
-    Some(error.with_help(format!(
-        "`{command}` continues; `kitc explain {}` has the details",
-        blocked.reason.code()
-    )))
+    Some(error.with_help(match blocked.reason {
+        Condition::DataAtRisk { .. } | Condition::DataKept { .. } => {
+            format!("`{command}` shows how; Kit then continues by itself")
+        }
+        reason => format!(
+            "`{command}` continues; `kitc explain {}` has the details",
+            reason.code()
+        ),
+    }))
+}
+
+fn check_services_have_nodes(view: &ClusterView) -> Result<(), OperatorError> {
+    let conditions = view.services_without_node();
+    let Some(command) = conditions
+        .first()
+        .and_then(|condition| condition.command.as_ref())
+    else {
+        return Ok(());
+    };
+    let causes = conditions
+        .iter()
+        .map(|condition| about_address(condition.address.as_ref(), &condition.message));
+    Err(OperatorError::new(
+        codes::NOT_CONVERGED,
+        "the change is complete, but not all services have a node",
+    )
+    .with_causes(causes.collect())
+    .with_help(format!("run `{command}`")))
 }
 
 /// True if the leader has planned for `spec`, and leaves this difference for later.
@@ -370,7 +409,9 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
     for blocked in view.leader_conditions() {
         let is_for_service = matches!(
             blocked.reason,
-            Condition::ServiceBudget { .. } | Condition::WaitingForTasks { .. }
+            Condition::ServiceBudget { .. }
+                | Condition::WaitingForTasks { .. }
+                | Condition::PinningService { .. }
         );
         let is_refusal = matches!(&blocked.reason, Condition::Backoff { why, .. } if !why.contains("no effect yet"));
         if (is_for_service || is_refusal || matches!(blocked.reason, Condition::BootFailed { .. }))

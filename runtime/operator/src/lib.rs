@@ -62,6 +62,7 @@ mod removed_hosts;
 mod report;
 mod resources;
 mod restore;
+mod review;
 mod secrets;
 mod swarm_services;
 mod vars;
@@ -93,7 +94,7 @@ pub use local_controllers::ControllerSet;
 pub use mtu::MtuCheck;
 pub use network::PortCheck;
 pub use operator::{Operator, Progress};
-pub use quorum::{Quorum, QuorumForecast};
+pub use quorum::Quorum;
 pub use reach::Reached;
 pub use rebalance::Rebalancing;
 pub use recover::Recovered;
@@ -103,6 +104,7 @@ pub use report::{
     ResourceReport, VolumeReport,
 };
 pub use restore::RestoreStage;
-pub use swarm_services::ServicesReport;
+pub use review::{Order, Review};
+pub use swarm_services::{DataRisk, ServicesReport};
 pub use vars::{Vars, VarsSource, VarsStore};
 pub use view::ClusterView;

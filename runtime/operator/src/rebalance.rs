@@ -99,12 +99,12 @@ impl Operator {
 
     /// Returns the Swarm with its tasks, unless Kit is changing nodes.
     async fn settled_swarm(&self) -> Result<SwarmView, OperatorError> {
-        let (begun, mut view) = (Instant::now(), self.view(None).await?);
+        let (begun, mut view) = (Instant::now(), self.view_with_contents(None).await?);
         let is_busy =
             |state: &ClusterState| !state.operations.is_empty() || !state.batches.is_empty();
         while view.state().is_some_and(is_busy) && begun.elapsed() < SETTLES_WITHIN {
             sleep(self.connection.poll_interval()).await;
-            view = self.view(None).await?;
+            view = self.view_with_contents(None).await?;
         }
         let state = view.state().ok_or_else(|| self.not_formed())?;
         let later = |why: String| {
@@ -140,7 +140,7 @@ impl Operator {
         loop {
             sleep(self.connection.poll_interval()).await;
             let swarm = self
-                .view(None)
+                .view_with_contents(None)
                 .await
                 .ok()
                 .and_then(|view| view.swarm.ok())

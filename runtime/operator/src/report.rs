@@ -22,7 +22,7 @@ use crate::destroyed::kept_volumes;
 use crate::expired::Recovery;
 use crate::health::{Health, MemberState};
 use crate::quorum::Quorum;
-use crate::swarm_services::ServicesReport;
+use crate::swarm_services::{DataRisk, ServicesReport};
 use crate::view::ClusterView;
 use crate::{Operator, Route};
 
@@ -99,6 +99,9 @@ pub struct Report {
     /// Services of the Swarm. None if their tasks are unknown.
     #[serde(skip_serializing_if = "has_no_services")]
     pub services: Option<ServicesReport>,
+    /// Data that the failure of a machine would delete or leave behind.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub data_at_risk: Vec<DataRisk>,
     /// Declared resources.
     pub resources: Vec<ResourceReport>,
     /// Groups with a range as their count.
@@ -328,7 +331,7 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn report(&self, spec: Option<&Spec>) -> Result<Report, OperatorError> {
-        let view = self.view(spec).await?;
+        let mut view = self.view(spec).await?;
         let mut report = self.report_of(&view, spec);
         if let Some(leader) = &report.leader
             && view.committed().is_some_and(|spec| spec.backup.is_some())
@@ -345,7 +348,17 @@ impl Operator {
                 }));
         }
         self.check_lost_states(&view, spec, &mut report).await;
-        report.add_facts(&self.read_monitor(&view, &report.members).await);
+        let monitor = self.read_monitor(&view, &report.members).await;
+        if let Ok(swarm) = &mut view.swarm {
+            swarm.add_contents(monitor.contents());
+        }
+        if let Some(committed) = view.committed() {
+            report.warnings = view.warnings(committed);
+        }
+        report.warnings.extend(view.container_warnings());
+        report.data_at_risk = view.data_risks();
+        report.conditions.extend(view.services_without_node());
+        report.add_facts(&monitor);
         report.add_probes(view.committed().map(AsRef::as_ref));
         self.check_mtu(&mut report).await;
         report.health = report.health_of();
@@ -441,6 +454,7 @@ impl Operator {
                 .map(node_report)
                 .collect(),
             services: swarm.and_then(ServicesReport::from_swarm),
+            data_at_risk: Vec::new(),
             resources: resources_of(view, spec),
             autoscaling: view.autoscaling(),
             load_balancers: inventory

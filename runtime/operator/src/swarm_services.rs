@@ -1,17 +1,20 @@
 //! Services of the Swarm, as `kitc status`, `kitc plan` and the metrics show them.
 
-use std::collections::BTreeSet;
-
+use itertools::Itertools as _;
 use kit_model::{
-    Address, Approval, BUDGET_LABEL, ClusterState, NodeState, ORDER_LABEL, START_FIRST,
-    ServiceShortage, Spec, SwarmView, Workload,
+    Availability, BUDGET_LABEL, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, MEMBER_LABEL, Node,
+    NodeState, ORDER_LABEL, START_FIRST, ServiceShortage, SwarmService, SwarmView, Workload,
 };
-use kit_planner::{ServiceForecast, ServiceHealth, service_health};
-use kit_system::{OperatorError, codes};
+use kit_planner::{
+    DataEffect, DataFate, ServiceHealth, data_at_risk, service_health, stranded_services,
+};
 use serde::Serialize;
 
-use crate::changes::{ChangeKind, PlannedChange};
-use crate::{DryRun, Operator};
+use crate::condition::ConditionReport;
+use crate::view::ClusterView;
+
+/// Code of a service that has lost all its nodes.
+pub(crate) const NO_NODE: &str = "KIT7097";
 
 /// Services of the Swarm, without jobs.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -58,103 +61,200 @@ pub(crate) fn has_unknown_tasks(swarm: &SwarmView) -> bool {
         .any(|node| node.state == NodeState::Unknown && node.running_tasks > 0)
 }
 
-/// Returns warnings about services that cannot be read, and about labels that Kit ignores.
+/// Returns warnings about services that cannot be read, labels that Kit ignores, and finished jobs.
 pub(crate) fn service_warnings(swarm: &SwarmView) -> Vec<String> {
-    match &swarm.workload {
-        Workload::NotRead => Vec::new(),
-        Workload::Unreadable(why) => vec![format!(
+    if let Workload::Unreadable(why) = &swarm.workload {
+        return vec![format!(
             "cannot read the Swarm's services, so updates wait: {why}"
-        )],
-        Workload::Services(services) => {
-            let invalid = services
-                .iter()
-                .filter_map(|service| Some((&service.name, service.invalid_budget()?)));
-            let warning = |(name, label)| {
-                format!(
-                    "service {name} has the label {BUDGET_LABEL}={label}: expected a number or a percentage above 0. Kit uses 25%"
-                )
-            };
-            let orders = services.iter().filter_map(|service| {
-                let (name, label) = (&service.name, service.invalid_order()?);
-                Some(format!(
-                    "service {name} has the label {ORDER_LABEL}={label}: expected {START_FIRST}. Kit ignores it"
-                ))
-            });
-            invalid.map(warning).chain(orders).collect()
+        )];
+    }
+    let mut warnings = Vec::new();
+    for service in swarm.workload.services() {
+        let name = &service.name;
+        let invalid_data = service
+            .data_label
+            .as_deref()
+            .filter(|label| !DATA_LABEL_VALUES.contains(label));
+        for (label, invalid, expected, fallback) in [
+            (
+                BUDGET_LABEL,
+                service.invalid_budget(),
+                "a number or a percentage above 0",
+                "uses 25%",
+            ),
+            (
+                ORDER_LABEL,
+                service.invalid_order(),
+                START_FIRST,
+                "ignores it",
+            ),
+            (
+                DATA_LABEL,
+                invalid_data,
+                &DATA_LABEL_VALUES.join(" or "),
+                "ignores it",
+            ),
+        ] {
+            warnings.extend(invalid.map(|value| format!("service {name} has the label {label}={value}: expected {expected}. Kit {fallback}")));
+        }
+        if service.order_label.as_deref() == Some(START_FIRST)
+            && let Some(data) = service.data.first()
+        {
+            warnings.push(format!("service {name} has data in {data}, so Kit ignores its label {ORDER_LABEL}: the new task would start empty"));
+        }
+        if let Some(hazard @ DrainHazard::FinishedJob) = service.hazard {
+            warnings.push(format!(
+                "job {name} has finished tasks. {hazard}. Remove the job when it is done"
+            ));
+        }
+    }
+    warnings
+}
+
+/// Data that the failure of a machine would delete or leave behind.
+#[derive(Debug, Clone, Serialize)]
+pub struct DataRisk {
+    /// Name of the service or container.
+    pub owner: String,
+    pub message: String,
+    /// The change that makes it safe.
+    pub remedy: String,
+}
+
+impl DataRisk {
+    /// `effects` differ only in their node.
+    fn new(effects: &[DataEffect], spec: &kit_model::Spec) -> Self {
+        let DataEffect {
+            fate,
+            owner,
+            address,
+            is_container,
+            is_old_copy,
+            ..
+        } = &effects[0];
+        let kind = if *is_container {
+            "container"
+        } else {
+            "service"
+        };
+        let harm = match fate {
+            DataFate::Deleted => "which is deleted with the machine",
+            DataFate::LeftBehind | DataFate::Kept => {
+                "and starts empty on another node after a failure"
+            }
+        };
+        // The label has the member's first address.
+        let constraint = |member: &str| {
+            format!(
+                "`constraints: [node.labels.{MEMBER_LABEL} == {member}]` under `deploy.placement`"
+            )
+        };
+        let remedy = match fate {
+_ if *is_old_copy => "check if the service lacks something of that copy".to_owned(),
+DataFate::Deleted if spec.has_volume(address) => "move it into a named volume, such as `volumes: [\"data:/data\"]`".to_owned(),
+DataFate::Deleted if *is_container => "move it to a member with a volume".to_owned(),
+DataFate::Deleted => format!("move it to a member with a volume, and add {}", constraint("GROUP.MEMBER")),
+_ if effects.len() == 1 => format!("add {}", constraint(address.as_str())),
+_ => "give these members a label in `nodes`, and add a constraint on it and `max_replicas_per_node: 1`".to_owned(),
+};
+        let places = spec.moves.in_text(&DataEffect::describe_places(effects));
+        Self {
+            owner: owner.clone(),
+            message: format!("{kind} {owner} has {places}, {harm}"),
+            remedy,
         }
     }
 }
 
-/// Forecasts `changes` and open orders for the services. `None` without services, and if no node is
-/// replaced or removed.
-pub(crate) fn forecast_services(
-    swarm: &SwarmView,
-    spec: &Spec,
-    state: &ClusterState,
-    changes: &[PlannedChange],
-) -> Option<ServiceForecast> {
-    let Workload::Services(services) = &swarm.workload else {
-        return None;
-    };
-    let disrupts =
-        |change: &&PlannedChange| matches!(change.change, ChangeKind::Replace | ChangeKind::Delete);
-    let ordered = state
-        .approvals
-        .iter()
-        .filter(|approval| approval.is_order())
-        .map(Approval::address);
-    let changed: BTreeSet<&Address> = changes
-        .iter()
-        .filter(disrupts)
-        .map(|it| &it.address)
-        .chain(ordered)
-        .collect();
-    let is_known = !services.is_empty() && !has_unknown_tasks(swarm);
-    (is_known && !changed.is_empty()).then(|| ServiceForecast::new(swarm, services, spec, &changed))
-}
-
-impl DryRun {
-    /// True if a drain of this plan may end a service permanently.
-    #[must_use]
-    pub fn may_end_services(&self) -> bool {
-        self.services
-            .as_ref()
-            .is_some_and(|forecast| forecast.needing_approval().next().is_some())
-    }
-
-    /// Checks that a new revision may be committed without `--allow-outage`.
-    ///
-    /// # Errors
-    /// If it may end a service permanently.
-    pub fn check_services(&self) -> Result<(), OperatorError> {
-        let is_new = self.base.as_ref() != Some(&self.revision);
-        let Some(service) = self
-            .services
-            .iter()
-            .flat_map(ServiceForecast::needing_approval)
-            .find(|_| is_new)
+impl ClusterView {
+    /// Returns the data at risk, the worst first.
+    pub(crate) fn data_risks(&self) -> Vec<DataRisk> {
+        let (Some(spec), Ok(inventory), Ok(swarm)) =
+            (self.committed(), &self.inventory, &self.swarm)
         else {
-            return Ok(());
+            return Vec::new();
         };
-        Err(OperatorError::new(
-            codes::CHANGE_REFUSED,
-            format!("service {} {}", service.name, service.effect),
-        )
-        .with_help("change the service (`kitc explain KIT7093` shows how), or add --allow-outage"))
+        let effects = data_at_risk(&self.specs, spec, inventory, swarm);
+        effects
+            .chunk_by(DataEffect::is_like)
+            .map(|effects| DataRisk::new(effects, spec))
+            .collect()
     }
-}
 
-impl Operator {
-    /// Allows drains that may end a service permanently, until the cluster is up to date.
-    ///
-    /// # Errors
-    /// If no manager answers, or the managers' `kitc` is too old.
-    pub async fn allow_ending_services(&self, spec: &Spec) -> Result<(), OperatorError> {
-        let allow = |state: &ClusterState| {
-            let mut next = state.clone();
-            next.guard.may_end |= state.revision == spec.revision;
-            Ok(next)
+    /// Returns a warning for each container that should run, and has failed to start.
+    pub(crate) fn container_warnings(&self) -> Vec<String> {
+        let Ok(swarm) = &self.swarm else {
+            return Vec::new();
         };
-        self.change_state(Some(spec), None, &allow).await.map(drop)
+        let mut warnings = Vec::new();
+        for (node, containers) in &swarm.containers {
+            let Some(address) = swarm.node(node).and_then(|node| node.address.as_ref()) else {
+                continue;
+            };
+            warnings.extend(containers.iter().filter(|container| container.has_failed).map(|container| {
+format!("{address}: container {} has failed to start. If it lacks only its overlay network, Kit starts it within a minute once the node is active", container.name)
+}));
+        }
+        warnings
+    }
+
+    /// Returns a condition for each service that has lost all its nodes.
+    pub(crate) fn services_without_node(&self) -> Vec<ConditionReport> {
+        let (Some(spec), Some(state), Ok(swarm)) = (self.committed(), self.state(), &self.swarm)
+        else {
+            return Vec::new();
+        };
+        let condition = |service: &SwarmService| {
+            let name_of = |node: &Node| {
+                node.address
+                    .as_ref()
+                    .map_or_else(|| node.id.to_string(), ToString::to_string)
+            };
+            let fitting = Vec::from_iter(swarm.nodes.iter().filter(|node| service.fits(node)));
+            let homes = swarm
+                .nodes
+                .iter()
+                .filter(|node| service.is_pinned_to(&node.id))
+                .map(name_of)
+                .join(", ");
+            let constraints = service
+                .constraints
+                .iter()
+                .map(|text| format!("`{text}`"))
+                .join(" and ");
+            let why = match fitting.first() {
+                Some(node) if node.availability == Availability::Drain => {
+                    format!("{} is drained", name_of(node))
+                }
+                Some(node) => format!("{} is paused", name_of(node)),
+                None if constraints.is_empty() => "none has its platform or its data".to_owned(),
+                None if homes.is_empty() => format!("none meets {constraints}"),
+                None => format!("its data is on {homes}, which does not meet {constraints}"),
+            };
+            let is_active_in_file = |address: &&kit_model::Address| {
+                spec.contains(address)
+                    && spec
+                        .group_of(address)
+                        .is_some_and(|group| group.availability_of(address) == Availability::Active)
+            };
+            let command = match fitting
+                .first()
+                .and_then(|node| node.address.as_ref())
+                .filter(is_active_in_file)
+            {
+                Some(address) => format!("kitc drain {address} --undo"),
+                None => format!("kitc explain {NO_NODE}"),
+            };
+            ConditionReport {
+                address: Some(service.address()),
+                code: NO_NODE,
+                message: format!("no node accepts it: {why}"),
+                action_required: true,
+                command: Some(command),
+            }
+        };
+        stranded_services(swarm, spec, state)
+            .map(condition)
+            .collect()
     }
 }

@@ -34,9 +34,9 @@ pub(crate) struct NeededFormat {
 }
 
 impl NeededFormat {
-    /// Format of the first version whose controllers wait for services.
-    pub(crate) const SERVICE_BUDGETS: Self = Self {
-        format: 7,
+    /// Format of the first version whose controllers protect the data of services.
+    pub(crate) const DATA: Self = Self {
+        format: 11,
         field: None,
         may_update: false,
     };

@@ -107,9 +107,15 @@ impl ClusterView {
 
     /// Returns a warning if a service has temporary settings that no controller will take back.
     fn restore_warning(&self) -> Option<String> {
-        let kit_model::Workload::Services(services) = &self.swarm.as_ref().ok()?.workload else {
-            return None;
-        };
+        let services = self.swarm.as_ref().ok()?.workload.services();
+        if !self.state()?.guard.pinning
+            && let Some(service) = services.iter().find(|service| service.pin.is_some())
+        {
+            return Some(format!(
+                "service {} still has the constraint of Kit's label `kit.pin`; deploying its stack removes it",
+                service.name
+            ));
+        }
         let service = services.iter().find(|service| service.leaving.is_some())?;
         (!self.state()?.guard.moving).then(|| {
             format!(

@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Amount, Availability, NODE_LABELS, Node, NodeId, NodeState, ServiceMode, ServiceShortage, Spec,
+    Amount, Availability, Node, NodeId, NodeState, ServiceMode, ServiceShortage, Spec,
     SwarmService, SwarmView, Task, TaskState,
 };
+
+use crate::placement::unmet_on_new_node;
 
 /// Tasks of one service, counted on the nodes that can serve.
 #[derive(Debug, Clone)]
@@ -87,7 +89,7 @@ impl<'a> ServiceHealth<'a> {
                 || (task.state == TaskState::Running && !is_serving(task))
         };
         let accepts =
-            |node: &&Node| node.availability == Availability::Active && service.fits(&node.id);
+            |node: &&Node| node.availability == Availability::Active && service.fits(node);
         Self {
             service,
             wanted: match service.mode {
@@ -229,7 +231,7 @@ impl<'a> ServiceHealth<'a> {
         count(
             drained
                 .iter()
-                .filter(|node| is_global && self.service.fits(&node.id)),
+                .filter(|node| is_global && self.service.fits(node)),
         )
     }
 
@@ -241,7 +243,7 @@ impl<'a> ServiceHealth<'a> {
     pub(crate) fn allows(&self, node: &Node, wave: &[&Node], lost: u32) -> bool {
         // A node that has just become ready may get its global task before the drain arrives.
         let is_due =
-            |node: &Node| self.service.mode == ServiceMode::Global && self.service.fits(&node.id);
+            |node: &Node| self.service.mode == ServiceMode::Global && self.service.fits(node);
         let at_stake = |node: &Node| {
             self.tasks_on(&node.id).max(u32::from(
                 is_due(node) && node.availability == Availability::Active,
@@ -261,7 +263,7 @@ impl<'a> ServiceHealth<'a> {
             wave.iter()
                 .copied()
                 .chain([node])
-                .filter(|node| self.service.fits(&node.id)),
+                .filter(|node| self.service.fits(node)),
         );
         if self.service.starts_first() && away >= all {
             return false;
@@ -290,10 +292,12 @@ impl<'a> ServiceHealth<'a> {
             && room < replicas
         {
             return Some(format!(
-                "with `max_replicas_per_node`, the remaining nodes take {room} of its {replicas} tasks"
+                "with its host port or `max_replicas_per_node`, the remaining nodes take {room} of its {replicas} tasks"
             ));
         }
-        if self.destinations().any(|node| !leaving.contains(&node.id)) {
+        // Kit removes its pin if the node does not return.
+        if self.service.pin.is_some() || self.destinations().any(|node| !leaving.contains(&node.id))
+        {
             return None;
         }
         let mut reasons = self
@@ -306,20 +310,12 @@ impl<'a> ServiceHealth<'a> {
     /// Returns why the service has no place at the address of `node` after its machine is gone.
     fn why_never_fits_again(&self, node: &Node, spec: &Spec) -> Option<String> {
         let address = node.address.as_ref()?;
-        let Some(group) = spec.content_of(address).and(spec.group_of(address)) else {
+        if !spec.contains(address) {
             return Some(format!("no other node fits it, and {address} is removed"));
-        };
+        }
         // Only a member with a volume returns as the same node.
-        let is_lost = |key: &&String| match key.strip_prefix(NODE_LABELS) {
-            Some(label) => !group.labels.contains_key(label),
-            None => matches!(key.as_str(), "node.id" | "node.hostname"),
-        };
-        let key = self
-            .service
-            .required_keys
-            .iter()
-            .find(is_lost)
-            .filter(|_| !spec.has_volume(address))?;
+        let unmet = unmet_on_new_node(self.service, spec, address, address.slot().is_none());
+        let key = unmet.filter(|_| !spec.has_volume(address))?.key;
         Some(format!(
             "it is pinned to {address} by `{key}`, which the new node does not inherit"
         ))

@@ -254,6 +254,7 @@ pub fn commit_revision(
     next.failures.clear();
     next.stopped_updates.clear();
     (next.guard.stopped, next.guard.may_end) = (None, false);
+    next.guard.may_lose.clear();
     next.paused_members
         .retain(|address, _| new.contains(address));
     next.scaling = kept_counts(state, committed, new);

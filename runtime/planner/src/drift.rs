@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, ClusterState, Condition, HostProblem, HostWork, Inventory, Machine, MachineState,
-    Maintenance, Node, NodeState, Reachability, Role, ServiceReport, Spec, SwarmView, Volume,
+    Address, Availability, ClusterState, Condition, HostProblem, HostWork, Inventory, Machine,
+    MachineState, Maintenance, Node, NodeState, Reachability, Role, ServiceReport, Spec, SwarmView,
+    Volume,
 };
 
-use crate::plan::has_labels;
+use crate::plan::{has_labels, wanted_availability};
 
 /// One difference between the cluster and its revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -155,8 +156,13 @@ impl DriftList {
                     .any(|machine| Maintenance::is_due(state, spec, inventory, machine, |_| true))
             })
         };
+        let is_ordered = |address: &Address| {
+            let mut orders = cluster_state.iter().flat_map(|state| &state.approvals);
+            orders.any(|order| order.is_order() && order.member() == *address)
+        };
         for group in spec.groups.values() {
             for address in &Vec::from_iter(group.addresses()) {
+                let nodes = || seen.nodes.get(address).into_iter().flatten();
                 if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
                     let why = host_problem(inventory, address)
                         .filter(|_| kind != DriftKind::Outdated)
@@ -168,14 +174,24 @@ impl DriftList {
                     .is_some_and(|cluster_state| cluster_state.intent(address).is_some())
                 {
                     self.add(Some(address), DriftKind::Stabilizing, "stabilizing");
-                } else if !seen
-                    .nodes
-                    .get(address)
-                    .into_iter()
-                    .flatten()
-                    .all(|node| has_labels(group.labels_of(address), node))
-                {
+                } else if is_ordered(address) {
+                    self.add(
+                        Some(address),
+                        DriftKind::Outdated,
+                        "an operator wants a new machine for it",
+                    );
+                } else if !nodes().all(|node| has_labels(group.labels_of(address), node)) {
                     self.add(Some(address), DriftKind::Stabilizing, "labels are outdated");
+                } else if nodes().any(|node| {
+                    wanted_availability(group, address, node).is_some()
+                        || (node.availability == Availability::Active
+                            && group.availability_of(address) != Availability::Active)
+                }) {
+                    self.add(
+                        Some(address),
+                        DriftKind::Stabilizing,
+                        "availability is outdated",
+                    );
                 }
             }
         }

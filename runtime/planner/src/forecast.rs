@@ -1,217 +1,348 @@
-//! Forecast of what the replacement and removal of nodes does to the Swarm's services.
+//! Forecast of a change for the quorum, the services and their data. Each command that changes nodes
+//! prints it.
+
+mod quorum;
+mod services;
 
 use std::collections::BTreeSet;
-use std::fmt;
+use std::sync::Arc;
 
-use kit_model::{Address, Node, NodeId, ServiceMode, Spec, SwarmService, SwarmView};
+use kit_graph::Moves;
+use kit_model::{
+    Address, Availability, ClusterState, ContentHash, Inventory, Machine, MachineState,
+    Maintenance, Node, NodeState, Spec, SwarmView, Workload,
+};
 use serde::Serialize;
 
-use crate::budget::{ServiceHealth, saturating_count, service_health};
+pub use self::quorum::QuorumForecast;
+pub use self::services::{AffectedService, ServiceForecast};
+use crate::data::{DataEffect, DataFate, DataView};
+use crate::observed::{ObservedState, Specs};
+use crate::placement::{may_stay, needs_pin};
+use crate::plan::{is_former, wanted_availability, wanted_labels};
 
-/// Number of services that the text names. JSON has all.
+/// Number of items in one line of text. JSON has all.
 const MAX_NAMED: usize = 10;
 
-/// Effect of a change on the services. Jobs are left out: they get the drain time.
+/// Effects of all changes that a cluster state asks for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct ServiceForecast {
-    /// Number of services that stay within their disruption budget.
-    pub stay_up: usize,
-    /// The other services, in order of name.
-    pub affected: Vec<AffectedService>,
+pub struct Forecast {
+    /// None before the Swarm is formed.
+    pub quorum: Option<QuorumForecast>,
+    /// None without services, if their tasks are unknown, and if no node changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub services: Option<ServiceForecast>,
+    /// Data on the nodes that change, the worst fate first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<DataEffect>,
+    /// Running containers outside of services that do not return.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub containers: Vec<EndedContainer>,
 }
 
-/// Service that a change takes below its budget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct AffectedService {
+pub struct EndedContainer {
     pub name: String,
-    /// The effect on it, as the rest of a sentence that starts with its name.
-    pub effect: String,
-    /// True if it may end permanently, which an operator must allow.
-    pub needs_approval: bool,
+    pub address: Address,
+    /// True if it is deleted with its machine, false if it stays stopped.
+    pub is_deleted: bool,
 }
 
-impl ServiceForecast {
-    /// Forecasts the replacement or removal of the machines at `changed`. `spec` is the new
-    /// revision.
-    ///
-    /// It assumes that no node fails during the change, and that each node that fits a service has
-    /// the CPU and memory for it.
-    #[must_use]
-    pub fn new(
-        swarm: &SwarmView,
-        services: &[SwarmService],
-        spec: &Spec,
-        changed: &BTreeSet<&Address>,
-    ) -> Self {
-        let is_changed = |node: &&Node| {
-            node.address
-                .as_ref()
-                .is_some_and(|address| changed.contains(address))
-        };
-        let leaving: Vec<&Node> = swarm.nodes.iter().filter(is_changed).collect();
-        let known: BTreeSet<&Address> = swarm
-            .nodes
-            .iter()
-            .filter_map(|node| node.address.as_ref())
-            .collect();
-        let groups = spec.groups.values();
-        let new_nodes = groups
-            .flat_map(kit_model::GroupSpec::active_nodes)
-            .filter(|address| !known.contains(address))
-            .count();
-        let mut forecast = Self::default();
-        for health in service_health(swarm, services, |_| false)
-            .iter()
-            .filter(|health| expected(health) > 0)
-        {
-            let name = health.service.name.clone();
-            match effect_on(health, &leaving, new_nodes, spec) {
-                Some((effect, ends)) => {
-                    let needs_approval = ends && health.is_guarded();
-                    forecast.affected.push(AffectedService {
-                        name,
-                        effect,
-                        needs_approval,
-                    });
-                }
-                None => forecast.stay_up += 1,
-            }
+/// Drain by an operator, which the cluster state does not record.
+#[derive(Debug, Clone, Copy)]
+pub struct ManualDrain<'a> {
+    pub address: &'a Address,
+    /// Services that move without their data, instead of waiting for the node.
+    pub moving: &'a BTreeSet<String>,
+}
+
+/// Forecasts the revision and the orders of `state`, and a `drain`. `specs` has that revision.
+///
+/// It assumes that no node fails during the change, and that each node that fits a service has the
+/// CPU and memory for it.
+#[must_use]
+pub fn forecast(
+    specs: &Specs,
+    inventory: &Inventory,
+    swarm: &SwarmView,
+    state: &ClusterState,
+    drain: Option<ManualDrain<'_>>,
+) -> Forecast {
+    let Some(spec) = &specs.committed(state) else {
+        return Forecast::default();
+    };
+    let view = DataView {
+        observed: &ObservedState::new(spec, inventory, swarm),
+        specs,
+    };
+    let pinned_ips = spec.pinned_ips();
+    let (mut forecast, mut leaving) = (Forecast::default(), BTreeSet::new());
+    let mut stops_manager = false;
+    for (machine, node) in view.nodes() {
+        let address = &machine.ownership.address;
+        let is_in_the_way = machine
+            .ip
+            .is_some_and(|ip| pinned_ips.contains(&ip) && spec.ip_of(address) != Some(ip));
+        let ends = is_in_the_way || will_end(machine, view.observed, state);
+        stops_manager |= ends && node.may_vote();
+        if machine.state == MachineState::ShuttingDown {
+            continue;
         }
-        forecast
+        if ends {
+            leaving.insert(&node.id);
+            forecast.add_containers(view, address, node);
+        }
+        let drain = drain.filter(|drain| drain.address == address);
+        for mut effect in view.effects(machine, node, ends) {
+            let mut services = swarm.workload.services().iter();
+            let service =
+                services.find(|service| !effect.is_container && service.name == effect.owner);
+            let can_move = service.is_some_and(|service| {
+                service.pin.is_some() || needs_pin(service, node, swarm, spec)
+            });
+            if can_move && drain.is_some_and(|drain| drain.moving.contains(&effect.owner)) {
+                effect.fate = effect.fate.min(DataFate::LeftBehind);
+            }
+            let is_evicted = service.is_some_and(|service| {
+                drain.is_some() || (service.has_task_on(&node.id) && !may_stay(service, node, spec))
+            });
+            forecast
+                .data
+                .extend((ends || is_evicted || effect.is_loss()).then_some(effect));
+        }
     }
-
-    /// Returns the services that may end permanently.
-    pub fn needing_approval(&self) -> impl Iterator<Item = &AffectedService> {
-        self.affected
-            .iter()
-            .filter(|service| service.needs_approval)
-    }
-}
-
-/// Returns the number of tasks that run, or will when the change begins: Kit waits for those that
-/// start.
-const fn expected(health: &ServiceHealth<'_>) -> u32 {
-    health.wanted - health.broken()
-}
-
-/// Returns what happens to a service, and whether it may end permanently. `None` if it stays within
-/// its budget.
-fn effect_on(
-    health: &ServiceHealth<'_>,
-    leaving: &[&Node],
-    new_nodes: usize,
-    spec: &Spec,
-) -> Option<(String, bool)> {
-    let fullest = leaving
-        .iter()
-        .copied()
-        .max_by_key(|node| health.tasks_on(&node.id))?;
-    let address = fullest
-        .address
-        .as_ref()
-        .filter(|_| health.tasks_on(&fullest.id) > 0)?;
-    let ids: BTreeSet<&NodeId> = leaving.iter().map(|node| &node.id).collect();
-    let is_removed = |node: &Node| {
-        node.address
-            .as_ref()
-            .is_some_and(|address| !spec.contains(address))
-    };
-    // Whether a new node fits is known only once it exists. The controller checks that before the
-    // drain.
-    let may_move_to_new_node =
-        new_nodes > 0 && health.destinations().any(is_removed) && health.service.hazard.is_none();
-    if let Some(why) = health
-        .why_ends(&ids, spec)
-        .filter(|_| !may_move_to_new_node)
-    {
-        return Some((format!("may end permanently: {why}"), true));
-    }
-    let size = match (health.service.mode, health.wanted) {
-        (ServiceMode::Replicated(_), 1) => "1 replica".to_owned(),
-        (ServiceMode::Replicated(_), replicas) => format!("{replicas} replicas"),
-        (_, 1) => "global, 1 node".to_owned(),
-        (_, nodes) => format!("global, {nodes} nodes"),
-    };
-    let surges = |node: &Node| {
-        let group = node
-            .address
-            .as_ref()
-            .and_then(|address| spec.group_of(address));
-        ids.contains(&node.id)
-            && !is_removed(node)
-            && group.is_some_and(|group| group.max_surge.of(group.count) > 0)
-    };
-    // A successor is one more node that fits, if no node that is replaced lacks one.
-    let replaced = || {
-        health
-            .destinations()
-            .filter(|node| ids.contains(&node.id) && !is_removed(node))
-    };
-    let has_successors = replaced().next().is_some() && replaced().all(surges);
-    let staying = health
-        .destinations()
-        .filter(|node| !is_removed(node))
-        .count()
-        + usize::from(has_successors);
-    let room = saturating_count(staying.saturating_sub(usize::from(!is_removed(fullest))));
-    if health.service.starts_first()
-        && room.saturating_mul(health.service.max_per_node.unwrap_or(u32::MAX)) >= health.wanted
-    {
-        return None;
-    }
-    if staying <= 1 && !is_removed(fullest) && health.tasks_on(&fullest.id) >= expected(health) {
-        return Some((
-            format!("({size}, pinned to {address}) stops during that node's update"),
-            false,
+    forecast.add_forgotten_data(inventory, state);
+    forecast.data.sort();
+    let managers = spec.manager_group().map_or(0, |group| group.count);
+    forecast.quorum = Some(QuorumForecast::of(swarm, stops_manager, managers));
+    let before = without_temporary_states(swarm);
+    let after = with_settings(before.clone(), spec, drain);
+    if swarm.workload.has_services() && (!leaving.is_empty() || before.nodes != after.nodes) {
+        let waits = |name: &str| {
+            let mut own = forecast
+                .data
+                .iter()
+                .filter(|effect| effect.owner == name && !effect.is_old_copy);
+            own.any(|effect| match effect.fate {
+                DataFate::Deleted => spec.has_volume(&effect.address),
+                DataFate::LeftBehind => false,
+                DataFate::Kept => true,
+            })
+        };
+        forecast.services = Some(ServiceForecast::new(
+            [&before, &after],
+            spec,
+            &leaving,
+            drain.is_some(),
+            waits,
         ));
     }
-    // The tasks of the first node crowd on the others, and a later drain takes them together.
-    let others = saturating_count(staying.saturating_sub(1));
-    let crowded = if replaced().count() > 1 {
-        health.most_per_node(others)
-    } else {
-        0
+    forecast
+}
+
+/// True if Kit will replace or remove `machine`, or restart Docker on its host.
+fn will_end(machine: &Machine, observed: &ObservedState<'_>, state: &ClusterState) -> bool {
+    let ObservedState {
+        spec, inventory, ..
+    } = *observed;
+    let address = &machine.ownership.address;
+    let is_outdated = |content: &ContentHash| {
+        *content != machine.ownership.content && !inventory.is_unreachable(&machine.id)
     };
-    let lost = health.tasks_on(&fullest.id).max(crowded);
-    let place = match lost > health.tasks_on(&fullest.id) {
-        true => format!(", only {staying} nodes fit"),
-        false if lost > 1 => format!(", {lost} on {address}"),
-        false if expected(health) < health.wanted => format!(", {} running", expected(health)),
-        false => String::new(),
-    };
-    if lost >= expected(health) {
-        Some((
-            format!("({size}{place}) is down while it starts on another node"),
-            false,
-        ))
-    } else {
-        (lost > health.budget()).then(|| {
-            (
-                format!("({size}{place}) loses {lost} tasks at a time"),
-                false,
-            )
-        })
+    spec.content_of(address).is_none_or(is_outdated)
+        || state
+            .approvals
+            .iter()
+            .any(|order| order.is_order() && order.member() == *address)
+        || state
+            .operations
+            .get(address)
+            .is_some_and(|operation| is_former(operation, machine))
+        || state.guard.kept.contains_key(&machine.id)
+        || Maintenance::is_due(state, spec, inventory, machine, |_| true)
+}
+
+/// Returns the Swarm without Kit's pins, and without the unknown nodes after an election.
+fn without_temporary_states(swarm: &SwarmView) -> SwarmView {
+    let mut swarm = swarm.clone();
+    for node in swarm
+        .nodes
+        .iter_mut()
+        .filter(|node| node.state == NodeState::Unknown)
+    {
+        node.state = NodeState::Ready;
+    }
+    if let Workload::Services(services) = &mut swarm.workload {
+        Arc::make_mut(services)
+            .iter_mut()
+            .for_each(|service| service.pin = None);
+    }
+    swarm
+}
+
+/// Gives the nodes the labels and the availability of `spec`.
+fn with_settings(mut swarm: SwarmView, spec: &Spec, drain: Option<ManualDrain<'_>>) -> SwarmView {
+    for node in &mut swarm.nodes {
+        let Some(address) = node
+            .address
+            .clone()
+            .filter(|address| spec.contains(address))
+        else {
+            continue;
+        };
+        let Some(group) = spec.group_of(&address) else {
+            continue;
+        };
+        if let Some(labels) = wanted_labels(group, &address, node) {
+            node.labels = Arc::new(labels);
+        }
+        node.availability = match drain {
+            Some(drain) if *drain.address == address => Availability::Drain,
+            _ => wanted_availability(group, &address, node).unwrap_or(node.availability),
+        };
+    }
+    swarm
+}
+
+impl Forecast {
+    fn add_containers(&mut self, view: DataView<'_>, address: &Address, node: &Node) {
+        let is_deleted = !view.keeps_docker_data(address);
+        let returns = !is_deleted && view.observed.spec.contains(address);
+        let containers = view
+            .observed
+            .swarm
+            .containers
+            .get(&node.id)
+            .into_iter()
+            .flatten();
+        let ended =
+            containers.filter(|container| container.is_running && !(returns && container.restarts));
+        self.containers
+            .extend(ended.map(|container| EndedContainer {
+                name: container.name.clone(),
+                address: address.clone(),
+                is_deleted,
+            }));
+    }
+
+    /// Adds the data of kept machines whose tasks Docker has forgotten.
+    fn add_forgotten_data(&mut self, inventory: &Inventory, state: &ClusterState) {
+        for machine in inventory.live_machines() {
+            let address = &machine.ownership.address;
+            for owner in state.guard.kept.get(&machine.id).into_iter().flatten() {
+                if !self
+                    .losses()
+                    .any(|loss| loss.owner == *owner && loss.address == *address)
+                {
+                    self.data.push(DataEffect {
+                        fate: DataFate::Deleted,
+                        owner: owner.clone(),
+                        is_container: false,
+                        is_old_copy: false,
+                        data: Vec::new(),
+                        address: address.clone(),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Returns the services that are left without a node, or may end permanently.
+    pub fn outages(&self) -> impl Iterator<Item = &AffectedService> {
+        self.services
+            .iter()
+            .flat_map(ServiceForecast::needing_approval)
+    }
+
+    /// Returns the data that is deleted or left behind.
+    pub fn losses(&self) -> impl Iterator<Item = &DataEffect> {
+        self.data.iter().filter(|effect| effect.is_loss())
+    }
+
+    /// Replaces first addresses by those of the file.
+    pub fn use_current_addresses(&mut self, moves: &Moves) {
+        for service in self
+            .services
+            .iter_mut()
+            .flat_map(|services| &mut services.affected)
+        {
+            service.effect = moves.in_text(&service.effect);
+        }
+        let of_data = self.data.iter_mut().map(|effect| &mut effect.address);
+        for address in of_data.chain(
+            self.containers
+                .iter_mut()
+                .map(|container| &mut container.address),
+        ) {
+            *address = address.current(moves);
+        }
+    }
+
+    /// Returns its lines for people. Each service or container that loses data has its own.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.quorum.iter().map(ToString::to_string));
+        lines.extend(self.services.iter().map(ToString::to_string));
+        if !self.containers.is_empty() {
+            let describe = |EndedContainer {
+                                name,
+                                address,
+                                is_deleted,
+                            }: &EndedContainer| {
+                format!(
+                    "{name} on {address} {}",
+                    if *is_deleted {
+                        "is deleted"
+                    } else {
+                        "stops, and does not start again"
+                    }
+                )
+            };
+            lines.push(format!(
+                "Containers: {}",
+                shortened(self.containers.iter().map(describe), "; ")
+            ));
+        }
+        let mut safe = BTreeSet::from_iter(self.data.iter().map(|effect| &effect.owner));
+        for effects in self.data.chunk_by(DataEffect::is_like) {
+            let (
+                DataEffect {
+                    fate,
+                    owner,
+                    is_container,
+                    ..
+                },
+                places,
+            ) = (&effects[0], DataEffect::describe_places(effects));
+            let kind = if *is_container { "container " } else { "" };
+            lines.push(match fate {
+                DataFate::Deleted => {
+                    format!("Data: {kind}{owner} LOSES {places}: the disk is deleted")
+                }
+                DataFate::LeftBehind => {
+                    format!("Data: {kind}{owner} starts WITHOUT {places}: the data stays there")
+                }
+                DataFate::Kept => continue,
+            });
+            safe.remove(owner);
+        }
+        if !safe.is_empty() {
+            lines.push(format!(
+                "Data: kept for {}",
+                shortened(safe.into_iter().cloned(), ", ")
+            ));
+        } else if self.data.is_empty() && self.services.is_some() {
+            lines.push("Data: none is affected".to_owned());
+        }
+        lines
     }
 }
 
-impl fmt::Display for ServiceForecast {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "Services: {} {} up",
-            self.stay_up,
-            if self.stay_up == 1 { "stays" } else { "stay" }
-        )?;
-        let others = self
-            .affected
-            .iter()
-            .filter(|service| !service.needs_approval);
-        for service in self.needing_approval().chain(others).take(MAX_NAMED) {
-            write!(f, "; {} {}", service.name, service.effect)?;
-        }
-        match self.affected.len().saturating_sub(MAX_NAMED) {
-            0 => Ok(()),
-            more => write!(f, "; {more} more are affected (--format json lists all)"),
-        }
+/// Joins the first items, and counts the others.
+pub(crate) fn shortened(mut items: impl Iterator<Item = String>, separator: &str) -> String {
+    let mut named = Vec::from_iter(items.by_ref().take(MAX_NAMED));
+    if let more @ 1.. = items.count() {
+        named.push(format!("and {more} more"));
     }
+    named.join(separator)
 }

@@ -51,6 +51,7 @@ pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
         nodes,
         services: swarm.services.clone(),
         workload: swarm.workload.clone(),
+        containers: swarm.containers.clone(),
     }
 }
 

@@ -18,6 +18,7 @@
 mod boot;
 mod budget;
 mod change;
+mod data;
 mod drift;
 mod few;
 mod forecast;
@@ -28,6 +29,7 @@ mod moves;
 mod observed;
 mod operator;
 mod outlook;
+mod placement;
 mod plan;
 mod quorum;
 mod rebalance;
@@ -45,8 +47,12 @@ pub use change::{
     ChangeRefused, MAX_HISTORY, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order,
     order_maintenance, pause, pause_member, resume, rollback_target,
 };
+pub use data::{DataEffect, DataFate, choose_slots, data_at_risk};
 pub use drift::{Drift, DriftKind, drift, host_problem, machine_state};
-pub use forecast::{AffectedService, ServiceForecast};
+pub use forecast::{
+    AffectedService, EndedContainer, Forecast, ManualDrain, QuorumForecast, ServiceForecast,
+    forecast,
+};
 pub use identity::{identify_nodes, identify_observed};
 pub use join::{
     JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck,
@@ -60,6 +66,7 @@ pub use operator::{
     is_formed, outage, plan_teardown, recover, restart, update_resources,
 };
 pub use outlook::{MAX_REPORT_AGE, Next, Outlook, Promise, outlook};
+pub use placement::{needs_pin, pin_in_place, stranded_services};
 pub use plan::{membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
 pub use rebalance::{RebalanceObstacle, UnevenService, uneven_services};

@@ -462,7 +462,7 @@ impl Specs {
             if spec.revision == state.revision {
                 spec.scaled(state)
             } else {
-                spec.at_maximum()
+                spec.at_maximum().with_slots_of(state)
             }
         };
         self.loaded.values().map(scaled).collect()

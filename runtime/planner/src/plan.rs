@@ -9,6 +9,8 @@
 //! | `plan/disruption.rs` | when a manager may be rebooted, demoted or terminated |
 //! | `plan/wave.rs` | when a node may be drained, and when its services have recovered |
 //! | `plan/drain.rs` | the drain of a node, and services that leave it first |
+//! | `plan/data.rs` | changes and repairs that would lose data |
+//! | `plan/pin.rs` | services that wait for the nodes with their data |
 //! | `plan/groups.rs` | rolling updates, and slots of groups with a count |
 //! | `plan/slot_wave.rs` | the update of many slots at once |
 //! | `plan/autoscale.rs` | the count of groups with a range |
@@ -22,6 +24,7 @@
 //! | `plan/state_update.rs` | changes of the cluster state, and the space that workers may use |
 
 mod autoscale;
+mod data;
 mod data_volume;
 mod disruption;
 mod drain;
@@ -31,6 +34,7 @@ mod load_balancer;
 mod maintenance;
 mod member;
 mod node_settings;
+mod pin;
 mod reboot;
 mod removal;
 mod service;
@@ -54,7 +58,8 @@ use kit_model::{
     StoppedUpdate, SwarmView, WaveStage,
 };
 
-pub(crate) use self::node_settings::has_labels;
+pub(crate) use self::member::is_former;
+pub(crate) use self::node_settings::{has_labels, wanted_availability, wanted_labels};
 pub use self::service::{membership, memberships, service_reports};
 use self::state_update::{StateUpdate, WORKER_LIMIT};
 pub(crate) use self::state_update::{order_limit, state_limit};
@@ -113,6 +118,8 @@ struct Planner<'s> {
     wave: Vec<&'s Node>,
     /// Paused nodes that this plan wants to be active again.
     staying: BTreeSet<&'s NodeId>,
+    /// Services whose pins the steps of this plan rely on.
+    pinned: BTreeSet<&'s str>,
 }
 
 /// A member or slot with its configuration and its observed machines, volumes and nodes.
@@ -480,6 +487,7 @@ impl<'s> Planner<'s> {
             stopped_managers: BTreeSet::new(),
             wave: Vec::new(),
             staying: BTreeSet::new(),
+            pinned: BTreeSet::new(),
         }
     }
 
@@ -519,6 +527,7 @@ impl<'s> Planner<'s> {
             }
         }
         self.continue_removed_waves();
+        self.update_slots_and_kept_machines();
         self.remove_workers();
         // These steps depend on the operations that the ones above have started.
         self.autoscale();
@@ -526,6 +535,7 @@ impl<'s> Planner<'s> {
         self.take_snapshots();
         self.discard_unfinished_machines();
         self.restore_services();
+        self.update_pins();
         self.finish_updates();
         self.finish_waves();
     }

@@ -25,6 +25,9 @@ pub enum RebalanceObstacle {
         "its only task would be down; the label {ORDER_LABEL}={START_FIRST} lets two run at once"
     )]
     SingleReplica,
+    /// It has data on the disks of its nodes.
+    #[display("its tasks would start without their data")]
+    HasData,
     /// Some of its tasks do not run.
     #[display("it lacks tasks")]
     LacksTasks,
@@ -125,6 +128,7 @@ fn change_of(health: &ServiceHealth<'_>) -> Result<ServiceChange, RebalanceObsta
     let service = health.service;
     match service.hazard {
         Some(DrainHazard::PausedUpdate) => Err(RebalanceObstacle::PausedUpdate),
+        _ if !service.data.is_empty() => Err(RebalanceObstacle::HasData),
         _ if service.is_updating => Err(RebalanceObstacle::Updating),
         _ if health.missing() > 0 => Err(RebalanceObstacle::LacksTasks),
         _ if health.wanted == 1 && !service.starts_first() && health.is_guarded() => {

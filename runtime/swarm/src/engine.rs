@@ -269,7 +269,12 @@ impl Engine {
             let bytes = answer.into_body().collect().await?.to_bytes();
             Ok::<_, Box<dyn std::error::Error + Send + Sync>>((
                 status,
-                serde_json::from_slice::<Value>(&bytes)?,
+                // The update of a node has no body.
+                if bytes.is_empty() {
+                    Value::Null
+                } else {
+                    serde_json::from_slice(&bytes)?
+                },
             ))
         };
         match timeout(CALL_TIMEOUT, exchange).await {

@@ -15,6 +15,7 @@
 //! ```
 
 mod backup;
+mod contents;
 mod control;
 mod engine;
 mod engine_facts;

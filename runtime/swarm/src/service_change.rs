@@ -4,7 +4,8 @@
 //! The specification is changed as plain JSON, so that each field that Kit does not know stays as
 //! it is.
 
-use kit_model::{Admission, NodeId, Outcome, START_FIRST, ServiceChange};
+use kit_model::{Admission, NodeId, Outcome, Pin, START_FIRST, ServiceChange};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::control::{out_of_sequence, outcome_of};
@@ -14,6 +15,24 @@ use crate::engine::Engine;
 /// nodes, `own` is the service's `UpdateConfig`, and `set` has the fields of it that Kit has
 /// replaced.
 pub(crate) const RESTORE_LABEL: &str = "kit.restore";
+
+/// Label of a service while it has a [`Pin`]. Its value is a [`PinRecord`] as JSON.
+pub(crate) const PIN_LABEL: &str = "kit.pin";
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PinRecord {
+    pub(crate) pin: Pin,
+    /// The constraint that Kit has added.
+    pub(crate) constraint: String,
+    /// The service's own `MaxReplicas`.
+    pub(crate) own_max: Option<i64>,
+}
+
+impl PinRecord {
+    fn from_spec(spec: &Value) -> Option<Self> {
+        serde_json::from_str(spec["Labels"][PIN_LABEL].as_str()?).ok()
+    }
+}
 
 /// Returns the nodes that the value of [`RESTORE_LABEL`] excludes.
 pub(crate) fn excluded_nodes(label: &str) -> Vec<NodeId> {
@@ -47,43 +66,150 @@ pub(crate) async fn send(
     if service["Version"]["Index"] != version || !service["Spec"]["TaskTemplate"].is_object() {
         return out_of_sequence();
     }
-    apply(&mut service["Spec"], change);
-    let outcome = write(engine, &service, admission).await;
+    let label = format!("{PIN_LABEL}.{}", service["ID"].as_str().unwrap_or_default());
+    if let ServiceChange::Pin(pin) = change
+        && pin.nodes.len() > 1
+    {
+        let labelled = label_nodes(engine, &label, Some(pin), admission).await;
+        if labelled != Outcome::Done {
+            return labelled;
+        }
+    }
+    let former = PinRecord::from_spec(&service["Spec"]);
+    apply(&mut service["Spec"], change, &label);
+    let outcome = write(engine, "services", &service, admission).await;
     if outcome == Outcome::Done && *change == ServiceChange::Restore {
         // `docker service rollback` would return to Kit's settings. After a second write, it
         // changes nothing. That one may fail.
         let again = engine.send_json(&format!("/services/{name}"), None).await;
-        if let Some(again) = again
-            .ok()
-            .filter(|again| again["PreviousSpec"]["Labels"][RESTORE_LABEL].is_string())
-        {
-            write(engine, &again, admission).await;
+        let is_next = |again: &Value| {
+            let has_label = |spec: &str| {
+                [RESTORE_LABEL, PIN_LABEL]
+                    .iter()
+                    .any(|label| again[spec]["Labels"][label].is_string())
+            };
+            has_label("PreviousSpec") && !has_label("Spec")
+        };
+        if let Some(again) = again.ok().filter(is_next) {
+            write(engine, "services", &again, admission).await;
+            if former.is_some_and(|former| former.pin.nodes.len() > 1) {
+                label_nodes(engine, &label, None, admission).await;
+            }
         }
     }
     outcome
 }
 
-async fn write(engine: &Engine, service: &Value, admission: Admission<'_>) -> Outcome {
+/// Gives `label` to the nodes of `pin`, and removes it from all others. Constraints have no "or", so
+/// they can name only one node by its ID.
+async fn label_nodes(
+    engine: &Engine,
+    label: &str,
+    pin: Option<&Pin>,
+    admission: Admission<'_>,
+) -> Outcome {
+    let mut nodes = match engine.send_json("/nodes", None).await {
+        Ok(nodes) => nodes,
+        Err(error) => return Outcome::NotSent(format!("cannot read the nodes: {error}")),
+    };
+    for node in nodes.as_array_mut().into_iter().flatten() {
+        let is_wanted =
+            pin.is_some_and(|pin| pin.nodes.values().any(|id| node["ID"] == id.as_str()));
+        let labels = &mut node["Spec"]["Labels"];
+        if labels.get(label).is_some() == is_wanted {
+            continue;
+        }
+        match labels.as_object_mut() {
+            Some(labels) if !is_wanted => drop(labels.remove(label)),
+            _ => labels[label] = json!("true"),
+        }
+        let outcome = write(engine, "nodes", node, admission).await;
+        if outcome != Outcome::Done {
+            return outcome;
+        }
+    }
+    Outcome::Done
+}
+
+/// Updates an object of a `collection`, such as `services`, if it still has its version.
+async fn write(
+    engine: &Engine,
+    collection: &str,
+    object: &Value,
+    admission: Admission<'_>,
+) -> Outcome {
     if let Err(why) = admission() {
         return Outcome::NotSent(why);
     }
-    let id = service["ID"].as_str().unwrap_or_default();
+    let id = object["ID"].as_str().unwrap_or_default();
     let path = format!(
-        "/services/{id}/update?version={}",
-        service["Version"]["Index"]
+        "/{collection}/{id}/update?version={}",
+        object["Version"]["Index"]
     );
     outcome_of(
         engine
-            .send_json(&path, Some(&service["Spec"]))
+            .send_json(&path, Some(&object["Spec"]))
             .await
             .map(drop),
     )
 }
 
-fn apply(spec: &mut Value, change: &ServiceChange) {
+/// Adds a pin. Docker restarts no task for a change of the placement that its node fits.
+fn add_pin(spec: &mut Value, pin: &Pin, node_label: &str) {
+    let constraint = match Vec::from_iter(pin.nodes.values())[..] {
+        [node] => format!("node.id=={node}"),
+        _ => format!("node.labels.{node_label}==true"),
+    };
+    let placement = &mut spec["TaskTemplate"]["Placement"];
+    let own_max = placement["MaxReplicas"].as_i64();
+    let own = placement["Constraints"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
+    placement["Constraints"] = own.into_iter().chain([json!(constraint)]).collect();
+    if let Some(max) = pin.max_per_node {
+        placement["MaxReplicas"] = json!(max);
+    }
+    let record = PinRecord {
+        pin: pin.clone(),
+        constraint,
+        own_max,
+    };
+    spec["Labels"][PIN_LABEL] = json!(json!(record).to_string());
+}
+
+/// Removes a pin, but no setting that the service's owner has changed since.
+fn remove_pin(spec: &mut Value) {
+    let Some(record) = PinRecord::from_spec(spec) else {
+        return;
+    };
+    if let Some(labels) = spec["Labels"].as_object_mut() {
+        labels.remove(PIN_LABEL);
+    }
+    let placement = &mut spec["TaskTemplate"]["Placement"];
+    if let Some(constraints) = placement["Constraints"].as_array_mut()
+        && let Some(index) = constraints
+            .iter()
+            .rposition(|text| *text == record.constraint)
+    {
+        constraints.remove(index);
+    }
+    if record
+        .pin
+        .max_per_node
+        .is_some_and(|max| placement["MaxReplicas"] == max)
+    {
+        placement["MaxReplicas"] = json!(record.own_max);
+    }
+}
+
+/// Changes a specification. `node_label` marks the nodes of a pin with several.
+fn apply(spec: &mut Value, change: &ServiceChange, node_label: &str) {
+    remove_pin(spec);
     let mut nodes = restore(spec);
     let set = match change {
         ServiceChange::Restore => return,
+        ServiceChange::Pin(pin) => return add_pin(spec, pin, node_label),
         ServiceChange::LeaveNode(node) => {
             nodes.push(node.clone());
             // The old task runs on if the new one fails. A paused update would look like one of the
@@ -171,7 +297,9 @@ mod tests {
     }
 
     fn changed(mut spec: Value, changes: &[ServiceChange]) -> Value {
-        changes.iter().for_each(|change| apply(&mut spec, change));
+        changes
+            .iter()
+            .for_each(|change| apply(&mut spec, change, "mark"));
         spec
     }
 
@@ -210,6 +338,39 @@ mod tests {
         assert_eq!(
             changed(own_spec(), &[spread, ServiceChange::Restore]),
             restarted
+        );
+    }
+
+    fn pin(nodes: &[&str]) -> ServiceChange {
+        ServiceChange::Pin(Pin {
+            nodes: nodes
+                .iter()
+                .map(|&node| (node.into(), node.into()))
+                .collect(),
+            max_per_node: (nodes.len() > 1).then_some(1),
+            most_per_node: 1,
+            generation: kit_model::Generation(1),
+        })
+    }
+
+    #[test]
+    fn pin_replaces_the_former_one_and_is_removed_without_a_trace() {
+        let mut own = own_spec();
+        own["TaskTemplate"]["Placement"]["MaxReplicas"] = json!(3);
+        let placement = |changes: &[ServiceChange]| {
+            changed(own.clone(), changes)["TaskTemplate"]["Placement"].take()
+        };
+        assert_eq!(
+            placement(&[pin(&["a", "b"])]),
+            json!({ "Constraints": ["node.role==worker", "node.labels.mark==true"], "MaxReplicas": 1 })
+        );
+        assert_eq!(
+            placement(&[pin(&["a", "b"]), pin(&["a"])]),
+            json!({ "Constraints": ["node.role==worker", "node.id==a"], "MaxReplicas": 3 })
+        );
+        assert_eq!(
+            changed(own.clone(), &[pin(&["a", "b"]), ServiceChange::Restore]),
+            own
         );
     }
 

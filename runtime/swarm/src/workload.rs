@@ -3,21 +3,28 @@
 //! Docker's `ServiceStatus` is of no use here: it counts tasks that are stopping, and those on dead
 //! nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bollard::models::{self, ServiceUpdateStatusStateEnum, TaskSpecRestartPolicyConditionEnum};
 use bollard::query_parameters::{ListServicesOptions, ListTasksOptions};
 use itertools::Itertools as _;
+use jiff::{SignedDuration, Timestamp};
 use kit_model::{
-    BUDGET_LABEL, Constraint, DrainHazard, ENGINE_LABELS, NODE_LABELS, NodeAttributes, NodeId,
-    ORDER_LABEL, ServiceMode, SwarmService, Task, TaskState,
+    BUDGET_LABEL, Constraint, DATA_LABEL, DrainHazard, ENGINE_LABELS, LocalData, Mount, MountKind,
+    NodeAttributes, NodeId, ORDER_LABEL, ServiceMode, SwarmService, Task, TaskState,
 };
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
-use crate::service_change::{RESTORE_LABEL, excluded_nodes, exclusion};
+use crate::service_change::{PIN_LABEL, PinRecord, RESTORE_LABEL, excluded_nodes, exclusion};
 
 /// Maximum length of a task's error. A node chooses the text.
 const MAX_ERROR_CHARS: usize = 200;
+
+/// Time after a change of a service in which Docker creates its first tasks.
+const FIRST_TASKS_WITHIN: SignedDuration = SignedDuration::from_secs(10);
+
+/// Number of restarts that the history of a slot shows, with Docker's default of five tasks.
+const RESTARTS_IN_HISTORY: i64 = 4;
 
 /// Returns all services in order of name. `nodes` are all nodes of the Swarm.
 pub(crate) async fn list_services(
@@ -39,7 +46,7 @@ pub(crate) async fn list_services(
             docker.list_tasks(all_tasks).await
         })
         .await?;
-    tasks.sort_by_cached_key(|task| task.created_at.as_deref().map(sortable_time));
+    tasks.sort_by_cached_key(|task| time_of(&task.created_at));
     let mut tasks_by_service = tasks
         .into_iter()
         .into_group_map_by(|task| task.service_id.clone().unwrap_or_default());
@@ -57,10 +64,8 @@ pub(crate) async fn list_services(
     Ok(services)
 }
 
-/// Returns a time in UTC without its `Z`. Docker leaves out trailing zeros of the fraction, so
-/// `:01.5Z` would sort after `:01.52Z`.
-fn sortable_time(time: &str) -> String {
-    time.trim_end_matches('Z').to_owned()
+fn time_of(text: &Option<String>) -> Option<Timestamp> {
+    text.as_ref()?.parse().ok()
 }
 
 fn service_of(
@@ -88,18 +93,23 @@ fn service_of(
     };
     let mut labels = spec.labels.unwrap_or_default();
     let leaving = labels.get(RESTORE_LABEL).map(|label| excluded_nodes(label));
-    let is_own = |text: &&String| {
+    let mut own = placement.constraints.unwrap_or_default();
+    own.retain(|text| {
         !leaving
             .iter()
             .flatten()
-            .any(|node| **text == exclusion(node))
-    };
-    let constraints: Vec<Constraint<'_>> = placement
-        .constraints
+            .any(|node| *text == exclusion(node))
+    });
+    // `docker service update --constraint-rm` leaves the label of a pin without an effect.
+    let pin = labels.get(PIN_LABEL).and_then(|label| {
+        let record: PinRecord = serde_json::from_str(label).ok()?;
+        own.remove(own.iter().rposition(|text| *text == record.constraint)?);
+        Some(record)
+    });
+    let constraints: Vec<Constraint<'_>> = own
         .iter()
-        .flatten()
-        .filter(is_own)
         .filter_map(|text| Constraint::parse(text))
+        .filter(|constraint| constraint.node_label().is_none())
         .collect();
     let platforms = placement.platforms.as_deref().unwrap_or_default();
     let fits = |node: &&NodeAttributes| {
@@ -115,6 +125,43 @@ fn service_of(
         .filter_map(|node| node.get("node.id"))
         .map(|id| NodeId::from(id.as_str()));
     let update = service.update_status.and_then(|status| status.state);
+    let container = template.container_spec.unwrap_or_default();
+    let data_label = labels
+        .remove(DATA_LABEL)
+        .or_else(|| container.labels?.remove(DATA_LABEL));
+    let mounts = Vec::from_iter(container.mounts.into_iter().flatten().map(mount_of));
+    let started = tasks.iter().filter(|task| has_started(task));
+    let used_nodes: BTreeSet<NodeId> = started
+        .filter_map(|task| task.node_id.clone().map(NodeId::new))
+        .collect();
+    let own_max = pin
+        .as_ref()
+        .map_or(placement.max_replicas, |record| record.own_max);
+    // Two tasks cannot publish the same port of their node.
+    let mut ports = spec
+        .endpoint_spec
+        .and_then(|endpoint| endpoint.ports)
+        .into_iter()
+        .flatten();
+    let has_host_port = ports.any(|port| {
+        port.publish_mode == Some(models::EndpointPortConfigPublishModeEnum::HOST)
+            && port.published_port > Some(0)
+    });
+    let restart = template.restart_policy.unwrap_or_default();
+    let hazard = if mode == ServiceMode::Job {
+        let reserved = template
+            .resources
+            .and_then(|resources| resources.reservations);
+        let is_checked = constraints.len() < own.len()
+            || reserved.is_some_and(|reserved| reserved != Default::default());
+        let is_complete = |task| state_of(task) == Some(models::TaskState::COMPLETE);
+        (is_checked && tasks.iter().any(is_complete)).then_some(DrainHazard::FinishedJob)
+    } else {
+        hazard_of(update, &restart).or_else(|| {
+            has_used_attempts(&restart, &tasks, &service.updated_at)
+                .then_some(DrainHazard::AttemptsUsed)
+        })
+    };
     SwarmService {
         name: spec.name.or(service.id).unwrap_or_default(),
         version: service
@@ -133,19 +180,107 @@ fn service_of(
             )
         ),
         eligible: (eligible.len() < nodes.len()).then(|| ids.collect()),
-        required_keys: constraints
-            .iter()
-            .filter(|it| it.is_equal)
-            .filter_map(Constraint::attribute)
-            .collect(),
-        max_per_node: placement
-            .max_replicas
-            .and_then(|max| max.try_into().ok())
-            .filter(|max| *max > 0),
-        hazard: hazard_of(update, &template.restart_policy.unwrap_or_default())
-            .filter(|_| mode != ServiceMode::Job),
+        constraints: own,
+        data: LocalData::from_mounts(&mounts, data_label.as_deref()),
+        data_label,
+        // Docker forgets the tasks of a removed node.
+        was_placed: !used_nodes.is_empty()
+            || tasks.iter().any(|task| is_later(task, &service.updated_at)),
+        used_nodes,
+        max_per_node: if has_host_port {
+            Some(1)
+        } else {
+            own_max
+                .and_then(|max| max.try_into().ok())
+                .filter(|max| *max > 0)
+        },
+        pin: pin.map(|record| record.pin),
+        hazard,
         tasks: tasks_of(tasks),
     }
+}
+
+fn mount_of(mount: models::Mount) -> Mount {
+    let driver = mount
+        .volume_options
+        .and_then(|options| options.driver_config)
+        .unwrap_or_default();
+    Mount {
+        kind: mount_kind(mount.typ),
+        source: mount.source.unwrap_or_default(),
+        is_read_only: mount.read_only == Some(true),
+        driver: driver.name,
+        options: driver.options.into_iter().flatten().collect(),
+    }
+}
+
+/// Converts the type of a mount. In a service, the default is `bind`.
+pub(crate) fn mount_kind(name: Option<impl ToString>) -> MountKind {
+    match name.map(|name| name.to_string()).as_deref() {
+        Some("volume") => MountKind::Volume,
+        Some("bind" | "") | None => MountKind::Bind,
+        Some(_) => MountKind::Other,
+    }
+}
+
+fn state_of(task: &models::Task) -> Option<models::TaskState> {
+    task.status.as_ref()?.state
+}
+
+/// True if a task has had a container, which may have written data.
+fn has_started(task: &models::Task) -> bool {
+    let id = || {
+        task.status
+            .as_ref()?
+            .container_status
+            .as_ref()?
+            .container_id
+            .as_ref()
+    };
+    id().is_some_and(|id| !id.is_empty())
+}
+
+/// True if a task is too new to be the result of its service's last change.
+fn is_later(task: &models::Task, changed_at: &Option<String>) -> bool {
+    time_of(&task.created_at)
+        .zip(time_of(changed_at))
+        .is_some_and(|(created, changed)| created.duration_since(changed) > FIRST_TASKS_WITHIN)
+}
+
+/// True if a slot has used up `max_attempts` in the `window` before the last report of its task
+/// (swarmkit, `shouldRestart`). `tasks` are in order of age.
+fn has_used_attempts(
+    restart: &models::TaskSpecRestartPolicy,
+    tasks: &[models::Task],
+    changed_at: &Option<String>,
+) -> bool {
+    let Some(max) = restart.max_attempts.filter(|max| *max > 0) else {
+        return false;
+    };
+    let window = SignedDuration::from_nanos(restart.window.unwrap_or(0));
+    let attempts = |slot: Vec<&models::Task>| {
+        let reported = time_of(&slot.last()?.status.as_ref()?.timestamp)?;
+        let is_attempt = |(index, task): &(usize, &&models::Task)| {
+            // An update creates a task with another specification.
+            let is_restart = match index.checked_sub(1) {
+                Some(before) => slot[before].spec == task.spec,
+                None => is_later(task, changed_at),
+            };
+            is_restart
+                && task.spec == slot[slot.len() - 1].spec
+                && time_of(&task.created_at)
+                    .is_some_and(|created| reported.duration_since(created) < window)
+        };
+        i64::try_from(slot.iter().enumerate().filter(is_attempt).count()).ok()
+    };
+    let slots = tasks
+        .iter()
+        .filter(|task| task.slot > Some(0))
+        .into_group_map_by(|task| task.slot);
+    slots
+        .into_values()
+        .filter_map(attempts)
+        .any(|used| used >= max.min(RESTARTS_IN_HISTORY))
 }
 
 fn hazard_of(
@@ -248,17 +383,15 @@ fn attributes_of(node: &models::Node) -> NodeAttributes {
         .into_iter()
         .filter_map(|(key, value)| Some((key.to_owned(), value?)))
         .collect();
-    let node_labels = node.spec.as_ref().and_then(|spec| spec.labels.as_ref());
+
     let engine_labels =
         description.and_then(|description| description.engine.as_ref()?.labels.as_ref());
-    for (prefix, labels) in [(NODE_LABELS, node_labels), (ENGINE_LABELS, engine_labels)] {
-        attributes.extend(
-            labels
-                .into_iter()
-                .flatten()
-                .map(|(name, value)| (format!("{prefix}{name}"), value.clone())),
-        );
-    }
+    attributes.extend(
+        engine_labels
+            .into_iter()
+            .flatten()
+            .map(|(name, value)| (format!("{ENGINE_LABELS}{name}"), value.clone())),
+    );
     attributes
 }
 
@@ -377,6 +510,43 @@ mod tests {
         let service = read(replicated(&json!({ "Placement": placement })), &[]).await;
         assert_eq!(service.eligible, Some([NodeId::from("b")].into()));
         assert_eq!(read(replicated(&json!({})), &[]).await.eligible, None);
+    }
+
+    #[tokio::test]
+    async fn window_counts_back_from_the_start_of_the_task() {
+        let hazard = async |attempts: u32| {
+            let policy = json!({ "MaxAttempts": attempts, "Window": 10_000_000_000_u64 });
+            let mut running = task("31", 1, "running", "running");
+            running["Status"]["Timestamp"] = json!("2026-01-01T00:00:33Z");
+            let failed = |seconds| task(seconds, 1, "shutdown", "failed");
+            read(
+                replicated(&json!({ "RestartPolicy": policy })),
+                &[failed("00"), failed("05"), running],
+            )
+            .await
+            .hazard
+        };
+        assert_eq!(hazard(1).await, Some(DrainHazard::AttemptsUsed));
+        assert_eq!(hazard(2).await, None);
+    }
+
+    #[tokio::test]
+    async fn finished_job_is_a_hazard_only_with_labels_or_reservations() {
+        for (template, expected) in [
+            (
+                json!({ "Placement": { "Constraints": ["node.labels.db==true"] } }),
+                true,
+            ),
+            (
+                json!({ "Resources": { "Reservations": { "MemoryBytes": 1 } } }),
+                true,
+            ),
+            (json!({ "Resources": { "Reservations": {} } }), false),
+        ] {
+            let job = service(&json!({ "ReplicatedJob": {} }), &template);
+            let job = read(job, &[task("00", 1, "complete", "complete")]).await;
+            assert_eq!(job.hazard.is_some(), expected, "{template}");
+        }
     }
 
     #[tokio::test]

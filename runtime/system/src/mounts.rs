@@ -19,6 +19,25 @@ pub fn is_mounted(path: &Path) -> io::Result<bool> {
     ))
 }
 
+/// Returns the mount points of network file systems. Empty if the table cannot be read.
+#[must_use]
+pub fn shared_paths() -> Vec<String> {
+    shared_paths_in(&fs::read_to_string(TABLE).unwrap_or_default())
+}
+
+fn shared_paths_in(table: &str) -> Vec<String> {
+    let shared = |line: &str| {
+        let (path, kind) = (
+            line.split(' ').nth(4)?,
+            line.split_once(" - ")?.1.split(' ').next()?,
+        );
+        // Local disks are often mounted below a tmpfs, and always below the root.
+        let is_shared = !kit_model::is_on_local_disk(kind) && kind != "tmpfs" && path != "/";
+        is_shared.then(|| path.replace("\\040", " "))
+    };
+    table.lines().filter_map(shared).collect()
+}
+
 /// Mounts the directory `source` at `target`, too. Creates `target` if it is missing.
 ///
 /// # Errors
@@ -50,6 +69,14 @@ mod tests {
     #[test]
     fn mount_point_is_found_by_another_spelling() {
         assert!(is_mounted(Path::new("/proc/")).unwrap());
+    }
+
+    #[test]
+    fn network_file_systems_are_shared() {
+        let table = "36 35 98:0 / /srv rw - ext4 /dev/sdb rw\n\
+                     37 35 0:51 / /mnt/a rw shared:1 - nfs4 nas:/a rw\n\
+                     38 35 0:52 / /mnt/b rw - fuse.glusterfs nas:/b rw\n";
+        assert_eq!(shared_paths_in(table), ["/mnt/a", "/mnt/b"]);
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Reports of a node's facts to all managers, the probes that they order, and the removal of unused
-//! images.
+//! Reports of a node's facts to all managers, the probes that they order, the removal of unused
+//! images, and the start of containers that a drain has left without their network.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -14,7 +14,7 @@ use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
 use kit_model::{DiskFacts, MachineFacts, ProbeTargets, Usage};
 use kit_swarm::{Engine, data_path_on_disk};
 use kit_system::event_log::EventSink;
-use kit_system::{OperatorError, own_address, own_program};
+use kit_system::{OperatorError, mounts, own_address, own_program};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -102,6 +102,7 @@ pub async fn report_facts(
         let what = format!("UDP ports are not probed, because a raw socket is refused: {why}");
         steps.warn("facts", what);
     }
+    let (mut contents, mut starts) = (None, JoinSet::<Vec<String>>::new());
     let begun = Instant::now();
     while !own_program::is_replaced() {
         // The last answers stay while Docker is down, which a full disk may cause.
@@ -123,6 +124,32 @@ pub async fn report_facts(
         {
             prober.set_data_path_port(settings.port());
         }
+        for name in starts
+            .try_join_next()
+            .and_then(Result::ok)
+            .unwrap_or_default()
+        {
+            steps.did(
+                "start-container",
+                format!("started container {name}: its overlay network is available again"),
+            );
+        }
+        // A container that is being started does not answer.
+        if starts.is_empty()
+            && let Ok(listed) = engine.contents(mounts::shared_paths()).await
+        {
+            if listed
+                .containers
+                .iter()
+                .any(|container| container.has_failed)
+            {
+                let engine = engine.clone();
+                starts.spawn(async move {
+                    engine.start_detached_containers().await.unwrap_or_default()
+                });
+            }
+            contents = Some(listed.sanitized());
+        }
         let data_path_ip = data_path_on_disk(&paths.state.join(DOCKER_STATE));
         let mut facts = MachineFacts {
             disks: disks(&directories),
@@ -136,6 +163,7 @@ pub async fn report_facts(
             reboot_required: needs_restart || Path::new(REBOOT_REQUIRED).exists(),
             unused_volume_bytes: volume_mounts.iter().copied().filter_map(room_to_grow).sum(),
             network: Some(prober.facts(data_path_ip)),
+            contents: contents.clone(),
         };
         let used = facts.disks.iter().map(DiskFacts::percent).max();
         let (group, sent_at) = (document.address.group(), Instant::now());

@@ -60,6 +60,7 @@ fn cluster<'a>(members: &'a [MemberReport], conditions: &'a [ConditionReport]) -
         members,
         conditions,
         has_plan: true,
+        lacking_services: Some(&[]),
         mtu: &MtuCheck::Unknown,
         ports: &NO_PROBES,
         observed_at: Timestamp::ZERO,

@@ -38,7 +38,8 @@ impl<'s> Planner<'s> {
         let count = match self.wanted_count(group, autoscale) {
             Some(_) if !autoscale.cooldown_left(&current, now).is_zero() => group.count,
             Some(wanted) if wanted < group.count => {
-                wanted.max(group.count.saturating_sub(self.removable(group)))
+                let lowest = wanted.max(group.count.saturating_sub(self.removable(group)));
+                lowest.max(self.slots_with_data(group))
             }
             wanted => wanted.unwrap_or(group.count),
         };
@@ -76,6 +77,28 @@ impl<'s> Planner<'s> {
                 None
             }
         }
+    }
+
+    /// Number of slots that autoscaling must keep for their data. Reports if that is all of them.
+    fn slots_with_data(&mut self, group: &GroupSpec) -> u32 {
+        let input = self.input;
+        if input.services().is_err() {
+            return group.count;
+        }
+        let count = saturating_count(
+            group
+                .addresses()
+                .filter(|slot| input.data().has_data(slot))
+                .count(),
+        );
+        if count == group.count {
+            let why = "each remaining node has data; see `kitc explain KIT7096`".to_owned();
+            self.wait(
+                Some(&group.name.as_str().into()),
+                Condition::HookFailed { why },
+            );
+        }
+        count
     }
 
     /// Number of machines that may be removed now: none during another change of the group, else

@@ -554,6 +554,11 @@ impl<'s> Planner<'s> {
             if !self.is_approved(&Approval::Outage(address.clone())) {
                 return Err(Condition::NeedsOutage);
             }
+            if let Some(node) = it.ready_node() {
+                self.input.check_data(it, node, true)?;
+                // Docker schedules its tasks again when it is back.
+                self.pin_services(address, node, |_| true)?;
+            }
             self.start(address, OperationKind::Update, &self.input.spec.revision, 0)?;
             self.next_state
                 .operation(address)?

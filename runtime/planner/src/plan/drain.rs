@@ -121,6 +121,9 @@ impl<'s> Planner<'s> {
                 tasks => Err(Condition::Draining { tasks, left }),
             };
         }
+        if input.spec.has_volume(address) {
+            self.pin_services(address, node, |_| true)?;
+        }
         let why = "moving its tasks to other nodes before its machine is replaced";
         match self.restrict(address, node, Availability::Drain, why) {
             Err(condition) if !left.is_zero() => Err(condition),
@@ -208,7 +211,7 @@ impl<'s> Planner<'s> {
 
     /// Adds a request for a service, unless this plan has one. A second one would name an outdated
     /// version.
-    fn change_service(&mut self, address: &Address, action: Action, why: String) {
+    pub(super) fn change_service(&mut self, address: &Address, action: Action, why: String) {
         if !self.has_step(address) {
             let result = self.add_step(address, action, why);
             self.report(address, result);
@@ -305,7 +308,7 @@ impl<'s> Planner<'s> {
 
     /// True if an open operation has paused this node, and still wants to drain it.
     fn waits_for_move(&self, id: &NodeId) -> bool {
-        let Some(node) = self.input.swarm.nodes.iter().find(|node| node.id == *id) else {
+        let Some(node) = self.input.swarm.node(id) else {
             return false;
         };
         node.availability == Availability::Pause

@@ -254,7 +254,9 @@ impl<'s> Planner<'s> {
                 // Another node may fit the budgets of services.
                 let is_own = matches!(
                     condition,
-                    Condition::ServiceBudget { .. } | Condition::ServiceWouldEnd { .. }
+                    Condition::ServiceBudget { .. }
+                        | Condition::ServiceWouldEnd { .. }
+                        | Condition::DataAtRisk { .. }
                 );
                 if self.blocked.len() - reported < MAX_REPORTED_SLOTS {
                     self.wait(Some(address), condition);

@@ -123,6 +123,7 @@ impl<'s> Planner<'s> {
         if !it.is_manager() {
             self.check_no_vote(it)?;
         }
+        self.keep_data(it, machine)?;
         if let Some(node) = it.anonymous_node(machine) {
             return self.record_node(&it.address, node);
         }
@@ -457,6 +458,7 @@ impl<'s> Planner<'s> {
                 input.check_election()?;
             }
             self.may_stop(it)?;
+            self.keep_data(it, machine)?;
         }
         // Without space for the next attempt, the same failure would be counted in each plan.
         self.next_state.operation(address)?;
@@ -562,6 +564,9 @@ impl<'s> Planner<'s> {
                 });
             }
             _ => {}
+        }
+        if input.state.guard.kept.contains_key(&machine.id) {
+            self.keep_data(it, machine)?;
         }
         let has_reported = node.is_some() || health == NodeHealth::Down;
         if let Some(loss) = self.lost_state(it, operation, machine, node) {
@@ -999,7 +1004,7 @@ fn service_starts(it: &MemberContext<'_>, machine: &Machine) -> Condition {
 }
 
 /// True if an update has not replaced this machine yet.
-pub(super) fn is_former(operation: &Operation, machine: &Machine) -> bool {
+pub(crate) fn is_former(operation: &Operation, machine: &Machine) -> bool {
     operation.kind == OperationKind::Update
         && operation.pending_termination.is_empty()
         && machine.ownership.generation < operation.generation

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kit_model::{Action, Address, Availability, GroupSpec, MEMBER_LABEL, Node, Operation};
 
 use super::{MemberContext, Planner, StepResult};
+use crate::placement::may_stay;
 
 impl<'s> Planner<'s> {
     /// Records the member or slot of a node in the Swarm.
@@ -60,9 +61,35 @@ impl<'s> Planner<'s> {
         } else {
             return Ok(false);
         };
+        if let Err(condition) = self.protect_evicted_tasks(it, node) {
+            // A repair of this node ends without its settings.
+            self.wait(Some(address), condition);
+            return Ok(false);
+        }
         self.start_repair(address)?;
         self.add_step(address, action, why)?;
         Ok(true)
+    }
+
+    /// Checks that the settings of the file start no service away from its data. A service that they
+    /// leave without a node is pinned, so that it returns to this one after a rollback.
+    fn protect_evicted_tasks(&mut self, member: &MemberContext<'s>, node: &Node) -> StepResult {
+        let (input, address) = (self.input, &member.address);
+        let is_new = !node.is_recorded_as(address)
+            && input
+                .state
+                .intent(address)
+                .is_some_and(|intent| node.generation == Some(intent.generation));
+        let evicts = !has_labels(member.group.labels_of(address), node)
+            || member.group.availability_of(address) == Availability::Drain;
+        if is_new || !evicts || node.availability == Availability::Drain {
+            return Ok(());
+        }
+        input.check_data(member, node, false)?;
+        self.pin_services(address, node, |service| {
+            !may_stay(service, node, input.spec)
+                && !input.state.guard.may_lose_data_of(&service.name)
+        })
     }
 }
 
@@ -95,7 +122,7 @@ pub(crate) fn has_labels(wanted: &BTreeMap<String, String>, node: &Node) -> bool
 
 /// Returns the labels of a node if they must change: those of the file, and the record of its
 /// member.
-fn wanted_labels(
+pub(crate) fn wanted_labels(
     group: &GroupSpec,
     address: &Address,
     node: &Node,
@@ -148,7 +175,11 @@ fn wanted_labels(
 }
 
 /// Returns the availability of a node if Kit controls it and it must change.
-fn wanted_availability(group: &GroupSpec, address: &Address, node: &Node) -> Option<Availability> {
+pub(crate) fn wanted_availability(
+    group: &GroupSpec,
+    address: &Address,
+    node: &Node,
+) -> Option<Availability> {
     let wanted = group.availability_of(address);
     (node.labels.contains_key(NO_TASKS) && node.availability != wanted).then_some(wanted)
 }

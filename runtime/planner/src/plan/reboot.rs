@@ -157,6 +157,7 @@ impl<'s> Planner<'s> {
         self.input.check_election()?;
         self.check_mass_failure(it)?;
         self.may_stop(it)?;
+        self.keep_data(it, machine)?;
         let operation = self.next_state.operation(&it.address)?;
         (operation.rebooted, operation.reboot_confirmed) = (false, false);
         let has_joined = !it.is_manager() && it.observed.node_of(machine).is_some();

@@ -12,6 +12,7 @@ use std::time::Duration;
 use kit_model::{
     Action, Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine,
     MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT, ServiceStage,
+    SkippedSlots,
 };
 
 use super::groups::MAX_REPORTED_SLOTS;
@@ -64,6 +65,12 @@ impl<'s> Planner<'s> {
         let mut workers = self.removed(|member| !member.may_vote());
         // A wave first gives its nodes back, or terminates their machines.
         workers.retain(|it| input.state.wave_of(&it.address).is_none());
+        // The next plan knows which slots of these groups stay.
+        let skipped = &self.next_state.state().skipped;
+        workers.retain(|worker| {
+            let group = worker.address.group();
+            skipped.get(group) == input.state.skipped.get(group)
+        });
         // Open operations first, because their number is limited. Slots go from the last one down.
         workers.sort_by_cached_key(|it| {
             (
@@ -295,6 +302,9 @@ impl<'s> Planner<'s> {
         self.check_listed(it)?;
         if !input.state.operations.contains_key(address) {
             self.may_leave(it, successor)?;
+            for machine in it.observed.live() {
+                self.keep_data(it, machine)?;
+            }
             self.start(
                 address,
                 OperationKind::Remove,
@@ -469,6 +479,10 @@ impl<'s> Planner<'s> {
         self.check_wave_is_final(address)?;
         if voter.is_healthy_voter() {
             self.may_demote(it)?;
+            if voter.role == NodeRole::Manager {
+                // The demotion stops the tasks that need a manager.
+                input.check_data(it, voter, true)?;
+            }
             if !input.state.operations.contains_key(address) {
                 self.check_only_managers_vote()?;
             }
@@ -568,6 +582,7 @@ fn group_without_spec() -> GroupSpec {
         }),
         content: ContentHash::new(""),
         count: 0,
+        skipped: SkippedSlots::default(),
         members: Vec::new(),
         max_unavailable: Amount::Count(0),
         max_surge: Amount::Count(0),

@@ -493,6 +493,18 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         let input = self.input;
         input.check_listing()?;
+        for slot in slots {
+            let node = slot
+                .former
+                .and_then(|former| slot.it.observed.node_of(former));
+            let result = node.map_or(Ok(()), |node| input.check_data(&slot.it, node, true));
+            if let Err(Condition::DataAtRisk { .. }) = result {
+                // The data is newer than the wave.
+                self.next_state.set_stage(&wave.group, WaveStage::Cancel);
+                return Ok(());
+            }
+            result?;
+        }
         let mut is_empty = true;
         for slot in slots.iter().filter(|slot| slot.former.is_some()) {
             let result = self.empty_slot(slot);

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use kit_model::{
     Address, Approval, Batch, ClusterState, Condition, Failures, Generation, Inventory, LastGood,
-    MAX_STATE_BYTES, MaintenanceCause, MaintenanceOrder, Operation, OperationKind, Policy,
-    RevisionId, Scaling, ServiceGuard, ServiceHarm, ServiceMember, Spec, StoppedUpdate, Timestamp,
-    WaveStage,
+    MAX_STATE_BYTES, MachineId, MaintenanceCause, MaintenanceOrder, Operation, OperationKind,
+    Policy, RevisionId, Scaling, ServiceGuard, ServiceHarm, ServiceMember, SkippedSlots, Spec,
+    StoppedUpdate, Timestamp, WaveStage,
 };
 
 use super::groups::MAX_RANGES;
@@ -40,6 +40,10 @@ const RESERVED_BATCHES: usize = 8;
 const RANGE_BYTES: usize = 14;
 /// Maximum size of the record of one broken service.
 const EXCUSED_BYTES: usize = 16;
+
+/// Maximum number of recorded machines that Kit keeps for their data, and of the names for each.
+const MAX_KEPT_MACHINES: usize = 16;
+const MAX_KEPT_NAMES: usize = 3;
 
 /// Space for the failures and stopped updates of all workers. A member whose failure could not be
 /// recorded is not replaced.
@@ -430,8 +434,45 @@ impl<'a> StateUpdate<'a> {
     pub(crate) fn forget_guard(&mut self) {
         self.state.guard = ServiceGuard {
             moving: self.state.guard.moving,
+            pinning: self.state.guard.pinning,
+            kept: std::mem::take(&mut self.state.guard.kept),
             ..ServiceGuard::default()
         };
+    }
+
+    pub(crate) fn forget_consent(&mut self) {
+        self.state.guard.may_lose.clear();
+    }
+
+    pub(crate) const fn set_pinning(&mut self, is_pinning: bool) {
+        self.state.guard.pinning = is_pinning;
+    }
+
+    /// Records a failed machine with data of `owners`, if there is space for it.
+    pub(crate) fn keep_machine(&mut self, machine: &MachineId, owners: &[String]) {
+        let (kept, owners) = (
+            &self.state.guard.kept,
+            &owners[..owners.len().min(MAX_KEPT_NAMES)],
+        );
+        let bytes =
+            machine.as_str().len() + owners.iter().map(|name| name.len() + 6).sum::<usize>();
+        if !kept.contains_key(machine)
+            && kept.len() < MAX_KEPT_MACHINES
+            && self.reserve(bytes, OPERATION_BYTES).is_ok()
+        {
+            self.state
+                .guard
+                .kept
+                .insert(machine.clone(), owners.to_vec());
+        }
+    }
+
+    pub(crate) fn forget_machine(&mut self, machine: &MachineId) {
+        self.state.guard.kept.remove(machine);
+    }
+
+    pub(crate) fn set_slots(&mut self, group: &str, skipped: SkippedSlots) {
+        self.state.skipped.insert(group.to_owned(), skipped);
     }
 
     pub(crate) const fn set_moving(&mut self, is_moving: bool) {
@@ -508,6 +549,10 @@ impl<'a> StateUpdate<'a> {
 
     /// Removes the data of groups that `spec` does not have.
     pub(crate) fn retain_groups(&mut self, spec: &Spec) {
+        self.state.skipped.retain(|group, skipped| {
+            skipped.gaps() > 0
+                && (spec.groups.contains_key(group) || self.state.last_good.get(group).is_some())
+        });
         self.state
             .stopped_updates
             .retain(|group, _| spec.groups.contains_key(group));

@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{
-    Address, Availability, Batch, Condition, Generation, GroupSpec, MachineState, Node, NodeId,
-    NodeState, Operation, OperationKind, Role, ServiceGuard, ServiceHarm, ServiceShortage, Task,
-    TaskState, WaveStage, Workload,
+    Address, Availability, Batch, BlockedCondition, Condition, Generation, GroupSpec, MachineState,
+    Node, NodeId, NodeState, Operation, OperationKind, Role, ServiceGuard, ServiceHarm,
+    ServiceShortage, Task, TaskState, WaveStage, Workload,
 };
 
 use super::member::is_former;
@@ -87,7 +87,7 @@ impl<'s> PlanInput<'s> {
     fn check_placement_is_final(&self, node: &Node, services: &[ServiceHealth<'_>]) -> StepResult {
         for health in services
             .iter()
-            .filter(|health| health.is_guarded() && health.service.fits(&node.id))
+            .filter(|health| health.is_guarded() && health.service.fits(node))
         {
             let placeable_for = self
                 .reconcile_state
@@ -280,6 +280,7 @@ impl<'s> Planner<'s> {
     pub(super) fn join_wave(&mut self, it: &MemberContext<'s>, node: &'s Node) -> StepResult {
         let input = self.input;
         self.check_not_stopped()?;
+        input.check_data(it, node, true)?;
         let services = input.services()?;
         if services.is_empty() {
             return Ok(());
@@ -317,10 +318,12 @@ impl<'s> Planner<'s> {
     pub(super) fn confirm_wave(&mut self, it: &MemberContext<'s>, node: &'s Node) -> StepResult {
         let input = self.input;
         let services = input.services()?;
-        if services.is_empty() || self.wave.iter().any(|admitted| admitted.id == node.id) {
-            return Ok(());
+        let is_admitted =
+            services.is_empty() || self.wave.iter().any(|admitted| admitted.id == node.id);
+        let mut result = input.check_data(it, node, true);
+        if result.is_ok() && !is_admitted {
+            result = self.admit(it, node, services);
         }
-        let result = self.admit(it, node, services);
         // An earlier request to drain it may still arrive, and only the operation can take that
         // back.
         let operation = self.next_state.state().operations.get(&it.address);
@@ -614,8 +617,8 @@ impl<'s> Planner<'s> {
             return self.wait(None, condition);
         }
         let is_idle = self.steps.is_empty()
-            && self.blocked.is_empty()
-            && self.input.state.operations.is_empty();
+            && self.input.state.operations.is_empty()
+            && self.input.state.skipped == self.next_state.state().skipped;
         let has_waves = self
             .input
             .state
@@ -628,7 +631,20 @@ impl<'s> Planner<'s> {
             && self.next_state.state().operations.is_empty()
             && self.input.inventory.complete
         {
-            self.next_state.forget_guard();
+            // These can last for weeks, and a consent must not apply to a later change.
+            let is_lasting = |blocked: &BlockedCondition| {
+                matches!(
+                    blocked.reason,
+                    Condition::MemberPaused { .. }
+                        | Condition::HookFailed { .. }
+                        | Condition::DataKept { .. }
+                )
+            };
+            if self.blocked.is_empty() {
+                self.next_state.forget_guard();
+            } else if self.blocked.iter().all(is_lasting) {
+                self.next_state.forget_consent();
+            }
         }
     }
 }

@@ -10,15 +10,15 @@ use std::time::Duration;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootInstant,
-    BootReport, BootStage, Claim, ClusterState, ClusterUid, ContentHash, ControllerIdentity,
-    DrainHazard, Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork, Inventory,
-    LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState,
-    ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation,
-    OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, START_FIRST,
-    ServiceChange, ServiceHarm, ServiceMember, ServiceMode, ServiceReport, ServiceScripts,
-    ServiceShortage, ServiceSpec, ServiceStage, SnapshotPolicy, Spec, StoppedUpdate, SwarmService,
-    SwarmView, Task, TaskState, Timestamp, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
-    WaveStage, Workload,
+    BootReport, BootStage, Claim, ClusterState, ClusterUid, Consent, Container, ContentHash,
+    ControllerIdentity, DrainHazard, Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork,
+    Inventory, LeaseHolder, LeaseState, LoadBalancer, LocalData, MEMBER_LABEL, Machine, MachineId,
+    MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now,
+    Operation, OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role,
+    START_FIRST, ServiceChange, ServiceHarm, ServiceMember, ServiceMode, ServiceReport,
+    ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage, SnapshotPolicy, Spec,
+    StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Timestamp, Token, UnmanagedResource,
+    Volume, VolumeId, VolumeState, WaveStage, Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -77,6 +77,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         })
         .collect();
     let group = |name: &str, role: Role, count: u32, members: Vec<Address>| GroupSpec {
+        skipped: Default::default(),
         name: name.to_owned(),
         role,
         machine: machine(if role == Role::Manager {
@@ -391,6 +392,7 @@ impl TestCluster {
             replicas => ServiceMode::Replicated(replicas.parse().expect("a number of replicas")),
         };
         let mut service = SwarmService::new(words[0], mode);
+        service.was_placed = true;
         for word in &words[2..] {
             let (word, value) = word.split_once(['@', '=']).unwrap_or((word, ""));
             let mut node = || self.node(&Address::from(value)).id.clone();
@@ -408,7 +410,22 @@ impl TestCluster {
                 "failed" => task(TaskState::Failed, Some(node()), Some("No such image")),
                 "unplaced" => task(TaskState::Unplaced, None, Some("no suitable node")),
                 "fits" => drop(service.eligible.get_or_insert_default().insert(node())),
-                "requires" => service.required_keys.push(value.to_owned()),
+                "requires" => service.constraints.push(format!("{value}==true")),
+                "volume" => service.data.push(LocalData::Volume(value.to_owned())),
+                "bind" => service.data.push(LocalData::Path(value.to_owned())),
+                "ran" => drop(service.used_nodes.insert(node())),
+                "pinned" => {
+                    let empty = kit_model::Pin {
+                        nodes: BTreeMap::new(),
+                        max_per_node: None,
+                        most_per_node: 2,
+                        generation: Generation(4),
+                    };
+                    let pin = service.pin.get_or_insert(empty);
+                    pin.nodes.insert(value.into(), node());
+                    pin.max_per_node = (pin.nodes.len() > 1).then_some(1);
+                    self.state.guard.pinning = true;
+                }
                 "per-node" => service.max_per_node = value.parse().ok(),
                 "budget" => service.budget_label = Some(value.to_owned()),
                 "start-first" => service.order_label = Some(START_FIRST.to_owned()),
@@ -974,6 +991,47 @@ impl TestCluster {
                 self.state.format = self.state.needed_format();
             }
             "may-end" => self.state.guard.may_end = true,
+            "may-lose" => self.state.guard.allow(&Consent {
+                outage: false,
+                data_loss: [words[1].to_owned()].into(),
+            }),
+            "kept" => {
+                let machine = self.machine(&address(1)).id.clone();
+                self.state
+                    .guard
+                    .kept
+                    .insert(machine, vec![words[2].to_owned()]);
+            }
+            "slots" => {
+                let slots = words[2..].iter().map(|slot| slot.parse().expect("a slot"));
+                self.state
+                    .skipped
+                    .insert(words[1].to_owned(), kit_model::SkippedSlots::between(slots));
+            }
+            "container" => {
+                let container = Container {
+                    name: words[2].to_owned(),
+                    data: Vec::from_iter(
+                        after("volume").map(|name| LocalData::Volume(name.to_owned())),
+                    ),
+                    is_running: true,
+                    restarts: has("restarts"),
+                    has_failed: false,
+                };
+                let node = self.node(&address(1)).id.clone();
+                self.swarm
+                    .containers
+                    .entry(node)
+                    .or_default()
+                    .push(container);
+            }
+            "label" => {
+                let labels = Arc::make_mut(&mut self.node(&address(1)).labels);
+                labels.insert(words[2].to_owned(), "true".to_owned());
+                if has("from-file") {
+                    labels.insert("kit.labels".to_owned(), words[2].to_owned());
+                }
+            }
             "harmed" => {
                 let shortage = ServiceShortage {
                     service: "web".to_owned(),
@@ -1374,6 +1432,26 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
     if before.guard.excused != after.guard.excused {
         let _ = writeln!(text, "  excused services: {}", after.guard.excused.len());
     }
+    if before.guard.pinning != after.guard.pinning {
+        let _ = writeln!(text, "  a service may be pinned: {}", after.guard.pinning);
+    }
+    if before.guard.may_lose != after.guard.may_lose {
+        let _ = writeln!(text, "  the consent has ended");
+    }
+    if before.guard.kept != after.guard.kept {
+        let _ = writeln!(text, "  kept machines: {}", after.guard.kept.len());
+    }
+    for (group, skipped) in after
+        .skipped
+        .iter()
+        .filter(|_| before.skipped != after.skipped)
+    {
+        let _ = writeln!(
+            text,
+            "  {group}: the first slots are {:?}",
+            Vec::from_iter(skipped.slots(3))
+        );
+    }
     if before.guard.moving != after.guard.moving {
         let _ = writeln!(text, "  a service may be moving: {}", after.guard.moving);
     }
@@ -1456,6 +1534,14 @@ fn action(action: &Action) -> String {
             change: ServiceChange::LeaveNode(node),
             ..
         } => format!("{verb} from {node}"),
+        Action::ChangeService {
+            change: ServiceChange::Pin(pin),
+            ..
+        } => {
+            let nodes = Vec::from_iter(pin.nodes.values().map(ToString::to_string)).join(" and ");
+            let limit = pin.max_per_node.map(|max| format!(", {max} on each"));
+            format!("{verb} to {nodes}{}", limit.unwrap_or_default())
+        }
         Action::ChangeService { .. } => verb.to_owned(),
     }
 }

@@ -230,6 +230,7 @@ pub fn spec(world: &World) -> Spec {
     let members = [member("a", 1), member("b", 2)];
     let group = |(member, role): (&MemberSpec, Role)| {
         let group = GroupSpec {
+            skipped: Default::default(),
             name: member.group.clone(),
             role,
             machine: world.machine(),

@@ -1,0 +1,137 @@
+//! Containers and volumes of a node, which the Swarm does not know.
+//!
+//! Each node reports its own. A false report can hide data on that node, or make its replacement
+//! wait for an operator's consent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{LocalData, NodeId, SwarmView, Workload};
+
+/// Maximum size of each list of a report as JSON, in bytes.
+const MAX_LIST_BYTES: usize = 16 << 10;
+
+/// Maximum length of a container's name, as for that of a service.
+const MAX_NAME_BYTES: usize = 63;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeContents {
+    /// Containers outside of services that run, should run, or have data.
+    pub containers: Vec<Container>,
+    /// Named volumes, each with the place of its data. `None` if that is not on a local disk.
+    pub volumes: Vec<(String, Option<LocalData>)>,
+    /// Mount points of network file systems.
+    pub shared_paths: Vec<String>,
+}
+
+/// Container outside of a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Container {
+    pub name: String,
+    pub data: Vec<LocalData>,
+    pub is_running: bool,
+    /// True if its restart policy starts it with Docker.
+    pub restarts: bool,
+    /// True if it restarts, and its last start has failed.
+    pub has_failed: bool,
+}
+
+impl NodeContents {
+    /// Returns the real place of data that a mount names. `None` if it is not on a local disk. A
+    /// volume that existed before its service keeps its own driver and options.
+    #[must_use]
+    pub fn locate<'a>(&'a self, data: &'a LocalData) -> Option<&'a LocalData> {
+        let place = self.volume(data).map_or(Some(data), Option::as_ref)?;
+        let is_shared = self.shared_paths.iter().any(|path| place.is_in(path));
+        (!is_shared).then_some(place)
+    }
+
+    fn volume(&self, data: &LocalData) -> Option<&Option<LocalData>> {
+        let LocalData::Volume(wanted) = data else {
+            return None;
+        };
+        let found = self.volumes.iter().find(|(name, _)| name == wanted);
+        found.map(|(_, place)| place)
+    }
+
+    /// Limits the size, and removes characters that a terminal, a shell or a chat would interpret.
+    /// Containers with data are dropped last.
+    #[must_use]
+    pub fn sanitized(mut self) -> Self {
+        let clean = |text: &mut String| {
+            text.retain(|letter| letter.is_alphanumeric() || "./-_+~@ ".contains(letter));
+        };
+        let clean_data = |data: &mut LocalData| {
+            let (LocalData::Volume(text) | LocalData::Path(text)) = data;
+            clean(text);
+        };
+        for container in &mut self.containers {
+            clean(&mut container.name);
+            container.name.retain(|letter| letter.is_ascii_graphic());
+            container.name.truncate(MAX_NAME_BYTES);
+            container.data.iter_mut().for_each(clean_data);
+        }
+        self.volumes
+            .iter_mut()
+            .flat_map(|(_, place)| place)
+            .for_each(clean_data);
+        self.containers
+            .sort_by_key(|container| container.data.is_empty());
+        limit_size(&mut self.containers);
+        limit_size(&mut self.volumes);
+        limit_size(&mut self.shared_paths);
+        self
+    }
+}
+
+fn limit_size<T: Serialize>(items: &mut Vec<T>) {
+    let mut bytes = 0;
+    items.retain(|item| {
+        bytes += serde_json::to_vec(item).map_or(0, |json| json.len() + 1);
+        bytes <= MAX_LIST_BYTES
+    });
+}
+
+impl SwarmView {
+    /// Adds the containers of the nodes, and corrects the data of the services: a mount is no data
+    /// if none of the service's nodes that report has it on a local disk.
+    pub fn add_contents(&mut self, mut reports: BTreeMap<NodeId, NodeContents>) {
+        let Workload::Services(services) = &mut self.workload else {
+            return;
+        };
+        let known = BTreeSet::from_iter(self.nodes.iter().map(|node| &node.id));
+        reports.retain(|node, _| known.contains(node));
+        for service in Arc::make_mut(services) {
+            // A service with zero replicas has no tasks that show where its volume is.
+            let has_volume = |report: &NodeContents| {
+                service
+                    .data
+                    .iter()
+                    .any(|data| report.volume(data).is_some())
+            };
+            let with_volume = reports.iter().filter(|(_, report)| has_volume(report));
+            service
+                .used_nodes
+                .extend(with_volume.map(|(node, _)| node.clone()));
+            let own = Vec::from_iter(
+                service
+                    .used_nodes
+                    .iter()
+                    .filter_map(|node| reports.get(node)),
+            );
+            if !own.is_empty() {
+                let places = |data| own.iter().filter_map(move |report| report.locate(data));
+                let places = BTreeSet::from_iter(service.data.iter().flat_map(places).cloned());
+                service.data = Vec::from_iter(places);
+            }
+        }
+        let containers = reports
+            .into_iter()
+            .map(|(node, report)| (node, report.containers));
+        self.containers = containers.filter(|(_, all)| !all.is_empty()).collect();
+    }
+}

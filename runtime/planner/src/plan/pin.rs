@@ -1,0 +1,223 @@
+//! Pins services to the nodes with their data, so that their tasks wait for a drained node instead
+//! of starting empty on another one.
+//!
+//! A rolling update pins the services of all its members when it begins, and until it ends. So they
+//! also wait for a node that fails during the update. A label of the service records its pin, and any
+//! leader continues from there.
+
+use std::collections::BTreeMap;
+
+use kit_model::{
+    Address, Availability, Condition, DrainHazard, Generation, Node, NodeId, NodeState,
+    OperationKind, Pin, ServiceChange, SwarmService,
+};
+
+use super::{MemberContext, Planner, StepResult};
+use crate::placement::{lacks_placed_tasks, may_stay, needs_pin, pin_in_place};
+
+impl<'s> Planner<'s> {
+    /// Pins the `affected` services with data on `node`, before their tasks stop.
+    ///
+    /// # Errors
+    /// Until an observation shows all pins.
+    pub(super) fn pin_services(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        affected: impl Fn(&SwarmService) -> bool,
+    ) -> StepResult {
+        let input = self.input;
+        let intent = self.next_state.state().intent(address);
+        let generation = intent.map_or(Generation(0), |intent| intent.generation);
+        let mut result = Ok(());
+        for service in input.services()?.iter().map(|health| health.service) {
+            if !needs_pin(service, node, input.swarm, input.spec) || !affected(service) {
+                continue;
+            }
+            self.pinned.insert(&service.name);
+            if service
+                .pin
+                .as_ref()
+                .is_some_and(|pin| pin.generation >= generation)
+            {
+                continue;
+            }
+            // After another change, Docker could no longer roll a failed rollout back.
+            let is_updating = service.is_updating && service.pin.is_none();
+            if !is_updating {
+                self.pin(service, pin_in_place(service, input.swarm, generation));
+            }
+            result = Err(Condition::PinningService {
+                service: service.name.clone(),
+                is_updating,
+            });
+        }
+        result
+    }
+
+    fn pin(&mut self, service: &SwarmService, pin: Pin) {
+        self.next_state.set_pinning(true);
+        let why = "its tasks wait for the nodes with their data".to_owned();
+        self.change_service(
+            &service.address(),
+            service.action(ServiceChange::Pin(pin)),
+            why,
+        );
+    }
+
+    /// Pins the services of the members that an update has yet to reach, and removes the pins that are
+    /// no longer needed.
+    pub(super) fn update_pins(&mut self) {
+        let (input, state) = (self.input, self.next_state.state());
+        let is_open = state.waves().next().is_some()
+            || state
+                .operations
+                .values()
+                .any(|operation| operation.kind == OperationKind::Update);
+        let services = input.swarm.workload.services();
+        let has_work = if state.guard.pinning {
+            input.services().is_ok()
+        } else {
+            is_open && services.iter().any(|service| !service.data.is_empty())
+        };
+        if !has_work {
+            return;
+        }
+        let upcoming = self.upcoming_nodes();
+        for service in services {
+            let is_protected =
+                !input.state.guard.may_lose_data_of(&service.name) && !lacks_placed_tasks(service);
+            match &service.pin {
+                _ if self.pinned.contains(service.name.as_str()) => {}
+                Some(pin) => self.update_pin(
+                    service,
+                    pin,
+                    is_protected && (is_open || !upcoming.is_empty()),
+                ),
+                None if is_open
+                    && is_protected
+                    && !service.is_updating
+                    && service.hazard.is_none()
+                    && upcoming
+                        .iter()
+                        .any(|node| needs_pin(service, node, input.swarm, input.spec)) =>
+                {
+                    self.pin(service, pin_in_place(service, input.swarm, Generation(0)));
+                }
+                None => {}
+            }
+        }
+        let is_free =
+            |service: &SwarmService| service.pin.is_none() && !self.has_step(&service.address());
+        if self.pinned.is_empty() && services.iter().all(is_free) && input.settle_left().is_zero() {
+            self.next_state.set_pinning(false);
+        }
+    }
+
+    /// Returns the nodes of the members with a volume that Kit will update without an operator.
+    fn upcoming_nodes(&self) -> Vec<&'s Node> {
+        let input = self.input;
+        if self.check_not_stopped().is_err()
+            || self
+                .blocked
+                .iter()
+                .any(|blocked| blocked.reason.needs_action())
+        {
+            return Vec::new();
+        }
+        let members = input.spec.members.keys().filter_map(|address| {
+            Some(MemberContext::new(
+                input,
+                input.spec.group_of(address)?,
+                address,
+            ))
+        });
+        members
+            .filter(|member| {
+                member.has_volume()
+                    && self.is_outdated(member)
+                    && self.update_revision(member).is_ok()
+                    && self.check_not_paused(&member.address).is_ok()
+            })
+            .flat_map(|member| member.observed.nodes.iter().copied())
+            .collect()
+    }
+
+    /// Corrects a pin, or removes it once all tasks are back, unless an update `continues`.
+    fn update_pin(&mut self, service: &SwarmService, pin: &Pin, continues: bool) {
+        let input = self.input;
+        let current = |(address, id): (&Address, &NodeId)| {
+            let id = if input.spec.has_volume(address) {
+                // A member can return with its data as a new node.
+                let member = input.observed.member(address);
+                member
+                    .newest()
+                    .and_then(|machine| member.node_of(machine))
+                    .map_or(id, |node| &node.id)
+            } else {
+                &input.swarm.node(id)?.id
+            };
+            Some((address.clone(), id.clone()))
+        };
+        let nodes: BTreeMap<Address, NodeId> = pin.nodes.iter().filter_map(current).collect();
+        let is_awaited = nodes.values().any(|id| self.is_awaited(service, id));
+        let is_changing = nodes.keys().any(|address| {
+            input.spec.has_volume(address) && self.next_state.state().intent(address).is_some()
+        });
+        let (is_short, own_max) = (
+            lacks_placed_tasks(service),
+            pin.max_per_node.map(|_| pin.most_per_node),
+        );
+        // The drain of a stopped update may still arrive.
+        let may_be_drained = input.state.guard.stopped.is_some() && !input.settle_left().is_zero();
+        // Each change of a service continues its paused rollout, and prevents a rollback.
+        let has_rollout = service.hazard == Some(DrainHazard::PausedUpdate)
+            || (service.is_updating && service.tasks.iter().all(|task| task.node.is_some()));
+        let is_void = nodes.is_empty() || service.data.is_empty();
+        if !is_void && nodes != pin.nodes {
+            self.pin(
+                service,
+                Pin {
+                    nodes,
+                    ..pin.clone()
+                },
+            );
+        } else if !is_void && !is_awaited && is_short && pin.max_per_node != own_max {
+            // Each node has a task again, and some had several.
+            self.pin(
+                service,
+                Pin {
+                    max_per_node: own_max,
+                    ..pin.clone()
+                },
+            );
+        } else if is_void
+            || !(is_awaited || is_changing || continues || may_be_drained || has_rollout)
+        {
+            let why = "its tasks no longer wait for a node".to_owned();
+            self.change_service(
+                &service.address(),
+                service.action(ServiceChange::Restore),
+                why,
+            );
+        }
+    }
+
+    /// True if a task of a pinned service waits for this node, or is about to.
+    fn is_awaited(&self, service: &SwarmService, id: &NodeId) -> bool {
+        let input = self.input;
+        let Some(node) = input.swarm.node(id) else {
+            return true;
+        };
+        let returns = may_stay(service, node, input.spec)
+            && node
+                .address
+                .as_ref()
+                .is_some_and(|address| input.spec.has_volume(address));
+        let accepts = node.state == NodeState::Ready
+            && node.availability == Availability::Active
+            && service.fits(node);
+        (returns || !input.state.guard.may_lose_data_of(&service.name))
+            && (!accepts || (lacks_placed_tasks(service) && !service.has_task_on(id)))
+    }
+}

@@ -1,0 +1,171 @@
+//! Options and steps of each command that changes nodes: forecast, consent, confirmation and wait.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::time::Duration;
+
+use clap::Args;
+use kit_model::Consent;
+use kit_operator::{Changed, Operator, Order, Review};
+
+use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::input::arguments::duration;
+use crate::output::printable::printable_line;
+use crate::output::progress::ProgressLine;
+use crate::output::{confirm, plan};
+use crate::{Console, Exit, Failure, interrupt};
+
+/// Default of `--timeout`, with the default `start_timeout`.
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(30);
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct ConsentArgs {
+    /// Show the forecast, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+    /// Allow an outage that the forecast names: of a service that may not return, or of the only manager
+    #[arg(long)]
+    pub(crate) allow_outage: bool,
+    /// Give up the data of these services or containers, where the forecast names it
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub(crate) allow_data_loss: Vec<String>,
+}
+
+impl ConsentArgs {
+    pub(crate) fn data_loss(&self) -> BTreeSet<String> {
+        self.allow_data_loss.iter().cloned().collect()
+    }
+
+    /// Returns the consent to commit with a change. `None` for a dry run.
+    ///
+    /// # Errors
+    /// If the change needs more consent.
+    pub(crate) fn check(
+        &self,
+        review: &Review,
+        console: &mut Console,
+    ) -> Result<Option<Consent>, Failure> {
+        console.flush()?;
+        for name in &self.allow_data_loss {
+            if !review.forecast.losses().any(|loss| loss.owner == *name) {
+                writeln!(
+                    console.err(),
+                    "warning: --allow-data-loss has no effect for {}: the forecast names no such loss",
+                    printable_line(name)
+                )?;
+            }
+        }
+        if self.dry_run {
+            return Ok(None);
+        }
+        Ok(Some(review.check(&Consent {
+            outage: self.allow_outage,
+            data_loss: self.data_loss(),
+        })?))
+    }
+
+    /// [`Self::check`], and then the prompt.
+    pub(crate) fn confirm(
+        &self,
+        review: &Review,
+        question: &str,
+        console: &mut Console,
+    ) -> Result<Option<Consent>, Failure> {
+        let consent = self.check(review, console)?;
+        confirm::confirm(console, question, self.yes || self.dry_run)?;
+        Ok(consent)
+    }
+}
+
+// The options of a change that the controllers carry out.
+#[derive(Debug, Args)]
+pub(crate) struct ChangeArgs {
+    #[command(flatten)]
+    pub(crate) consent: ConsentArgs,
+    /// Wait until the cluster is up to date
+    #[arg(long)]
+    wait: bool,
+    /// With --wait, fail after this time [default: 30min; longer with `start_timeout`]
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "wait")]
+    timeout: Option<Duration>,
+}
+
+impl ChangeArgs {
+    /// Shows the forecast of an order, and asks `question`. `argument` is the address as the user
+    /// wrote it. `None` for a dry run.
+    pub(crate) async fn confirm_order(
+        &self,
+        operator: &Operator,
+        order: &Order,
+        argument: &str,
+        question: &str,
+        console: &mut Console,
+    ) -> Result<Option<Consent>, Failure> {
+        let review = operator
+            .review_order(order)
+            .await
+            .map_err(|error| instead_of_file(error.into(), Some(argument)))?;
+        plan::write_review(&review, console.out())?;
+        self.consent.confirm(&review, question, console)
+    }
+
+    /// Prints the `effect` of an order, and continues as [`Self::finish`].
+    pub(crate) async fn finish_order(
+        &self,
+        effect: &str,
+        operator: &Operator,
+        changed: &Changed,
+        cluster_args: &ClusterArgs,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        let status = cluster_args.complete("kitc status", operator.cluster(), None);
+        writeln!(console.out(), "{effect}; `{status}` shows the progress")?;
+        self.finish(
+            operator,
+            changed.now.value.paused.as_deref(),
+            cluster_args,
+            console,
+        )
+        .await
+    }
+
+    /// Warns if a committed change does not start, and waits for it with `--wait`.
+    pub(crate) async fn finish(
+        &self,
+        operator: &Operator,
+        paused: Option<&str>,
+        cluster_args: &ClusterArgs,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        notices::warn_if_on_hold(operator, paused, cluster_args, console).await?;
+        self.wait(operator, console).await
+    }
+
+    /// With `--wait`, waits until the cluster is up to date.
+    pub(crate) async fn wait(
+        &self,
+        operator: &Operator,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        if self.wait {
+            console.flush()?;
+            let spec = operator.committed_spec(None).await?;
+            let progress = ProgressLine::new(&spec.moves);
+            let time_limit = self
+                .timeout
+                .unwrap_or_else(|| spec.time_for_starts(TIMEOUT));
+            let followed = interrupt::or_fail(operator.follow(&spec, time_limit, &progress)).await;
+            progress.finish();
+            followed??;
+            writeln!(
+                console.out(),
+                "{}",
+                printable_line(&operator.report(Some(&spec)).await?.headline())
+            )?;
+        }
+        Ok(Exit::Success)
+    }
+}
