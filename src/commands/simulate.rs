@@ -25,7 +25,8 @@ use super::sim::Sim;
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, shell_word};
 use crate::output::formats::Format;
-use crate::output::timeline::{Page, flags, json_of, span};
+use crate::output::printable::printable_line;
+use crate::output::timeline::{Page, flags, json_of, placement_problems, span};
 use crate::{Console, Exit, Failure, codes};
 
 /// Interval between updates of the progress line.
@@ -44,9 +45,10 @@ pub(crate) struct Simulate {
     #[command(flatten)]
     input_args: InputArgs,
 
-    /// Run the services of this Compose file, and print the longest outage of each
-    #[arg(long, value_name = "COMPOSE_FILE")]
-    stack: Option<PathBuf>,
+    /// Run the services of this Compose file, and print the longest outage of each; further files
+    /// override it, unless they have another stack NAME
+    #[arg(long, value_name = "[NAME=]COMPOSE_FILE")]
+    stack: Vec<String>,
 
     /// Let the tasks of this service fail on updated machines, as after a bad image
     #[arg(long, value_name = "SERVICE", requires = "stack")]
@@ -258,6 +260,11 @@ impl Simulate {
                 clusters
                     .iter()
                     .try_for_each(|cluster| self.check_targets(cluster))?;
+                if let [cluster] = &clusters[..]
+                    && !source.stack.is_empty()
+                {
+                    check_placement(cluster)?;
+                }
                 self.explore(&source, &clusters, runs, console)
             }
             None => self.show_one(&source, &clusters, console),
@@ -297,8 +304,12 @@ impl Simulate {
                 .command("simulate", file, &compiled.parameters);
             source.graph = Some(compiled.graph);
         }
-        if let Some(path) = &self.stack {
-            source.stack = compose::read_stack(path)?;
+        let stacks = compose::read_stacks(&self.stack)?;
+        source.stack = stacks.services;
+        for note in &stacks.notes {
+            writeln!(console.err(), "note: {}", printable_line(note))?;
+        }
+        for path in &self.stack {
             source
                 .command
                 .push_str(&format!(" --stack {}", shell_word(path)));
@@ -410,7 +421,8 @@ impl Simulate {
             }
             Format::Json => writeln!(console.out(), "{}", json_of(&run))?,
         }
-        Ok(Exit::problem_if(run.violation.is_some()))
+        let fits = placement_problems(&run).next().is_none();
+        Ok(Exit::problem_if(run.violation.is_some() || !fits))
     }
 
     fn explore(
@@ -515,6 +527,18 @@ impl Simulate {
         });
         Ok(results.into_inner())
     }
+}
+
+/// Fails if no node fits a task: its service would seem to survive all faults.
+fn check_placement(cluster: &SimulatedCluster) -> Result<(), Failure> {
+    let run = Simulator::new(cluster.clone(), Policy::default()).run(0, &[], Duration::ZERO, false);
+    let problem = placement_problems(&run).next();
+    problem.map_or(Ok(()), |problem| {
+        Err(Failure::new(
+            codes::NOT_SIMULATED,
+            format!("no node fits {problem}"),
+        ))
+    })
 }
 
 /// Source of the simulated clusters.

@@ -35,6 +35,20 @@ pub(crate) fn span(duration: Duration) -> String {
     }
 }
 
+/// Describes the tasks that no node fitted at the start, with what they need.
+pub(crate) fn placement_problems(run: &Run) -> impl Iterator<Item = String> {
+    run.outages.iter().filter_map(|outage| {
+        let (service, needs) = (&outage.service, outage.unmet_placement.as_ref()?);
+        Some(match outage.unplaced_tasks {
+            0 => format!("service {service}, which needs {needs}"),
+            tasks => format!(
+                "{} of service {service}, which needs {needs}",
+                counted(tasks as usize, "task")
+            ),
+        })
+    })
+}
+
 /// Output of one run as text.
 pub(crate) struct Page<'a> {
     run: &'a Run,
@@ -198,18 +212,19 @@ impl<'a> Page<'a> {
                     )?;
                 }
             }
+            if !outage.longest.is_zero() || run.totals.stops > 0 {
+                writeln!(
+                    out,
+                    "  Assumed: a task stops in {} ({}), and starts in {} ({}).",
+                    span(outage.stop_time),
+                    outage.stop_source,
+                    span(outage.start_time),
+                    outage.start_source
+                )?;
+            }
         }
-        for outage in run
-            .outages
-            .iter()
-            .filter(|outage| outage.unplaced_tasks > 0)
-        {
-            let tasks = counted(outage.unplaced_tasks as usize, "task");
-            writeln!(
-                out,
-                "No node fits {tasks} of service {}: check its placement.",
-                printable_line(&outage.service)
-            )?;
+        for problem in placement_problems(run) {
+            writeln!(out, "No node fits {}.", printable_line(&problem))?;
         }
         if run.totals.stops > 0 {
             let times = counted(run.totals.stops as usize, "time");

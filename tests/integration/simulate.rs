@@ -82,12 +82,13 @@ fn printed_command_has_all_inputs_but_no_secret() {
     assert!(!timeline.contains("hunter2"), "{timeline}");
 }
 
-/// Runs the example with a stack of two services, and returns the exit code and all output.
-fn simulate_stack(arguments: &[&str]) -> (Option<i32>, String) {
+const TWO_SERVICES: &str =
+    "services: { web: { deploy: { replicas: 2 } }, cache: { stop_grace_period: 50s } }";
+
+/// Runs the example with a stack, and returns the exit code and all output.
+fn simulate_stack(services: &str, arguments: &[&str]) -> (Option<i32>, String) {
     let directory = tempfile::tempdir().expect("a directory");
     let stack = directory.path().join("app.yml");
-    let services =
-        "services: { web: { deploy: { replicas: 2 } }, cache: { deploy: { replicas: 1 } } }";
     std::fs::write(&stack, services).expect("a file");
     let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
     command
@@ -103,21 +104,58 @@ fn simulate_stack(arguments: &[&str]) -> (Option<i32>, String) {
 
 #[test]
 fn stack_gets_the_longest_outage_of_each_service() {
-    let (code, text) = simulate_stack(&["--update", "10s"]);
+    let (code, text) = simulate_stack(TWO_SERVICES, &["--update", "10s"]);
     assert_eq!(code, Some(0), "{text}");
     assert_eq!(
         line_after(&text, "Service web"),
         "stayed up, with at least 1 of 2 tasks."
     );
-    assert!(
-        line_after(&text, "Service cache").starts_with("was down for"),
-        "{text}"
+    assert_eq!(
+        line_after(&text, "Service cache"),
+        "was down for 52 s at the longest."
+    );
+    assert_eq!(
+        line_after(&text, "Assumed:"),
+        "a task stops in 50 s (stop_grace_period, the worst case), and starts in 2 s (a guess)."
     );
 }
 
 #[test]
+fn slow_stop_violates_no_invariant() {
+    let services = "services: { db: { stop_grace_period: 30m, deploy: { replicas: 3 } } }";
+    let (code, text) = simulate_stack(services, &["--update", "10s"]);
+    assert_eq!(code, Some(0), "{text}");
+}
+
+#[test]
+fn tasks_with_one_host_port_never_share_a_node() {
+    let services = "
+services:
+  first: &proxy
+    ports: [{ target: 80, published: 80, mode: host }]
+    deploy: { replicas: 2, placement: { constraints: [node.role == manager] } }
+  second: *proxy";
+    let (code, text) = simulate_stack(services, &[]);
+    assert_eq!(code, Some(1), "{text}");
+    assert_eq!(
+        line_after(&text, "No node fits 1 task of service second, which needs"),
+        "an active node with `node.role == manager` and the free host port 80/tcp."
+    );
+}
+
+#[test]
+fn global_service_without_a_node_fails_with_its_constraint() {
+    let services = "services: { db: { deploy: { mode: global, placement: { constraints: [node.labels.db == 1] } } } }";
+    for arguments in [&[][..], &["--runs", "1"]] {
+        let (code, text) = simulate_stack(services, arguments);
+        assert_eq!(code, Some(1), "{text}");
+        assert!(text.contains("node.labels.db"), "{text}");
+    }
+}
+
+#[test]
 fn failing_service_needs_an_update() {
-    let (code, text) = simulate_stack(&["--failing-service", "web"]);
+    let (code, text) = simulate_stack(TWO_SERVICES, &["--failing-service", "web"]);
     assert_eq!(code, Some(2), "{text}");
     assert!(text.contains("add --update 10s"), "{text}");
 }

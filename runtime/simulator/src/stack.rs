@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Address, DrainHazard, START_FIRST, ServiceMode, serde_millis};
+use kit_model::{Address, DrainHazard, Mount, START_FIRST, ServiceMode, serde_millis};
 
 /// Service that runs in the simulated Swarm. Times are milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +15,13 @@ pub struct StackService {
     pub constraints: Vec<String>,
     /// Maximum number of its tasks on one node.
     pub max_per_node: Option<u32>,
+    /// Ports that each task publishes on its node, such as `80/tcp`. No other service can use them
+    /// there. With a port, [`Self::max_per_node`] must be 1.
+    pub host_ports: Vec<String>,
+    /// Its volumes and bind mounts.
+    pub mounts: Vec<Mount>,
+    /// Value of [`kit_model::DATA_LABEL`].
+    pub data_label: Option<String>,
     /// Value of [`kit_model::BUDGET_LABEL`].
     pub budget_label: Option<String>,
     /// Value of [`kit_model::ORDER_LABEL`].
@@ -23,8 +30,12 @@ pub struct StackService {
     pub hazard: Option<DrainHazard>,
     /// Time from the scheduling of a task until it is healthy.
     pub start_time: Duration,
+    /// Source of that time, for the report.
+    pub start_source: &'static str,
     /// Time in which a task ends after Docker has told it to.
     pub stop_time: Duration,
+    /// Source of that time, for the report.
+    pub stop_source: &'static str,
     /// True if its tasks fail on each machine with another configuration than the first revision's.
     pub fails_on_new_machines: bool,
 }
@@ -38,12 +49,51 @@ impl StackService {
             mode,
             constraints: Vec::new(),
             max_per_node: None,
+            host_ports: Vec::new(),
+            mounts: Vec::new(),
+            data_label: None,
             budget_label: None,
             order_label: None,
             hazard: None,
             start_time: Duration::from_secs(2),
+            start_source: "a guess",
             stop_time: Duration::from_secs(2),
+            stop_source: "a guess",
             fails_on_new_machines: false,
+        }
+    }
+
+    /// Returns its availability at the start, with these numbers of tasks.
+    pub(crate) fn first_outage(&self, running: u32, unplaced: u32) -> ServiceOutage {
+        let fits = unplaced == 0 && (running > 0 || self.mode != ServiceMode::Global);
+        ServiceOutage {
+            service: self.name.clone(),
+            fewest_tasks: running,
+            first_tasks: running,
+            unplaced_tasks: unplaced,
+            unmet_placement: (!fits).then(|| self.placement()),
+            start_time: self.start_time,
+            start_source: self.start_source,
+            stop_time: self.stop_time,
+            stop_source: self.stop_source,
+            ..ServiceOutage::default()
+        }
+    }
+
+    /// Describes the node that a task needs.
+    fn placement(&self) -> String {
+        let constraints = self.constraints.iter().map(|text| format!("`{text}`"));
+        let ports = self
+            .host_ports
+            .iter()
+            .map(|port| format!("the free host port {port}"));
+        let limit = self.max_per_node.filter(|_| self.host_ports.is_empty());
+        let limit = limit.map(|max| format!("room within `max_replicas_per_node: {max}`"));
+        let needs = Vec::from_iter(constraints.chain(ports).chain(limit));
+        if needs.is_empty() {
+            "an active node".to_owned()
+        } else {
+            format!("an active node with {}", needs.join(" and "))
         }
     }
 }
@@ -97,6 +147,16 @@ pub struct ServiceOutage {
     pub first_tasks: u32,
     /// Number of tasks that no node fitted at the start.
     pub unplaced_tasks: u32,
+    /// The node that a task needs, if the cluster lacked one at the start.
+    pub unmet_placement: Option<String>,
+    /// Assumed time in which a task starts.
+    #[serde(rename = "start_ms", with = "serde_millis")]
+    pub start_time: Duration,
+    pub start_source: &'static str,
+    /// Assumed time in which a task stops.
+    #[serde(rename = "stop_ms", with = "serde_millis")]
+    pub stop_time: Duration,
+    pub stop_source: &'static str,
     /// True if it has no healthy task at the end of the run, so that its longest outage is not
     /// over.
     pub is_down: bool,

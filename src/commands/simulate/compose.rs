@@ -1,16 +1,26 @@
-//! Services of a Compose file, for `kitc simulate --stack`. Only the fields that decide where and
-//! when tasks run are read.
+//! Services of Compose files, for `kitc simulate --stack`. Only the fields that decide where and
+//! when tasks run, and where their data is, are read.
 
-use std::borrow::Cow;
+mod document;
+mod mounts;
+#[cfg(test)]
+mod tests;
+mod variables;
+
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
-use kit_model::{BUDGET_LABEL, Constraint, DrainHazard, ORDER_LABEL, ServiceMode, SwarmService};
+use itertools::Itertools as _;
+use kit_model::{
+    BUDGET_LABEL, Constraint, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, ORDER_LABEL, ServiceMode,
+    SwarmService,
+};
 use kit_simulator::StackService;
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::document::DocumentError;
+use self::variables::Variables;
 use crate::{Failure, codes};
 
 /// Docker's default interval of health checks. The first one runs after it.
@@ -19,19 +29,6 @@ const HEALTH_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of replicas of one service. The simulated scheduler is quadratic in it.
 const MAX_REPLICAS: u32 = 1_000;
 
-/// Keys of `deploy` that Docker knows, and that are not simulated.
-const IGNORED_DEPLOY_KEYS: [&str; 4] = [
-    "endpoint_mode",
-    "resources",
-    "rollback_config",
-    "update_config",
-];
-
-#[derive(Deserialize)]
-struct ComposeFile {
-    services: BTreeMap<String, Option<Service>>,
-}
-
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Service {
@@ -39,32 +36,33 @@ struct Service {
     healthcheck: Option<Healthcheck>,
     /// Labels of its containers.
     labels: Value,
+    ports: Vec<Value>,
+    stop_grace_period: Option<String>,
+    volumes: Vec<Value>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Deploy {
     mode: Option<String>,
-    replicas: Option<Value>,
+    replicas: Option<String>,
     labels: Value,
     placement: Placement,
     restart_policy: RestartPolicy,
-    #[serde(flatten)]
-    others: BTreeMap<String, Value>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Placement {
     constraints: Vec<String>,
-    max_replicas_per_node: Option<Value>,
+    max_replicas_per_node: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RestartPolicy {
     condition: Option<String>,
-    max_attempts: Option<Value>,
+    max_attempts: Option<String>,
     window: Option<String>,
 }
 
@@ -72,30 +70,17 @@ struct RestartPolicy {
 #[serde(default)]
 struct Healthcheck {
     test: Value,
-    disable: bool,
+    disable: Value,
     interval: Option<String>,
     start_period: Option<String>,
 }
 
-/// Reason why a Compose file cannot be simulated.
-#[derive(Debug, thiserror::Error)]
-enum StackError {
-    #[error(transparent)]
-    Unreadable(#[from] std::io::Error),
-    #[error("{0}")]
-    Malformed(String),
-    #[error("service {0}: {1}")]
-    Service(String, ServiceError),
-}
-
 #[derive(Debug, thiserror::Error)]
 enum ServiceError {
-    #[error("`deploy` has no key {0:?}")]
-    UnknownKey(String),
+    #[error(transparent)]
+    WrongType(#[from] serde_json::Error),
     #[error("{0} has no effect as a label of containers: move it from `labels` to `deploy.labels`")]
     ContainerLabel(&'static str),
-    #[error("the variable {0} is not set")]
-    UnsetVariable(String),
     #[error("{field} is {value:?}: expected {expected}")]
     WrongValue {
         field: &'static str,
@@ -112,80 +97,115 @@ fn wrong(field: &'static str, value: &str, expected: impl Into<String>) -> Servi
     }
 }
 
-/// Reads the services of a Compose file, without its jobs.
+/// Services of all files, without their jobs.
+#[derive(Debug, Default)]
+pub(super) struct Stacks {
+    pub(super) services: Vec<StackService>,
+    /// Results of reading the files that their author may not expect.
+    pub(super) notes: Vec<String>,
+}
+
+/// Reads the files of `--stack [NAME=]FILE`. Later files of a stack override earlier ones.
 ///
 /// # Errors
-/// If the file cannot be read, is no Compose file, or needs a variable that is not set.
-pub(crate) fn read_stack(path: &Path) -> Result<Vec<StackService>, Failure> {
-    let stack = std::fs::read_to_string(path)
-        .map_err(StackError::from)
-        .and_then(|text| parse_stack(&text));
-    stack.map_err(|error| {
-        Failure::new(
-            codes::NOT_SIMULATED,
-            format!("cannot read {}: {error}", path.display()),
-        )
-    })
-}
-
-fn parse_stack(text: &str) -> Result<Vec<StackService>, StackError> {
-    let first_line = |error: serde_saphyr::Error| {
-        error
-            .to_string()
-            .lines()
-            .next()
-            .unwrap_or_default()
-            .to_owned()
+/// If a file cannot be read, or is no valid Compose file.
+pub(super) fn read_stacks(arguments: &[String]) -> Result<Stacks, Failure> {
+    let values = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let variables = Variables {
+        values: values.collect(),
+        ..Variables::default()
     };
-    let file: ComposeFile = serde_saphyr::from_str(text)
-        .map_err(first_line)
-        .map_err(StackError::Malformed)?;
-    let mut stack = Vec::new();
-    for (name, service) in file.services {
-        let service = convert(&name, service.unwrap_or_default())
-            .map_err(|error| StackError::Service(name, error))?;
-        stack.extend(Some(service).filter(|service| service.mode != ServiceMode::Job));
-    }
-    Ok(stack)
+    parse_stacks(arguments, |path| std::fs::read_to_string(path), variables)
 }
 
+fn parse_stacks(
+    arguments: &[String],
+    read: impl Fn(&str) -> std::io::Result<String>,
+    mut variables: Variables,
+) -> Result<Stacks, Failure> {
+    let failure = |message| Failure::new(codes::NOT_SIMULATED, message);
+    let mut stacks = Stacks::default();
+    let mut documents: BTreeMap<String, Value> = BTreeMap::new();
+    for argument in arguments {
+        let (prefix, path) = match argument.split_once('=') {
+            Some((name, path)) if !name.contains('/') => (format!("{name}_"), path),
+            _ => (String::new(), argument.as_str()),
+        };
+        let file = read(path)
+            .map_err(DocumentError::from)
+            .and_then(|text| document::parse(&text, &mut variables))
+            .map_err(|error| failure(format!("cannot read {path}: {error}")))?;
+        if !file["services"].is_object() && !documents.contains_key(&prefix) {
+            return Err(failure(format!("{path} has no `services`")));
+        }
+        let base = documents.entry(prefix.clone()).or_default();
+        let names = services_in(&file).map(|(name, _)| name);
+        let overridden = names
+            .filter(|name| base["services"].get(name).is_some())
+            .join(", ");
+        if prefix.is_empty() && !overridden.is_empty() {
+            stacks.notes.push(format!(
+                "{path} overrides {overridden}; if it is another stack, use --stack NAME={path}"
+            ));
+        }
+        document::apply_override(base, file);
+    }
+    let unset = variables.unset.iter().join(", ");
+    let unset = (!unset.is_empty())
+        .then(|| format!("these variables are not set, and count as empty: {unset}"));
+    for (prefix, file) in &documents {
+        for (name, service) in services_in(file) {
+            let name = format!("{prefix}{name}");
+            match convert(&name, service, prefix, &file["volumes"]) {
+                Ok(service) if service.mode == ServiceMode::Job => {}
+                Ok(service) => stacks.services.push(service),
+                Err(error) => {
+                    let failure = failure(format!("service {name}: {error}"));
+                    return Err(unset.into_iter().fold(failure, Failure::with_help));
+                }
+            }
+        }
+    }
+    stacks.services.sort_by_key(|service| service.name.clone());
+    if let Some(name) = stacks
+        .services
+        .iter()
+        .map(|service| &service.name)
+        .duplicates()
+        .next()
+    {
+        return Err(failure(format!("two stacks have a service {name}")));
+    }
+    stacks.notes.extend(unset);
+    Ok(stacks)
+}
+
+fn services_in(file: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    file["services"].as_object().into_iter().flatten()
+}
+
+/// Converts a service. `volumes` are those of its stack, whose names start with `prefix`.
 fn convert(
     name: &str,
-    Service {
-        deploy,
-        healthcheck,
-        labels,
-    }: Service,
+    service: &Value,
+    prefix: &str,
+    volumes: &Value,
 ) -> Result<StackService, ServiceError> {
-    let deploy = deploy.unwrap_or_default();
-    let is_unknown =
-        |key: &&String| !IGNORED_DEPLOY_KEYS.contains(&key.as_str()) && !key.starts_with("x-");
-    if let Some(key) = deploy.others.keys().find(is_unknown) {
-        return Err(ServiceError::UnknownKey(key.clone()));
-    }
-    let is_misplaced =
-        |name: &&str| label(&labels, name).is_some() && label(&deploy.labels, name).is_none();
-    if let Some(name) = [BUDGET_LABEL, ORDER_LABEL].into_iter().find(is_misplaced) {
+    let service = Option::<Service>::deserialize(service)?.unwrap_or_default();
+    let deploy = service.deploy.unwrap_or_default();
+    let label = |name: &str| deploy.labels[name].as_str().map(str::to_owned);
+    let is_misplaced = |name: &&str| service.labels.get(name).is_some() && label(name).is_none();
+    if let Some(name) = [BUDGET_LABEL, ORDER_LABEL, DATA_LABEL]
+        .into_iter()
+        .find(is_misplaced)
+    {
         return Err(ServiceError::ContainerLabel(name));
     }
     let mode = deploy.service_mode()?;
-    let constraints = deploy.placement.checked_constraints()?;
-    let hazard = deploy.restart_policy.drain_hazard()?;
-    let defaults = StackService::new(name, mode);
-    let start_time = match healthcheck.filter(|check| !check.disable && check.test[0] != "NONE") {
-        Some(check) => check.start_time()?,
-        None => defaults.start_time,
-    };
-    let read_label = |name| {
-        label(&deploy.labels, name)
-            .as_deref()
-            .map(interpolate)
-            .transpose()
-    };
-    let (budget_label, order_label) = (read_label(BUDGET_LABEL)?, read_label(ORDER_LABEL)?);
     let labelled = SwarmService {
-        budget_label,
-        order_label,
+        budget_label: label(BUDGET_LABEL),
+        order_label: label(ORDER_LABEL),
         ..SwarmService::new(name, mode)
     };
     if let Some(text) = labelled.invalid_budget() {
@@ -198,26 +218,64 @@ fn convert(
     if let Some(text) = labelled.invalid_order() {
         return Err(wrong(ORDER_LABEL, text, "start-first or stop-first"));
     }
+    if let Some(text) = label(DATA_LABEL).filter(|text| !DATA_LABEL_VALUES.contains(&text.as_str()))
+    {
+        return Err(wrong(DATA_LABEL, &text, DATA_LABEL_VALUES.join(" or ")));
+    }
     let max_per_node = number(
         "max_replicas_per_node",
         deploy.placement.max_replicas_per_node.as_ref(),
     )?;
-    Ok(StackService {
-        constraints,
-        max_per_node: max_per_node.filter(|max| *max > 0),
+    let host_ports = host_ports(&service.ports);
+    let mut converted = StackService {
+        constraints: deploy.placement.checked_constraints()?,
+        max_per_node: if host_ports.is_empty() {
+            max_per_node.filter(|max| *max > 0)
+        } else {
+            Some(1)
+        },
+        host_ports,
+        mounts: mounts::mounts_of(&service.volumes, prefix, volumes)?,
+        data_label: label(DATA_LABEL),
         budget_label: labelled.budget_label,
         order_label: labelled.order_label,
-        hazard,
-        start_time,
-        ..defaults
-    })
+        hazard: deploy.restart_policy.drain_hazard()?,
+        ..StackService::new(name, mode)
+    };
+    let is_enabled = |check: &Healthcheck| !is_true(&check.disable) && check.test[0] != "NONE";
+    if let Some(check) = service.healthcheck.filter(is_enabled) {
+        (converted.start_time, converted.start_source) = check.start_time()?;
+    }
+    if let Some(text) = &service.stop_grace_period {
+        converted.stop_time = duration("stop_grace_period", text)?;
+        converted.stop_source = "stop_grace_period, the worst case";
+    }
+    Ok(converted)
+}
+
+/// Returns the ports that a task publishes on its node. A later entry for a port replaces an
+/// earlier one. The short syntax always uses the routing mesh.
+fn host_ports(ports: &[Value]) -> Vec<String> {
+    let published = |port: &Value| {
+        let (number, protocol) = match port.as_str() {
+            Some(short) => (short.rsplit(':').nth(1)?, short.split('/').nth(1)),
+            None => (port["published"].as_str()?, port["protocol"].as_str()),
+        };
+        let is_fixed_on_host = port["mode"] == "host" && number != "0";
+        Some((
+            format!("{number}/{}", protocol.unwrap_or("tcp")),
+            is_fixed_on_host,
+        ))
+    };
+    let mut ports: BTreeMap<String, bool> = ports.iter().filter_map(published).collect();
+    ports.retain(|_, is_fixed_on_host| *is_fixed_on_host);
+    ports.into_keys().collect()
 }
 
 impl Deploy {
     fn service_mode(&self) -> Result<ServiceMode, ServiceError> {
-        let mode = self.mode.as_deref().map(interpolate).transpose()?;
-        Ok(match mode.as_deref() {
-            None | Some("replicated") => {
+        Ok(match self.mode.as_deref() {
+            None | Some("" | "replicated") => {
                 ServiceMode::Replicated(number("replicas", self.replicas.as_ref())?.unwrap_or(1))
             }
             Some("global") => ServiceMode::Global,
@@ -229,9 +287,8 @@ impl Deploy {
 
 impl Placement {
     fn checked_constraints(&self) -> Result<Vec<String>, ServiceError> {
-        let constraints = self.constraints.iter().map(|text| interpolate(text));
-        let constraints = constraints.collect::<Result<Vec<String>, _>>()?;
-        if let Some(text) = constraints
+        if let Some(text) = self
+            .constraints
             .iter()
             .find(|text| Constraint::parse(text).is_none())
         {
@@ -241,7 +298,7 @@ impl Placement {
                 "one such as node.role == worker",
             ));
         }
-        Ok(constraints)
+        Ok(self.constraints.clone())
     }
 }
 
@@ -251,57 +308,53 @@ impl RestartPolicy {
             .is_some_and(|attempts| attempts > 0);
         Ok(match self.condition.as_deref() {
             Some("none") => Some(DrainHazard::NoRestart),
-            _ => (has_limit && self.window.is_none()).then_some(DrainHazard::RestartLimit),
+            None | Some("" | "any" | "on-failure") => {
+                (has_limit && self.window.is_none()).then_some(DrainHazard::RestartLimit)
+            }
+            Some(other) => return Err(wrong("condition", other, "any, on-failure or none")),
         })
     }
 }
 
 impl Healthcheck {
-    /// Returns the time until a new task is healthy.
-    fn start_time(&self) -> Result<Duration, ServiceError> {
+    /// Returns the time until a new task is healthy, and the source of that time.
+    fn start_time(&self) -> Result<(Duration, &'static str), ServiceError> {
         let read = |field, text: &Option<String>| {
             text.as_ref()
                 .map_or(Ok(Duration::ZERO), |text| duration(field, text))
         };
         let times = [
-            read("start_period", &self.start_period)?,
-            read("interval", &self.interval)?,
+            (
+                read("start_period", &self.start_period)?,
+                "start_period, the worst case",
+            ),
+            (
+                read("interval", &self.interval)?,
+                "interval of the health check",
+            ),
         ];
-        let first = times.into_iter().find(|time| !time.is_zero());
-        Ok(first.unwrap_or(HEALTH_INTERVAL))
+        let first = times.into_iter().find(|(time, _)| !time.is_zero());
+        Ok(first.unwrap_or((HEALTH_INTERVAL, "default interval of health checks")))
     }
 }
 
-/// Replaces `$NAME`, `${NAME}` and `${NAME:-default}` by the variables of the environment.
-fn interpolate(text: &str) -> Result<String, ServiceError> {
-    shellexpand::env(text)
-        .map(Cow::into_owned)
-        .map_err(|error| ServiceError::UnsetVariable(error.var_name))
+fn is_true(value: &Value) -> bool {
+    let text = value.as_str().unwrap_or_default().to_lowercase();
+    matches!(text.as_str(), "true" | "yes" | "y" | "on")
 }
 
-/// Returns a scalar as text. Compose accepts numbers with and without quotes.
-fn text_of(value: &Value) -> String {
-    value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned)
-}
-
-fn number(field: &'static str, value: Option<&Value>) -> Result<Option<u32>, ServiceError> {
-    let Some(text) = value
-        .map(|value| interpolate(&text_of(value)))
-        .transpose()?
-    else {
+fn number(field: &'static str, text: Option<&String>) -> Result<Option<u32>, ServiceError> {
+    let Some(text) = text else {
         return Ok(None);
     };
     let number = text.parse().ok().filter(|number| *number <= MAX_REPLICAS);
     number
         .map(Some)
-        .ok_or_else(|| wrong(field, &text, format!("a number up to {MAX_REPLICAS}")))
+        .ok_or_else(|| wrong(field, text, format!("a number up to {MAX_REPLICAS}")))
 }
 
 /// Parses a duration such as `1m30s`.
 fn duration(field: &'static str, text: &str) -> Result<Duration, ServiceError> {
-    let text = interpolate(text)?;
     let duration = text
         .parse::<jiff::SignedDuration>()
         .ok()
@@ -309,102 +362,5 @@ fn duration(field: &'static str, text: &str) -> Result<Duration, ServiceError> {
     let milliseconds = duration.and_then(|duration| u64::try_from(duration.as_millis()).ok());
     milliseconds
         .map(Duration::from_millis)
-        .ok_or_else(|| wrong(field, &text, "a duration such as 1m30s, below 24h"))
-}
-
-/// Returns a label from a map, or from a list of `NAME=VALUE`.
-fn label(labels: &Value, name: &str) -> Option<String> {
-    let in_list = |item: &Value| {
-        Some(
-            item.as_str()?
-                .strip_prefix(name)?
-                .strip_prefix('=')?
-                .to_owned(),
-        )
-    };
-    labels
-        .get(name)
-        .map(text_of)
-        .or_else(|| labels.as_array()?.iter().find_map(in_list))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reads_placement_start_times_and_budgets() {
-        let stack = parse_stack(
-            "
-x-base: &base
-  healthcheck: { test: [CMD, 'true'], start_period: 1m30s }
-services:
-  backup:
-    deploy: { mode: replicated-job }
-  db:
-    image: postgres:${VERSION}
-    deploy:
-      placement: { constraints: [node.labels.disk == ssd] }
-      restart_policy: { max_attempts: 3 }
-      labels: [kit.max-unavailable=100%, kit.drain-order=start-first]
-  web:
-    <<: *base
-    deploy: { replicas: '${KIT_TEST_UNSET:-4}', labels: { kit.max-unavailable: 2 } }
-",
-        );
-        let [db, web] = &stack.unwrap()[..] else {
-            panic!("expected two services")
-        };
-        assert_eq!(
-            (db.mode, db.hazard),
-            (ServiceMode::Replicated(1), Some(DrainHazard::RestartLimit))
-        );
-        assert_eq!(
-            (db.constraints.len(), db.budget_label.as_deref()),
-            (1, Some("100%"))
-        );
-        assert_eq!(db.order_label.as_deref(), Some("start-first"));
-        assert_eq!(
-            (web.mode, web.start_time),
-            (ServiceMode::Replicated(4), Duration::from_secs(90))
-        );
-        assert_eq!(web.budget_label.as_deref(), Some("2"));
-    }
-
-    #[test]
-    fn label_of_containers_is_an_error() {
-        let error = parse_stack("services: { web: { labels: [kit.drain-order=start-first] } }")
-            .unwrap_err();
-        assert!(
-            error
-                .to_string()
-                .ends_with("move it from `labels` to `deploy.labels`"),
-            "{error}"
-        );
-    }
-
-    #[test]
-    fn wrong_values_name_their_service_and_key() {
-        for (deploy, expected) in [
-            (
-                "replicas: '${KIT_TEST_UNSET}'",
-                "the variable KIT_TEST_UNSET is not set",
-            ),
-            (
-                "replicas: -1",
-                r#"replicas is "-1": expected a number up to 1000"#,
-            ),
-            (
-                "labels: [kit.drain-order=first]",
-                r#"kit.drain-order is "first": expected start-first or stop-first"#,
-            ),
-            ("replica: 2", r#"`deploy` has no key "replica""#),
-        ] {
-            let error = parse_stack(&format!(
-                "services: {{ web: {{ deploy: {{ {deploy} }} }} }}"
-            ))
-            .unwrap_err();
-            assert_eq!(error.to_string(), format!("service web: {expected}"));
-        }
-    }
+        .ok_or_else(|| wrong(field, text, "a duration such as 1m30s, below 24h"))
 }

@@ -370,7 +370,15 @@ impl Simulation {
     /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster
     /// that stays unhealthy breaks I21.
     pub(crate) fn run_until_converged(&mut self) {
-        let until = self.faults_over_at + self.cluster.spec().time_for_starts(CONVERGENCE_BOUND);
+        // An update may wait for the slowest task on each node.
+        let (spec, services) = (self.cluster.spec(), self.cluster.stack().iter());
+        let slowest = services
+            .map(|service| service.stop_time + service.start_time)
+            .max();
+        let nodes: u32 = spec.groups.values().map(|group| group.count).sum();
+        let until = self.faults_over_at
+            + spec.time_for_starts(CONVERGENCE_BOUND)
+            + slowest.unwrap_or_default() * nodes;
         while self.violation.is_none() && self.steps < MAX_STEPS {
             self.steps += 1;
             let next_task = self.tasks.next();

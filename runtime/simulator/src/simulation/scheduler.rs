@@ -74,6 +74,8 @@ struct RunningService {
     /// Nodes that Kit's temporary settings exclude, each with its version at that time.
     leaving: BTreeMap<NodeId, u64>,
     tasks: Vec<SimTask>,
+    /// Nodes on which another service has one of its host ports.
+    ports_in_use: BTreeSet<NodeId>,
     /// `None` until the cluster is ready.
     outage: Option<ServiceOutage>,
     down_since: Option<Timestamp>,
@@ -118,6 +120,7 @@ impl Scheduler {
             listed: service_of(settings),
             leaving: BTreeMap::new(),
             tasks: Vec::new(),
+            ports_in_use: BTreeSet::new(),
             outage: None,
             down_since: None,
             started: Vec::new(),
@@ -186,6 +189,22 @@ impl Scheduler {
         counts
     }
 
+    /// Returns the nodes on which another service has a host port of the service at `index`.
+    fn ports_in_use(&self, index: usize) -> BTreeSet<NodeId> {
+        let ports = &self.services[index].settings.host_ports;
+        let conflicts = |other: &&RunningService| {
+            other.index != index
+                && ports
+                    .iter()
+                    .any(|port| other.settings.host_ports.contains(port))
+        };
+        let others = self.services.iter().filter(conflicts);
+        let tasks = others
+            .flat_map(|other| &other.tasks)
+            .filter(|task| task.is_wanted());
+        tasks.filter_map(|task| task.node.clone()).collect()
+    }
+
     pub(super) fn into_outages(self) -> Vec<ServiceOutage> {
         self.services
             .into_iter()
@@ -205,13 +224,8 @@ impl Simulation {
         self.run_until_converged();
         for service in &mut self.scheduler.services {
             let tasks = count(service.tasks_in(TaskState::Running));
-            service.outage = Some(ServiceOutage {
-                service: service.settings.name.clone(),
-                fewest_tasks: tasks,
-                first_tasks: tasks,
-                unplaced_tasks: count(service.tasks_in(TaskState::Unplaced)),
-                ..ServiceOutage::default()
-            });
+            let unplaced = count(service.tasks_in(TaskState::Unplaced));
+            service.outage = Some(service.settings.first_outage(tasks, unplaced));
         }
     }
 
@@ -245,7 +259,10 @@ impl Simulation {
         if self.cloud.leader().is_some() {
             self.check_budgets(&hosts);
             let mut load = self.history.tasks.clone().unwrap_or_default();
-            for service in &mut self.scheduler.services {
+            for index in 0..self.scheduler.services.len() {
+                let ports_in_use = self.scheduler.ports_in_use(index);
+                let service = &mut self.scheduler.services[index];
+                service.ports_in_use = ports_in_use;
                 service.advance(&hosts, at);
                 service.add_tasks(&hosts, &mut load, at);
             }
@@ -537,6 +554,7 @@ impl RunningService {
             && host.listed.availability == Availability::Active
             && self.fits(host)
             && !self.leaving.contains_key(&host.listed.id)
+            && !self.ports_in_use.contains(&host.listed.id)
     }
 
     fn has_room(&self, node: &NodeId) -> bool {
