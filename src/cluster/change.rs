@@ -81,7 +81,7 @@ impl ConsentArgs {
 }
 
 // The options of a change that the controllers carry out.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ChangeArgs {
     #[command(flatten)]
     pub(crate) consent: ConsentArgs,
@@ -94,6 +94,13 @@ pub(crate) struct ChangeArgs {
 }
 
 impl ChangeArgs {
+    /// Returns the default options, with or without `--yes`.
+    pub(crate) fn with_yes(yes: bool) -> Self {
+        let mut arguments = Self::default();
+        arguments.consent.yes = yes;
+        arguments
+    }
+
     /// Shows the forecast of an order, and asks `question`. `argument` is the address as the user
     /// wrote it. `None` for a dry run.
     pub(crate) async fn confirm_order(

@@ -3,8 +3,11 @@
 use std::io::Write;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{Level, Timestamp};
-use kit_simulator::{Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor};
+use kit_simulator::{
+    DataOutcome, Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor,
+};
 use serde_json::{Value, json};
 
 use crate::Failure;
@@ -211,6 +214,23 @@ impl<'a> Page<'a> {
                         span(*longest)
                     )?;
                 }
+            }
+            if !outage.data.is_empty() {
+                let outcome = match outage.data_outcome {
+                    DataOutcome::Kept if outage.first_tasks == 0 => "not simulated",
+                    DataOutcome::Kept => "kept",
+                    DataOutcome::LostInFailure => {
+                        "LOST. After a node had failed, a task started without it [KIT7096]"
+                    }
+                    DataOutcome::NeedsConsent => {
+                        "LOST. Kit waited until the simulated operator gave it up [KIT7096]"
+                    }
+                };
+                writeln!(
+                    out,
+                    "  Data in {}: {outcome}.",
+                    printable_line(&outage.data.iter().join(" and "))
+                )?;
             }
             if !outage.longest.is_zero() || run.totals.stops > 0 {
                 writeln!(

@@ -1482,7 +1482,7 @@ fn machine_is_replaced_on_request() {
     let before = cluster.converged();
     let machines = |status: &Value, address: &str| member(status, address)["machines"].clone();
     for address in ["workers.1", "managers.m2"] {
-        cluster.ok(&["replace", address]);
+        cluster.ok(&["replace", address, "--yes"]);
         let after = cluster.until("new machine", |status| {
             status["converged"] == true && machines(status, address) != machines(&before, address)
         });
@@ -1642,7 +1642,7 @@ fn drain_leaves_one_node_for_the_tasks() {
         .iter()
         .filter_map(|it| it["address"].as_str());
     for address in addresses.filter(|address| *address != "workers.1") {
-        cluster.ok(&["drain", address]);
+        cluster.ok(&["drain", address, "--yes"]);
     }
     assert_eq!(cluster.refused(&["drain", "workers.1"]), "KIT8007");
     copied_with(
@@ -1657,7 +1657,7 @@ fn drain_leaves_one_node_for_the_tasks() {
             .contains("no service can run")
     );
     cluster.ok(&["drain", "managers.m2", "--undo"]);
-    cluster.ok(&["drain", "workers.1"]);
+    cluster.ok(&["drain", "workers.1", "--yes"]);
     assert_eq!(
         member(&cluster.converged(), "workers.1")["nodes"][0]["availability"],
         "drain"
@@ -1829,7 +1829,7 @@ fn change_that_an_older_controller_cannot_read_is_refused() {
     };
     let pretend_format = |format| pretend_format_of("managers.m2", format);
     pretend_format(1);
-    let error = error_of(&cluster, &["replace", "workers.1"]);
+    let error = error_of(&cluster, &["replace", "workers.1", "--yes"]);
     assert!(
         error.contains("the kitc on managers.m2 is too old for this change, which needs format"),
         "{error}"

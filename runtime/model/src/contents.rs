@@ -132,6 +132,6 @@ impl SwarmView {
         let containers = reports
             .into_iter()
             .map(|(node, report)| (node, report.containers));
-        self.containers = containers.filter(|(_, all)| !all.is_empty()).collect();
+        self.containers = containers.collect();
     }
 }

@@ -47,7 +47,7 @@ pub struct SwarmView {
     /// Services of the Swarm with their tasks.
     #[serde(default)]
     pub workload: Workload,
-    /// Containers outside of services, as their nodes have reported them last. Empty unless
+    /// Containers outside of services, for each node that has reported them. Empty unless
     /// `workload` was read.
     #[serde(default)]
     pub containers: BTreeMap<NodeId, Vec<Container>>,

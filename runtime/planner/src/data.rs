@@ -37,7 +37,7 @@ pub struct DataEffect {
 pub enum DataFate {
     /// Its disk is deleted with the machine.
     Deleted,
-    /// Its disk stays, but its owner starts without it.
+    /// Its disk stays, but its owner loses that node, and would start without it.
     LeftBehind,
     /// Its disk stays, and its owner waits for the node.
     Kept,
@@ -145,7 +145,8 @@ impl<'a> DataView<'a> {
         }
     }
 
-    /// True if the revision takes `node` away from a service, and gives it another one.
+    /// True if the revision takes `node` away from a service: it removes the node, or gives the service
+    /// another one.
     fn moves_away(self, service: &SwarmService, node: &Node) -> bool {
         let ObservedState { spec, swarm, .. } = *self.observed;
         let is_usable = service.fits(node) && node.availability != Availability::Drain;
@@ -159,7 +160,12 @@ impl<'a> DataView<'a> {
             && lives_on(service, node)
             && !may_stay(service, node, spec)
             && (is_usable || is_awaited())
-            && (swarm.nodes.iter().any(other_fits) || new_nodes(service, swarm, spec) > 0)
+            && (node
+                .address
+                .as_ref()
+                .is_some_and(|address| !spec.contains(address))
+                || swarm.nodes.iter().any(other_fits)
+                || new_nodes(service, swarm, spec) > 0)
     }
 
     /// Returns the effects of the revision's settings on the data of `node`, and those of the end of

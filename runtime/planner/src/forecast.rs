@@ -38,6 +38,9 @@ pub struct Forecast {
     /// Running containers outside of services that do not return.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub containers: Vec<EndedContainer>,
+    /// Nodes whose disk is deleted, and that have not reported their containers, although others have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreported: Vec<Address>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -208,13 +211,11 @@ impl Forecast {
     fn add_containers(&mut self, view: DataView<'_>, address: &Address, node: &Node) {
         let is_deleted = !view.keeps_docker_data(address);
         let returns = !is_deleted && view.observed.spec.contains(address);
-        let containers = view
-            .observed
-            .swarm
-            .containers
-            .get(&node.id)
-            .into_iter()
-            .flatten();
+        let reports = &view.observed.swarm.containers;
+        if is_deleted && !reports.is_empty() && !reports.contains_key(&node.id) {
+            self.unreported.push(address.clone());
+        }
+        let containers = reports.get(&node.id).into_iter().flatten();
         let ended =
             containers.filter(|container| container.is_running && !(returns && container.restarts));
         self.containers
@@ -269,7 +270,7 @@ impl Forecast {
             service.effect = moves.in_text(&service.effect);
         }
         let of_data = self.data.iter_mut().map(|effect| &mut effect.address);
-        for address in of_data.chain(
+        for address in of_data.chain(&mut self.unreported).chain(
             self.containers
                 .iter_mut()
                 .map(|container| &mut container.address),
@@ -303,6 +304,12 @@ impl Forecast {
                 shortened(self.containers.iter().map(describe), "; ")
             ));
         }
+        if !self.unreported.is_empty() {
+            let nodes = shortened(self.unreported.iter().map(ToString::to_string), ", ");
+            lines.push(format!(
+                "Containers: unknown on {nodes}, so Kit protects only the data of tasks there"
+            ));
+        }
         let mut safe = BTreeSet::from_iter(self.data.iter().map(|effect| &effect.owner));
         for effects in self.data.chunk_by(DataEffect::is_like) {
             let (
@@ -320,7 +327,7 @@ impl Forecast {
                     format!("Data: {kind}{owner} LOSES {places}: the disk is deleted")
                 }
                 DataFate::LeftBehind => {
-                    format!("Data: {kind}{owner} starts WITHOUT {places}: the data stays there")
+                    format!("Data: {kind}{owner} LOSES {places}: the data is left behind")
                 }
                 DataFate::Kept => continue,
             });

@@ -1,29 +1,47 @@
-//! The forecast of `kitc plan` for services.
+//! The forecast of a change for services and their data.
 
 mod cluster;
 
 use std::collections::BTreeSet;
 
 use cluster::TestCluster;
-use kit_model::Workload;
-use kit_planner::ServiceForecast;
+use kit_model::{LocalData, NodeContents};
+use kit_planner::{ManualDrain, stranded_services};
+
+const UPDATE: &str = "revision B managers 3 workers 2 image new; state revision B";
+
+/// Returns a cluster after these lines of a scenario, separated by semicolons.
+fn cluster(lines: &str) -> TestCluster {
+    let mut cluster = TestCluster::new();
+    cluster.apply("revision A managers 3 workers 2");
+    cluster.apply("healthy managers.m1 managers.m2 managers.m3 workers.1 workers.2");
+    lines.split(';').for_each(|line| cluster.apply(line));
+    cluster
+}
+
+/// Returns the lines after that of the quorum.
+fn lines_of(cluster: &TestCluster, drain: Option<ManualDrain<'_>>) -> Vec<String> {
+    let specs = cluster.specs.values().cloned().collect();
+    kit_planner::forecast(
+        &specs,
+        &cluster.inventory,
+        &cluster.swarm,
+        &cluster.state,
+        drain,
+    )
+    .lines()
+    .split_off(1)
+}
 
 /// Returns the forecast for one service while all nodes are replaced.
 fn forecast(service: &str) -> String {
-    let mut cluster = TestCluster::new();
-    cluster.apply("revision B managers 3 workers 2 image new");
-    cluster.apply("healthy managers.m1 managers.m2 managers.m3 workers.1 workers.2");
-    cluster.apply(&format!("swarm-service app {service}"));
-    let Workload::Services(services) = &cluster.swarm.workload else {
-        panic!("expected services")
-    };
-    let changed: BTreeSet<_> = cluster
-        .swarm
-        .nodes
-        .iter()
-        .filter_map(|node| node.address.as_ref())
-        .collect();
-    ServiceForecast::new(&cluster.swarm, services, &cluster.specs["B"], &changed).to_string()
+    lines_of(
+        &cluster(&format!(
+            "{UPDATE}; label workers.1 db; swarm-service app {service}"
+        )),
+        None,
+    )
+    .remove(0)
 }
 
 #[test]
@@ -50,6 +68,10 @@ fn service_that_is_still_starting_is_forecast() {
 #[test]
 fn each_outage_is_named_with_its_cause() {
     for (service, expected) in [
+        (
+            "1 volume=db start-first running@managers.m1",
+            "(1 replica, data on managers.m1) stops during that node's update",
+        ),
         (
             "1 running@workers.1",
             "(1 replica) is down while it starts on another node",
@@ -80,4 +102,110 @@ fn each_outage_is_named_with_its_cause() {
             format!("Services: 0 stay up; app {expected}")
         );
     }
+}
+
+#[test]
+fn update_names_the_data_and_the_containers_that_it_deletes() {
+    let cluster = cluster(&format!(
+        "{UPDATE};
+        swarm-service admin 1 volume=admin running@managers.m1;
+        swarm-service db 1 volume=db running@workers.1 ran@workers.2;
+        swarm-service files 1 volume=index bind=/srv/files running@managers.m2;
+        container managers.m1 proxy restarts;
+        container workers.2 wiki restarts volume pages"
+    ));
+    assert_eq!(
+        lines_of(&cluster, None)[1..],
+        [
+            "Containers: wiki on workers.2 is deleted",
+            "Containers: unknown on workers.1, so Kit protects only the data of tasks there",
+            "Data: db LOSES volume db on workers.1: the disk is deleted",
+            "Data: db LOSES an earlier copy of volume db on workers.2: the disk is deleted",
+            "Data: files LOSES /srv/files on managers.m2: the disk is deleted",
+            "Data: container wiki LOSES volume pages on workers.2: the disk is deleted",
+            "Data: kept for admin",
+        ]
+    );
+}
+
+#[test]
+fn report_of_a_node_adds_stopped_services_and_removes_network_file_systems() {
+    let mut cluster = cluster(&format!(
+        "{UPDATE};
+        swarm-service db 0 volume=db;
+        swarm-service files 1 volume=nas bind=/mnt/nfs/files running@workers.1"
+    ));
+    let report = NodeContents {
+        volumes: vec![
+            ("db".into(), Some(LocalData::Volume("db".into()))),
+            ("nas".into(), None),
+        ],
+        shared_paths: vec!["/mnt/nfs".into()],
+        ..NodeContents::default()
+    };
+    cluster.swarm.add_contents(
+        [
+            ("n-w1".into(), report),
+            ("n-w2".into(), NodeContents::default()),
+        ]
+        .into(),
+    );
+    assert_eq!(
+        lines_of(&cluster, None)[1..],
+        ["Data: db LOSES volume db on workers.1: the disk is deleted"]
+    );
+}
+
+#[test]
+fn removed_label_leaves_a_service_without_a_node() {
+    let cluster = cluster(
+        "label workers.1 db from-file; swarm-service app 1 requires=node.labels.db running@workers.1",
+    );
+    assert_eq!(
+        lines_of(&cluster, None)[0],
+        "Services: 0 stay up; app (1 replica) is left without a node: \
+         workers.1 no longer meets `node.labels.db==true`, and no other node fits"
+    );
+}
+
+#[test]
+fn drain_keeps_a_service_with_its_data_unless_it_may_move() {
+    let cluster = cluster("swarm-service db 1 volume=db running@workers.1");
+    let address = &"workers.1".into();
+    let drain = |moving: BTreeSet<String>| {
+        lines_of(
+            &cluster,
+            Some(ManualDrain {
+                address,
+                moving: &moving,
+            }),
+        )
+    };
+    assert_eq!(
+        drain([].into()),
+        [
+            "Services: 0 stay up; db (1 replica) waits for its data for as long as workers.1 is drained",
+            "Data: kept for db"
+        ]
+    );
+    assert_eq!(
+        drain(["db".into()].into())[1],
+        "Data: db LOSES volume db on workers.1: the data is left behind"
+    );
+}
+
+#[test]
+fn service_is_stranded_only_if_no_operation_returns_its_node() {
+    let stranded = |line: &str| {
+        let cluster = cluster(&format!(
+            "swarm-service db 1 fits@managers.m2 unplaced; {line}"
+        ));
+        stranded_services(&cluster.swarm, &cluster.specs["A"], &cluster.state).count()
+    };
+    assert_eq!(stranded("node managers.m2 drained"), 1);
+    assert_eq!(
+        stranded("node managers.m2 drained; operation managers.m2 update"),
+        0
+    );
+    assert_eq!(stranded("node managers.m3 drained"), 0);
 }

@@ -101,6 +101,7 @@ faults! {
     PauseMember "pause-member" For 120 "pauses the member, then resumes it";
     Reboot "reboot" Operator 0 "reboots all hosts, with `kitc reboot`";
     Deploy "deploy" Operator 0 "deploys six services of different kinds, unless --stack has deployed others";
+    DeployData "deploy-data" Operator 0 "deploys services with volumes and a bind mount, unless others are deployed";
     Move "move" Operator 0 "commits new addresses for all groups, members and resources, with `moved`";
 }
 

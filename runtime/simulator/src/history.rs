@@ -211,6 +211,8 @@ pub(crate) enum Event<'a> {
     FalseStatus(&'a str),
     /// A drain took more tasks of a service than its budget.
     BudgetExceeded(&'a str),
+    /// Kit deleted the data of a service, or moved the service away from it, without consent.
+    DataLost(&'a str),
     /// The plan of a controller has a condition that concerns the space in the cluster state, or
     /// another member.
     Waits(&'a BlockedCondition),

@@ -27,4 +27,4 @@ pub use fault::{
 };
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
 pub use run::{CONVERGENCE_BOUND, Line, Recovery, Run, Simulator, TimelineActor, Totals};
-pub use stack::{ServiceOutage, StackService};
+pub use stack::{DataOutcome, ServiceOutage, StackService};

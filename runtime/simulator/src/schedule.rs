@@ -80,8 +80,12 @@ pub(crate) fn random_schedule(
         }
     }
     // Services matter only once the cluster is ready.
-    if from == Origin::Ready && Random::new(seed, Stream::Services).percent(SERVICES_PERCENT) {
-        draw.add(FaultKind::Deploy, None, Duration::ZERO, Duration::ZERO);
+    let mut services = Random::new(seed, Stream::Services);
+    let kind = [FaultKind::Deploy, FaultKind::DeployData]
+        .into_iter()
+        .find(|_| services.percent(SERVICES_PERCENT));
+    if let Some(kind) = kind.filter(|_| from == Origin::Ready) {
+        draw.add(kind, None, Duration::ZERO, Duration::ZERO);
     }
     draw.random = Random::new(seed, Stream::Maintenance);
     draw.maintenance();
@@ -210,7 +214,8 @@ impl ScheduleGenerator<'_> {
             .filter(|kind| {
                 !matches!(
                     kind,
-                    FaultKind::Deploy
+                    FaultKind::DeployData
+                        | FaultKind::Deploy
                         | FaultKind::Reboot
                         | FaultKind::PauseMember
                         | FaultKind::Move

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use kit_model::{Address, DrainHazard, Mount, START_FIRST, ServiceMode, serde_millis};
+use kit_model::{
+    Address, DrainHazard, LocalData, Mount, MountKind, START_FIRST, ServiceMode, serde_millis,
+};
 
 /// Service that runs in the simulated Swarm. Times are milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,11 +65,17 @@ impl StackService {
         }
     }
 
+    /// Returns the places of its data.
+    pub(crate) fn data(&self) -> Vec<LocalData> {
+        LocalData::from_mounts(&self.mounts, self.data_label.as_deref())
+    }
+
     /// Returns its availability at the start, with these numbers of tasks.
     pub(crate) fn first_outage(&self, running: u32, unplaced: u32) -> ServiceOutage {
         let fits = unplaced == 0 && (running > 0 || self.mode != ServiceMode::Global);
         ServiceOutage {
             service: self.name.clone(),
+            data: self.data(),
             fewest_tasks: running,
             first_tasks: running,
             unplaced_tasks: unplaced,
@@ -160,4 +168,45 @@ pub struct ServiceOutage {
     /// True if it has no healthy task at the end of the run, so that its longest outage is not
     /// over.
     pub is_down: bool,
+    /// Places of its data on its nodes.
+    pub data: Vec<LocalData>,
+    pub data_outcome: DataOutcome,
+}
+
+/// Fate of the data of a service in one run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DataOutcome {
+    /// Its tasks have used the same disks throughout, or it has no data.
+    #[default]
+    Kept,
+    /// Docker has started a task on another disk, after a node had failed.
+    LostInFailure,
+    /// Kit has held a change or a repair, until the simulated operator gave the data up.
+    NeedsConsent,
+}
+
+/// Returns the services of `--deploy-data`: one for each kind of disk, and one with two copies.
+pub(crate) fn stack_with_data() -> Vec<StackService> {
+    let service = |name: &str, replicas, role: &str, kind| StackService {
+        constraints: vec![format!("node.role=={role}")],
+        mounts: vec![Mount {
+            kind,
+            source: if kind == MountKind::Bind {
+                "/srv/files"
+            } else {
+                name
+            }
+            .to_owned(),
+            ..Mount::default()
+        }],
+        ..StackService::new(name, ServiceMode::Replicated(replicas))
+    };
+    vec![
+        service("admin", 1, "manager", MountKind::Volume),
+        service("db", 1, "worker", MountKind::Volume),
+        service("files", 1, "manager", MountKind::Bind),
+        service("search", 2, "manager", MountKind::Volume),
+        StackService::new("web", ServiceMode::Replicated(2)),
+    ]
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kit_model::{Policy, ServiceMode};
+use kit_model::{Mount, Policy, ServiceMode};
 use kit_simulator::{
-    FAULTS, Fault, FaultKind, Run, SimulatedCluster, Simulator, StackService, shape_of,
+    DataOutcome, FAULTS, Fault, FaultKind, Run, SimulatedCluster, Simulator, StackService, shape_of,
 };
 
 /// Two replicas that need 40 s to start, a global service, and a database that is pinned to a
@@ -124,4 +124,29 @@ fn moves_and_their_rollback_create_no_machine_and_stop_no_service() {
     assert_eq!(commits.count(), 2);
     assert_eq!(run.totals.created, quiet.totals.created);
     assert!(run.outages.iter().all(|outage| outage.longest.is_zero()));
+}
+
+#[test]
+fn update_keeps_the_data_of_members_and_asks_before_it_deletes_that_of_workers() {
+    let with_volume = |role: &str, replicas| StackService {
+        constraints: vec![format!("node.role=={role}")],
+        mounts: vec![Mount {
+            source: "data".to_owned(),
+            ..Mount::default()
+        }],
+        ..StackService::new(
+            format!("{role}-{replicas}"),
+            ServiceMode::Replicated(replicas),
+        )
+    };
+    let run = update(&[
+        with_volume("manager", 1),
+        with_volume("manager", 2),
+        with_volume("manager", 4),
+        with_volume("worker", 1),
+    ]);
+    let outcomes = Vec::from_iter(run.outages.iter().map(|outage| outage.data_outcome));
+    assert_eq!(outcomes[..3], [DataOutcome::Kept; 3]);
+    assert_eq!(outcomes[3], DataOutcome::NeedsConsent);
+    assert_eq!(run.totals.stops, 0);
 }

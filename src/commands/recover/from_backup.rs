@@ -9,6 +9,7 @@ use kit_provider::Revision;
 use kit_swarm::Backup;
 use kit_system::codes;
 
+use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::{Committed, RefreshArgs};
 use crate::cluster::{AnyCluster, notices};
 use crate::commands::backup::describe;
@@ -67,8 +68,7 @@ pub(super) async fn restore(
             keep: RefreshArgs::default(),
             expect: None,
             base: None,
-            allow_outage: false,
-            yes,
+            change: ChangeArgs::with_yes(yes),
         };
         commit.run(console).await?;
     }

@@ -11,7 +11,7 @@ x-app: &app
   command: [sh, -c, "sleep \$\${START_S:-0}; echo ready >/www/ready; exec httpd -f -p 80 -h /www"]
   healthcheck: { test: [CMD, test, -e, /www/ready], interval: 2s, start_period: 2m }
   stop_grace_period: 1s
-  volumes: ["/srv/shop:/srv"]
+  volumes: ["/srv/shop:/srv:ro"]
 services:
   web:
     <<: *app

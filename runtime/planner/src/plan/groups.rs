@@ -562,7 +562,9 @@ impl<'s> Planner<'s> {
         };
         // A service can hold up a removal for ever, and no repair waits for a service.
         match self.input.services() {
-            Ok([]) => {}
+            Ok([])
+                if self.input.state.guard.kept.is_empty()
+                    && !self.input.data().has_data(surplus) => {}
             Err(condition @ Condition::TasksUnknown { why: None }) => return Err(condition),
             Ok(_) | Err(_) => return Ok(usize::MAX),
         }

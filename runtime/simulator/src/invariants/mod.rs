@@ -90,6 +90,7 @@ invariants! {
     "I26" "a drain by Kit that takes more tasks of a service than its budget" i26;
     "I27" "a worker that Kit made a voter" quorum::i27;
     "I28" "a stateful service split in two, or stopped by Kit" services::i28;
+    "I29" "the data of a service deleted or left behind by Kit without consent" i29;
 }
 
 /// Condition that I14 forbids.
@@ -124,6 +125,14 @@ fn i24(input: &CheckInput<'_>) -> CheckResult {
 fn i26(input: &CheckInput<'_>) -> CheckResult {
     match input.event {
         Event::BudgetExceeded(what) => Err(what.to_owned()),
+        _ => Ok(()),
+    }
+}
+
+/// `simulation/scheduler/data.rs` follows the data of services.
+fn i29(input: &CheckInput<'_>) -> CheckResult {
+    match input.event {
+        Event::DataLost(what) => Err(what.to_owned()),
         _ => Ok(()),
     }
 }

@@ -10,7 +10,7 @@ use super::operator::{Change, ResumeOptions};
 use super::{ControllerTask, Simulation};
 use crate::fault::{Fault, FaultKind, Target};
 use crate::run::TimelineActor;
-use crate::stack::sample_stack;
+use crate::stack::{sample_stack, stack_with_data};
 
 /// Usual time until a supervisor restarts kitc.
 const RESTART_TIME: Duration = Duration::from_millis(1_500);
@@ -126,6 +126,7 @@ impl Simulation {
             FaultKind::Reboot if self.hosts.is_some() => {
                 self.operator.changes.push_back(Change::Reboot)
             }
+            FaultKind::DeployData => self.deploy(&stack_with_data()),
             FaultKind::Deploy => self.deploy(&sample_stack(self.cluster.managers())),
             FaultKind::RotateCa if self.may_rotate_ca() => self.inject(&CloudFault::RotateCa),
             _ => {}

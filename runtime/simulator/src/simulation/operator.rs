@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
-    CommitResult, Condition, Inventory, Leadership, MEMBER_LABEL, MachineState, Node, NodeState,
-    Now, Outcome, Plan, SnapshotId, Spec, Versioned,
+    CommitResult, Condition, Consent, Inventory, Leadership, MEMBER_LABEL, MachineState, Node,
+    NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
     Resume, RetryTracker, Specs, bootstrap, commit_revision, order, outage, pause, recover, resume,
@@ -57,6 +57,8 @@ pub(super) struct ResumeOptions {
     replace_volume: bool,
     outage: bool,
     rejoin: bool,
+    /// Services whose data the operator gives up.
+    data_loss: BTreeSet<String>,
 }
 
 impl From<Option<Address>> for ResumeOptions {
@@ -296,7 +298,9 @@ impl Simulation {
                     address: Some(address),
                     ..
                 }) => _ = self.history.creations.remove(address),
-                Change::Resume(_) => self.history.creations.clear(),
+                Change::Resume(resumed) if resumed.data_loss.is_empty() => {
+                    self.history.creations.clear()
+                }
                 _ => {}
             }
             self.log(TimelineActor::Operator, "commit", None, || what);
@@ -313,7 +317,7 @@ impl Simulation {
         let committed = self.history.specs.get(&state.revision).cloned()?;
         match change {
             Change::Commit(edition) => {
-                let new = self.cluster.edition(*edition);
+                let new = self.cluster.edition(*edition).with_slots_of(state);
                 if state.revision == new.revision {
                     // It was committed, but the answer was lost.
                     self.wanted = new;
@@ -375,12 +379,22 @@ impl Simulation {
                 });
                 Some((next, None, format!("orders a new {what} for {member}")))
             }
+            Change::Resume(ResumeOptions { data_loss, .. }) if !data_loss.is_empty() => {
+                let mut next = state.clone();
+                next.guard.allow(&Consent {
+                    outage: false,
+                    data_loss: data_loss.clone(),
+                });
+                let names = Vec::from_iter(data_loss.iter().cloned()).join(", ");
+                (next != *state).then(|| (next, None, format!("gives up the data of {names}")))
+            }
             Change::Resume(resumed) => {
                 let ResumeOptions {
                     address,
                     replace_volume,
                     outage,
                     rejoin,
+                    ..
                 } = resumed;
                 let chosen =
                     |is_chosen: bool| address.iter().filter(|_| is_chosen).cloned().collect();
@@ -453,6 +467,12 @@ impl Simulation {
                     outage: true,
                     ..again
                 }),
+                Condition::DataAtRisk { owners } | Condition::DataKept { owners, .. } => {
+                    Some(ResumeOptions {
+                        data_loss: owners.iter().cloned().collect(),
+                        ..resume(None)
+                    })
+                }
                 _ if !is_over => None,
                 Condition::PausedAfterFailures { failures: 0, .. }
                 | Condition::StateFull { .. }

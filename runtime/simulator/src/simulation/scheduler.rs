@@ -4,6 +4,8 @@
 //! starts, a new task goes to the node with the fewest tasks of its service, and no running task
 //! moves by itself. A service with Kit's temporary settings starts its new task first.
 
+mod data;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +50,8 @@ pub(super) struct Scheduler {
     drained: BTreeSet<NodeId>,
     /// Last time at which something other than Kit may have stopped a task, or delayed a request.
     disturbed_at: Option<Timestamp>,
+    /// Arrival of the last drain that was late.
+    late_drain_at: Option<Timestamp>,
     /// Offer of each node, for as long as the node stays the same.
     offers: BTreeMap<NodeId, Offer>,
     /// [`kit_sim::SimCloud::changes`] at the last tick, and the time until which no task changes
@@ -74,6 +78,7 @@ struct RunningService {
     /// Nodes that Kit's temporary settings exclude, each with its version at that time.
     leaving: BTreeMap<NodeId, u64>,
     tasks: Vec<SimTask>,
+    data: data::WrittenData,
     /// Nodes on which another service has one of its host ports.
     ports_in_use: BTreeSet<NodeId>,
     /// `None` until the cluster is ready.
@@ -120,6 +125,7 @@ impl Scheduler {
             listed: service_of(settings),
             leaving: BTreeMap::new(),
             tasks: Vec::new(),
+            data: data::WrittenData::default(),
             ports_in_use: BTreeSet::new(),
             outage: None,
             down_since: None,
@@ -140,6 +146,7 @@ impl Scheduler {
     /// Records a drain that arrives late. It also stops the tasks that have come to its node since
     /// it was planned.
     pub(super) const fn note_late_drain(&mut self, at: Timestamp) {
+        self.late_drain_at = Some(at);
         self.disturbed_at = Some(at);
     }
 
@@ -171,7 +178,7 @@ impl Scheduler {
     pub(super) fn changed_service(&self) -> Option<&str> {
         self.services
             .iter()
-            .find(|service| !service.leaving.is_empty())
+            .find(|service| !service.leaving.is_empty() || service.listed.pin.is_some())
             .map(|service| service.settings.name.as_str())
     }
 
@@ -266,6 +273,7 @@ impl Simulation {
                 service.advance(&hosts, at);
                 service.add_tasks(&hosts, &mut load, at);
             }
+            self.track_data(&hosts);
         }
         self.scheduler
             .services
@@ -336,7 +344,11 @@ impl Simulation {
                     .map_or(0, |it| it.version);
                 service.leaving.insert(node.clone(), version);
             }
-            ServiceChange::Restore => service.leaving.clear(),
+            ServiceChange::Pin(pin) => service.listed.pin = Some(pin.clone()),
+            ServiceChange::Restore => {
+                service.leaving.clear();
+                service.listed.pin = None;
+            }
             // Only `kitc rebalance` sends it.
             ServiceChange::Spread { .. } => {}
         }
@@ -457,8 +469,28 @@ impl Simulation {
             .disturbed_at
             .is_some_and(|since| at < since + MAX_UNNOTICED);
         self.scheduler.drained = drained().map(|host| host.listed.id.clone()).collect();
+        // The demotion of a removed manager stops tasks, too.
+        let is_demoted = |host: &&Host| {
+            host.actual.healthy
+                && !host.is_drained()
+                && self
+                    .history
+                    .operation(&host.actual.address)
+                    .is_some_and(|operation| {
+                        operation.kind == OperationKind::Remove
+                            && host.actual.address.slot().is_none()
+                    })
+        };
+        let taken = Vec::from_iter(hosts.values().filter(is_demoted).chain(new.iter().copied()));
         let mut violations = Vec::new();
         for service in &mut self.scheduler.services {
+            if self
+                .scheduler
+                .late_drain_at
+                .is_none_or(|late| late + TICK < at)
+            {
+                service.note_stopped_tasks(&taken, hosts, at);
+            }
             violations.extend(
                 service
                     .check_no_gap(&new, hosts, at)
@@ -475,17 +507,11 @@ impl Simulation {
 
 /// Returns a service as Docker lists it, without its tasks and eligible nodes.
 fn service_of(settings: &StackService) -> SwarmService {
-    let constraints = settings
-        .constraints
-        .iter()
-        .filter_map(|text| Constraint::parse(text));
     SwarmService {
         budget_label: settings.budget_label.clone(),
         order_label: settings.order_label.clone(),
-        required_keys: constraints
-            .filter(|it| it.is_equal)
-            .filter_map(|it| it.attribute())
-            .collect(),
+        constraints: settings.constraints.clone(),
+        data: settings.data(),
         max_per_node: settings.max_per_node,
         hazard: settings.hazard,
         ..SwarmService::new(&settings.name, settings.mode)
@@ -547,6 +573,7 @@ impl RunningService {
 
     fn fits(&self, host: &Host) -> bool {
         host.offer.fits[self.index]
+            && (self.listed.pin.is_none() || self.listed.is_pinned_to(&host.listed.id))
     }
 
     fn accepts(&self, host: &Host) -> bool {
@@ -558,8 +585,11 @@ impl RunningService {
     }
 
     fn has_room(&self, node: &NodeId) -> bool {
-        self.settings
-            .max_per_node
+        self.listed
+            .pin
+            .as_ref()
+            .and_then(|pin| pin.max_per_node)
+            .or(self.settings.max_per_node)
             .is_none_or(|max| self.wanted_on(node) < max)
     }
 
@@ -854,7 +884,7 @@ impl RunningService {
         let eligible = || {
             hosts
                 .values()
-                .filter(|host| self.fits(host))
+                .filter(|host| host.offer.fits[self.index])
                 .map(|host| host.listed.id.clone())
                 .collect()
         };

@@ -156,6 +156,10 @@ impl Simulation {
                 old: old.as_deref(),
                 new: &state,
             });
+            self.check_deleted_data(old.as_deref(), &state);
+            for spec in self.history.specs.values_mut().chain([&mut self.wanted]) {
+                *spec = spec.with_slots_of(&state);
+            }
             let was_stopped = old.is_some_and(|old| old.guard.stopped.is_some());
             self.tracker.stops += u32::from(state.guard.stopped.is_some() && !was_stopped);
             self.history.note_committed(state, self.at);
