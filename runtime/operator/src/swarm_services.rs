@@ -2,8 +2,9 @@
 
 use itertools::Itertools as _;
 use kit_model::{
-    Availability, BUDGET_LABEL, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, MEMBER_LABEL, Node,
-    NodeState, ORDER_LABEL, START_FIRST, ServiceShortage, SwarmService, SwarmView, Workload,
+    Address, Availability, BUDGET_LABEL, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, MEMBER_LABEL,
+    Node, NodeState, ORDER_LABEL, START_FIRST, ServiceShortage, Spec, SwarmService, SwarmView,
+    Workload,
 };
 use kit_planner::{
     DataEffect, DataFate, ServiceHealth, data_at_risk, service_health, stranded_services,
@@ -123,7 +124,7 @@ pub struct DataRisk {
 
 impl DataRisk {
     /// `effects` differ only in their node.
-    fn new(effects: &[DataEffect], spec: &kit_model::Spec) -> Self {
+    fn new(effects: &[DataEffect], spec: &Spec, swarm: &SwarmView) -> Self {
         let DataEffect {
             fate,
             owner,
@@ -149,7 +150,7 @@ impl DataRisk {
                 "`constraints: [node.labels.{MEMBER_LABEL} == {member}]` under `deploy.placement`"
             )
         };
-        let remedy = match fate {
+        let mut remedy = match fate {
 _ if *is_old_copy => "check if the service lacks something of that copy".to_owned(),
 DataFate::Deleted if spec.has_volume(address) => "move it into a named volume, such as `volumes: [\"data:/data\"]`".to_owned(),
 DataFate::Deleted if *is_container => "move it to a member with a volume".to_owned(),
@@ -157,6 +158,25 @@ DataFate::Deleted => format!("move it to a member with a volume, and add {}", co
 _ if effects.len() == 1 => format!("add {}", constraint(address.as_str())),
 _ => "give these members a label in `nodes`, and add a constraint on it and `max_replicas_per_node: 1`".to_owned(),
 };
+        let service = swarm
+            .workload
+            .services()
+            .iter()
+            .find(|service| service.name == *owner);
+        if let Some(service) = service.filter(|_| *fate != DataFate::Deleted) {
+            let former = service
+                .used_nodes
+                .iter()
+                .filter(|node| !service.has_task_on(node));
+            let former = former
+                .filter_map(|node| Some(swarm.node(node)?.address.as_ref()?.current(&spec.moves)))
+                .join(", ");
+            if !former.is_empty() {
+                remedy.push_str(&format!(
+                    ". It has also run on {former}: check first which copy it needs"
+                ));
+            }
+        }
         let places = spec.moves.in_text(&DataEffect::describe_places(effects));
         Self {
             owner: owner.clone(),
@@ -177,7 +197,7 @@ impl ClusterView {
         let effects = data_at_risk(&self.specs, spec, inventory, swarm);
         effects
             .chunk_by(DataEffect::is_like)
-            .map(|effects| DataRisk::new(effects, spec))
+            .map(|effects| DataRisk::new(effects, spec, swarm))
             .collect()
     }
 
@@ -231,7 +251,7 @@ format!("{address}: container {} has failed to start. If it lacks only its overl
                 None if homes.is_empty() => format!("none meets {constraints}"),
                 None => format!("its data is on {homes}, which does not meet {constraints}"),
             };
-            let is_active_in_file = |address: &&kit_model::Address| {
+            let is_active_in_file = |address: &&Address| {
                 spec.contains(address)
                     && spec
                         .group_of(address)

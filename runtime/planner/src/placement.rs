@@ -113,6 +113,13 @@ pub fn stranded_services<'a>(
     })
 }
 
+/// True if a replicated service with data has a task on `node`.
+pub(crate) fn runs_with_data_on(service: &SwarmService, node: &Node) -> bool {
+    !service.data.is_empty()
+        && matches!(service.mode, ServiceMode::Replicated(_))
+        && service.has_task_on(&node.id)
+}
+
 /// True if Docker could start the task of `node` on another node, away from its data.
 #[must_use]
 pub fn needs_pin(service: &SwarmService, node: &Node, swarm: &SwarmView, spec: &Spec) -> bool {
@@ -122,9 +129,7 @@ pub fn needs_pin(service: &SwarmService, node: &Node, swarm: &SwarmView, spec: &
             && !is_full
             && (service.fits_with(&other.id, &other.labels) || may_stay(service, other, spec))
     };
-    !service.data.is_empty()
-        && matches!(service.mode, ServiceMode::Replicated(_))
-        && service.has_task_on(&node.id)
+    runs_with_data_on(service, node)
         && (swarm.nodes.iter().any(could_take) || new_nodes(service, swarm, spec) > 0)
 }
 

@@ -12,9 +12,6 @@ use crate::workload::mount_kind;
 /// Label of the containers of services.
 const TASK_LABEL: &str = "com.docker.swarm.task.id";
 
-/// Start of the error of a container whose overlay network is not available, as on a drained node.
-const NOT_ATTACHED: &str = "attaching to network failed";
-
 /// Docker waits 20 s for each overlay network.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -70,7 +67,8 @@ impl Engine {
                 .state
                 .as_ref()
                 .and_then(|state| state.error.as_ref());
-            let is_detached = error.is_some_and(|error| error.contains(NOT_ATTACHED));
+            // On a drained node: "attaching to network failed", and later "network ID not found".
+            let is_detached = error.is_some_and(|error| error.contains("network "));
             let Container {
                 name, has_failed, ..
             } = container_of(inspected, &NodeContents::default());

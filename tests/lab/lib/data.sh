@@ -38,7 +38,7 @@ lost_rows() { comm -23 <(echo "$rows") <(in_tasks 'cat /data/rows 2>/dev/null') 
 has_no_pins() { [ -z "$(swarm service ls -q --filter label=kit.pin)" ] && ! swarm node inspect $(swarm node ls -q) | grep -q kit.pin; }
 
 check_rows() { # STEP [SERVICES] : all services except these must have their rows, and their own placement
-  within 120 all_tasks_run || fail "$1: the services do not run"
+  within 120 all_tasks_run || fail "$1: the services do not run: $(swarm stack ps --no-trunc app)"
   [ "$(lost_rows)" = "${2:-}" ] || fail "$1: rows are lost for \"$(lost_rows)\""
   within 60 has_no_pins || fail "$1: a pin is left"
   lap "$1"

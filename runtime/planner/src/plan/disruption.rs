@@ -557,7 +557,7 @@ impl<'s> Planner<'s> {
             if let Some(node) = it.ready_node() {
                 self.input.check_data(it, node, true)?;
                 // Docker schedules its tasks again when it is back.
-                self.pin_services(address, node, |_| true)?;
+                self.pin_movable_services(address, node)?;
             }
             self.start(address, OperationKind::Update, &self.input.spec.revision, 0)?;
             self.next_state

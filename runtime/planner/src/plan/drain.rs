@@ -122,7 +122,7 @@ impl<'s> Planner<'s> {
             };
         }
         if input.spec.has_volume(address) {
-            self.pin_services(address, node, |_| true)?;
+            self.pin_movable_services(address, node)?;
         }
         let why = "moving its tasks to other nodes before its machine is replaced";
         match self.restrict(address, node, Availability::Drain, why) {

@@ -13,9 +13,17 @@ use kit_model::{
 };
 
 use super::{MemberContext, Planner, StepResult};
-use crate::placement::{lacks_placed_tasks, may_stay, needs_pin, pin_in_place};
+use crate::placement::{lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on};
 
 impl<'s> Planner<'s> {
+    /// Pins the services that Docker would move away from their data on `node`.
+    pub(super) fn pin_movable_services(&mut self, address: &Address, node: &Node) -> StepResult {
+        let input = self.input;
+        self.pin_services(address, node, |service| {
+            needs_pin(service, node, input.swarm, input.spec)
+        })
+    }
+
     /// Pins the `affected` services with data on `node`, before their tasks stop.
     ///
     /// # Errors
@@ -31,7 +39,7 @@ impl<'s> Planner<'s> {
         let generation = intent.map_or(Generation(0), |intent| intent.generation);
         let mut result = Ok(());
         for service in input.services()?.iter().map(|health| health.service) {
-            if !needs_pin(service, node, input.swarm, input.spec) || !affected(service) {
+            if !runs_with_data_on(service, node) || !affected(service) {
                 continue;
             }
             self.pinned.insert(&service.name);
@@ -216,7 +224,8 @@ impl<'s> Planner<'s> {
                 .is_some_and(|address| input.spec.has_volume(address));
         let accepts = node.state == NodeState::Ready
             && node.availability == Availability::Active
-            && service.fits(node);
+            && service.fits(node)
+            && may_stay(service, node, input.spec);
         (returns || !input.state.guard.may_lose_data_of(&service.name))
             && (!accepts || (lacks_placed_tasks(service) && !service.has_task_on(id)))
     }
