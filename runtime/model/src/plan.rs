@@ -575,6 +575,7 @@ impl Condition {
             Self::NeedsOutage | Self::OperatorTerminates { .. } => {
                 "kitc apply FILE --allow-outage".to_owned()
             }
+            Self::StoreLost => format!("kitc explain {}", self.code()),
             Self::PairingChanged { .. } => "kitc rollback".to_owned(),
             // The consent deletes data, so it is never a line to paste.
             Self::DataAtRisk { .. } | Self::DataKept { .. } => {

@@ -487,7 +487,7 @@ impl Operator {
     /// If no manager answers, or the revision does not exist.
     pub async fn rollback_target(&self, wanted: Option<&str>) -> Result<RevisionId, OperatorError> {
         let reached = self.reach_for(None).await?;
-        kit_planner::rollback_target(self.state_at(&reached)?, wanted).map_err(refused)
+        kit_planner::rollback_target(self.state_at(&reached).await?, wanted).map_err(refused)
     }
 
     /// Returns a stored revision. A rollback commits it again.
@@ -518,7 +518,7 @@ impl Operator {
     /// If no manager answers, nothing was committed yet, or it cannot be read.
     pub async fn committed_graph(&self) -> Result<(RevisionId, Graph), OperatorError> {
         let reached = self.reach_for(None).await?;
-        let revision = self.state_at(&reached)?.revision.clone();
+        let revision = self.state_at(&reached).await?.revision.clone();
         let bytes = self.revision_at(&reached, &revision).await?;
         let graph =
             Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string()))?;
@@ -699,12 +699,14 @@ impl Operator {
     }
 
     /// Returns the cluster state of a manager that answered, if the Swarm is initialized.
-    pub(crate) fn state_at<'a>(
+    pub(crate) async fn state_at<'a>(
         &self,
         reached: &'a Reached,
     ) -> Result<&'a ClusterState, OperatorError> {
-        let state = reached.cluster_state.as_ref();
-        Ok(&state.ok_or_else(|| self.not_formed())?.value)
+        match &reached.cluster_state {
+            Some(state) => Ok(&state.value),
+            None => Err(self.no_state().await),
+        }
     }
 
     /// Returns the specification of the committed revision.
@@ -713,7 +715,7 @@ impl Operator {
     /// If no manager answers, or the revision cannot be read.
     pub async fn committed_spec(&self, spec: Option<&Spec>) -> Result<Arc<Spec>, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        self.spec_at(&reached, &self.state_at(&reached)?.revision)
+        self.spec_at(&reached, &self.state_at(&reached).await?.revision)
             .await
     }
 

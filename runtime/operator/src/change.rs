@@ -69,7 +69,7 @@ impl Operator {
                 }
             };
             let Some(base) = reached.cluster_state.clone() else {
-                return Err(self.not_formed());
+                return Err(self.no_state().await);
             };
             let next = change(&base.value)?;
             let before = first.get_or_insert_with(|| base.value.clone()).clone();

@@ -315,7 +315,7 @@ impl Operator {
                     "run `kitc status`: it shows if the cluster recovers by itself, or what to do",
                 ));
             }
-            (None, Ok(_)) => return Err(self.not_formed()),
+            (None, Ok(_)) => return Err(self.state_lost()),
         };
         let swarm = view.swarm.as_ref().with_code(codes::NO_MANAGER_ANSWERS)?;
         let mut plan = self

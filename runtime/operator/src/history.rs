@@ -42,7 +42,7 @@ impl Operator {
     /// If no manager answers, or nothing was committed yet.
     pub async fn history(&self) -> Result<Vec<HistoryEntry>, OperatorError> {
         let reached = self.reach_for(None).await?;
-        let cluster_state = self.state_at(&reached)?;
+        let cluster_state = self.state_at(&reached).await?;
         let mut entries: Vec<HistoryEntry> = Vec::new();
         let mut after: Option<Graph> = None;
         for revision in std::iter::once(&cluster_state.revision).chain(&cluster_state.history) {

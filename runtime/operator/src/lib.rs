@@ -29,6 +29,7 @@ mod cluster_key;
 mod clusters;
 mod comparison;
 mod condition;
+mod config_guard;
 mod connection;
 mod destroy;
 mod destroyed;

@@ -405,11 +405,10 @@ impl Operator {
         if let Some(destroyed) = self.if_destroyed(Some(spec)).await {
             return Err(destroyed);
         }
-        let mut answers = self
-            .reach_for(Some(spec))
-            .await
-            .ok()
-            .map(|reached| reached.via);
+        let mut answers = match self.reach_for(Some(spec)).await {
+            Ok(reached) if reached.cluster_state.is_none() => return Err(self.state_lost()),
+            reached => reached.ok().map(|reached| reached.via),
+        };
         if self.route() == Route::ProviderOnly {
             answers = self
                 .manager_with_leader(spec, &present_managers(spec, &inventory), recovery)

@@ -109,6 +109,10 @@ impl Operator {
             }
             let why = match self.manager_state(member).await {
                 Ok(Some(state)) if state.has_leader => {
+                    let reached = self.reach_for(Some(spec)).await;
+                    if reached.is_ok_and(|reached| reached.cluster_state.is_none()) {
+                        return Err(self.state_lost());
+                    }
                     let why = format!("{member} answers, so the cluster does not need a restore");
                     return Err(OperatorError::new(codes::MANAGERS_RUN, why));
                 }

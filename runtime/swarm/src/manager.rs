@@ -36,7 +36,7 @@ use crate::engine::{
 };
 use crate::local_engine::EngineService;
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, Names, UID_LABEL};
-use crate::store::{all_named, audit_log, cluster_state, key, remove, revisions, secrets};
+use crate::store::{all_named, audit_log, cluster_state, guard, key, remove, revisions, secrets};
 use crate::workload::list_services;
 
 /// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a
@@ -115,6 +115,19 @@ impl ManagerEngine {
         &self.engine
     }
 
+    /// Makes Docker refuse the deletion of the cluster's configs, by a service that uses them.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer, or refuses the service.
+    pub async fn guard_configs(&self) -> Result<(), StoreError> {
+        guard::ensure(&self.engine, &self.names).await
+    }
+
+    /// Adds new configs to that service. After an error, the leader's controller adds them.
+    async fn guard_new_configs(&self) {
+        let _ = guard::update(&self.engine, &self.names, None).await;
+    }
+
     /// Returns the cluster's key from the Swarm. None if it has none yet.
     ///
     /// # Errors
@@ -130,7 +143,9 @@ impl ManagerEngine {
     /// # Errors
     /// If the Swarm does not answer.
     pub async fn store_key(&self, key: &ClusterKey) -> Result<bool, StoreError> {
-        key::store(&self.engine, &self.names.key(), key.expose()).await
+        let is_stored = key::store(&self.engine, &self.names.key(), key.expose()).await?;
+        self.guard_new_configs().await;
+        Ok(is_stored)
     }
 
     /// Stores secrets of the cluster, by fingerprint. Returns those of `needed` that the Swarm
@@ -146,6 +161,7 @@ impl ManagerEngine {
         for (fingerprint, secret) in secrets.iter() {
             secrets::put(&self.engine, &self.names, fingerprint, secret).await?;
         }
+        self.guard_new_configs().await;
         let mut missing = Vec::new();
         for fingerprint in needed
             .iter()
@@ -216,9 +232,10 @@ impl ManagerEngine {
             control::edit_node(&self.engine, &node, edit).await?;
         }
         for config in all_named(&self.engine, self.names.prefix()).await? {
-            remove(&self.engine, &config.id).await?;
+            remove(&self.engine, &self.names, &config.id).await?;
         }
-        Ok(())
+        // Last, because a controller creates it again while the cluster state exists.
+        Ok(guard::remove(&self.engine, &self.names).await?)
     }
 
     /// Returns the key of the cluster's join tickets. Creates a missing one.
@@ -234,6 +251,7 @@ impl ManagerEngine {
             StoreError::Unavailable(format!("cannot read /dev/urandom: {error}"))
         })?;
         if key::store(&self.engine, &name, &new).await? {
+            self.guard_new_configs().await;
             return Ok(TicketKey::new(new));
         }
         // Another process created it first.
@@ -319,7 +337,10 @@ impl StateStore for ManagerEngine {
 
     async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
         let _writing = self.writing.lock().await;
-        cluster_state::create(&self.engine, &self.names, cluster_state).await
+        let result = cluster_state::create(&self.engine, &self.names, cluster_state).await;
+        // After an error, the leader's controller tries again.
+        let _ = timeout(QUERY_TIMEOUT, self.guard_configs()).await;
+        result
     }
 
     async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
@@ -333,6 +354,7 @@ impl StateStore for ManagerEngine {
 
     async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
         revisions::put(&self.engine, &self.names, revision, bytes).await?;
+        self.guard_new_configs().await;
         // Errors are ignored: the next call deletes old secrets.
         if let Ok(stored) = self.revisions().await {
             let _ = secrets::prune(&self.engine, &self.names, &stored).await;
@@ -349,7 +371,9 @@ impl StateStore for ManagerEngine {
     }
 
     async fn add_to_audit_log(&self, entry: &AuditEntry) -> Result<(), StoreError> {
-        audit_log::add(&self.engine, &self.names.audit_log(), entry).await
+        audit_log::add(&self.engine, &self.names.audit_log(), entry).await?;
+        self.guard_new_configs().await;
+        Ok(())
     }
 }
 

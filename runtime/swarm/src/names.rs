@@ -56,6 +56,11 @@ impl Names {
         format!("{}head", self.prefix)
     }
 
+    /// Returns the name of the service that uses all configs.
+    pub(crate) fn guard(&self) -> String {
+        format!("{}guard", self.prefix)
+    }
+
     pub(crate) fn key(&self) -> String {
         format!("{}key", self.prefix)
     }

@@ -32,11 +32,12 @@ pub(crate) async fn list_services(
     nodes: &[models::Node],
 ) -> Result<Vec<SwarmService>, EngineError> {
     let all_services = None::<ListServicesOptions>;
-    let services = engine
+    let mut services = engine
         .send_request(CALL_TIMEOUT, async |docker| {
             docker.list_services(all_services).await
         })
         .await?;
+    services.retain(|service| !crate::store::guard::is_guard(service));
     if services.is_empty() {
         return Ok(Vec::new());
     }

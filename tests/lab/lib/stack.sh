@@ -35,7 +35,7 @@ END
 }
 
 # all_tasks_run COMMAND... : the command runs its arguments on a manager.
-all_tasks_run() { "$@" docker service ls --format '{{.Replicas}}' | awk -F/ '$1 != $2 { short = 1 } END { exit short || !NR }'; }
+all_tasks_run() { "$@" docker service ls --format '{{.Replicas}}' | grep -vx 0/0 | awk -F/ '$1 != $2 { short = 1 } END { exit short || !NR }'; }
 
 # Starts the client. Sets `client` to the IDs of its processes.
 start_client() {

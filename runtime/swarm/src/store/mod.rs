@@ -3,6 +3,7 @@
 
 pub(crate) mod audit_log;
 pub(crate) mod cluster_state;
+pub(crate) mod guard;
 pub(crate) mod key;
 pub(crate) mod pruning;
 pub(crate) mod revisions;
@@ -19,6 +20,7 @@ use itertools::Itertools as _;
 use kit_model::StoreError;
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
+use crate::names::Names;
 
 /// Maximum size of an uncompressed revision, in bytes. A graph of 10,000 members has about 6 MB.
 pub const MAX_REVISION_BYTES: usize = 16 << 20;
@@ -157,12 +159,13 @@ pub(crate) async fn relabel(
 
 /// Deletes a config by its ID, so that a new one with the same name stays. A missing one is no
 /// error.
-pub(crate) async fn remove(engine: &Engine, id: &str) -> Result<(), EngineError> {
+pub(crate) async fn remove(engine: &Engine, names: &Names, id: &str) -> Result<(), StoreError> {
+    guard::update(engine, names, Some(id)).await?;
     match engine
         .send_request(CALL_TIMEOUT, async |docker| docker.delete_config(id).await)
         .await
     {
-        Err(error) if !error.is_missing(id) => Err(error),
+        Err(error) if !error.is_missing(id) => Err(error.into()),
         _ => Ok(()),
     }
 }

@@ -43,11 +43,11 @@ pub(crate) async fn prune(
             }
         }
         for id in std::iter::once(first.id.as_str()).chain(parts_of(first)) {
-            remove(engine, id).await?;
+            remove(engine, names, id).await?;
         }
     }
     for part in orphans(&configs, names, now) {
-        remove(engine, &part.id).await?;
+        remove(engine, names, &part.id).await?;
     }
     Ok(())
 }

@@ -100,7 +100,7 @@ pub(crate) async fn put(
     let name = names.revision(revision);
     for _ in 0..MAX_TRIES {
         let done = match inspect(engine, &name).await? {
-            Some(first) => renew(engine, revision, &first).await?,
+            Some(first) => renew(engine, names, revision, &first).await?,
             None => make(engine, names, revision, bytes).await?,
         };
         if done {
@@ -118,6 +118,7 @@ pub(crate) async fn put(
 /// refers to it. Returns false if it must be written again.
 async fn renew(
     engine: &Engine,
+    names: &Names,
     revision: &RevisionId,
     first: &StoredConfig,
 ) -> Result<bool, StoreError> {
@@ -138,7 +139,7 @@ async fn renew(
     };
     // A damaged config is deleted by its ID, and so is one that another process is about to delete.
     if !whole || is_pending_deletion(first) {
-        remove(engine, &first.id).await?;
+        remove(engine, names, &first.id).await?;
         return Ok(false);
     }
     let mut labels = first.labels.clone();
@@ -176,7 +177,7 @@ async fn make(
         match super::create(engine, &names.part(revision, random()), Some(labels), part).await {
             Ok(id) => ids.push(id),
             Err(error) => {
-                discard(engine, &ids).await;
+                discard(engine, names, &ids).await;
                 return Err(error.into());
             }
         }
@@ -189,7 +190,7 @@ async fn make(
     match super::create(engine, &names.revision(revision), Some(labels), first).await {
         Ok(_) => Ok(true),
         Err(error) if error.is_conflict() => {
-            discard(engine, &ids).await;
+            discard(engine, names, &ids).await;
             Ok(false)
         }
         // The config may still be created, and then needs its parts. Otherwise, they are deleted
@@ -214,10 +215,10 @@ fn decompress(compressed: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Deletes parts without a first one.
-async fn discard(engine: &Engine, ids: &[String]) {
+async fn discard(engine: &Engine, names: &Names, ids: &[String]) {
     for id in ids {
         // After an error, they are deleted later.
-        let _ = remove(engine, id).await;
+        let _ = remove(engine, names, id).await;
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) async fn put(
         let labels = revisions::labels_with_time([]);
         match inspect(engine, &name).await? {
             Some(stored) if is_pending_deletion(&stored) => {
-                remove(engine, &stored.id).await?;
+                remove(engine, names, &stored.id).await?;
             }
             Some(stored) => {
                 if relabel(engine, &stored, labels).await? {
@@ -110,7 +110,7 @@ pub(crate) async fn prune(
                 continue;
             }
         }
-        remove(engine, &config.id).await?;
+        remove(engine, names, &config.id).await?;
     }
     Ok(())
 }

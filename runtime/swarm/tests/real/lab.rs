@@ -242,7 +242,7 @@ impl Lab {
             .1
     }
 
-    fn on(&self, member: &Address, script: &str) -> String {
+    pub(crate) fn on(&self, member: &Address, script: &str) -> String {
         self.docker(&["exec", self.container(member), "sh", "-c", script])
     }
 

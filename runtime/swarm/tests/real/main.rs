@@ -2,6 +2,7 @@
 //! the lab, see `lab.rs`.
 
 mod drills;
+mod guard;
 mod lab;
 mod limits;
 mod stale_voter;

@@ -27,6 +27,9 @@ impl Configs {
             words.next().unwrap_or_default(),
         );
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        if path.starts_with("/services") {
+            return error_reply(404, &format!("{path} not found"));
+        }
         let path: Vec<&str> = path
             .trim_start_matches("/configs")
             .split('/')
