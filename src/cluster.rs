@@ -288,7 +288,16 @@ impl ClusterArgs {
             Ok((revision, graph)) => {
                 CommittedLookup::Found(Box::new(Committed { revision, graph }))
             }
-            Err(error) if [NOT_FORMED, DESTROYED, kit_model::Condition::StoreLost.code()].contains(&error.code) => CommittedLookup::Nothing,
+            Err(error)
+                if [
+                    NOT_FORMED,
+                    DESTROYED,
+                    kit_model::Condition::StoreLost.code(),
+                ]
+                .contains(&error.code) =>
+            {
+                CommittedLookup::Nothing
+            }
             Err(error) => CommittedLookup::Unreadable(error),
         })
     }

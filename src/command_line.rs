@@ -151,7 +151,7 @@ pub(crate) enum Command {
     #[command(hide = true)]
     Release(Deferred<commands::release::Release>),
 
-    /// Install this version of kitc on all managers, one at a time
+    /// Install this version of kitc on all managers and hosts, one at a time
     Upgrade(Deferred<commands::upgrade::Upgrade>),
 
     /// Show the health of a cluster, its problems and its nodes

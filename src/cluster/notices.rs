@@ -41,7 +41,9 @@ pub(crate) async fn warn_if_on_hold(
     let report = operator.report(None).await?;
     let complete = |command: &str| cluster_args.complete(command, &report.cluster, None);
     let mut lines = Vec::new();
-    if let Some(why) = paused {
+    if let Some(why @ kit_planner::RESTORE_PAUSE) = paused {
+        lines.push(format!("the cluster is paused {why}"));
+    } else if let Some(why) = paused {
         let command = complete("kitc resume");
         lines.push(format!(
             "the cluster is paused ({}): changes start after `{command}`",

@@ -317,7 +317,7 @@ impl Apply {
                 .clone()
                 .prune_hosts_while_leading(member.clone(), events(self.format)),
         );
-let guard = tokio::spawn(operator.clone().guard_configs_while_leading(member.clone()));
+        let guard = tokio::spawn(operator.clone().guard_configs_while_leading(member.clone()));
         let backups = operator.clone();
         let backups =
             tokio::spawn(backups.back_up_while_leading(member.clone(), events(self.format)));
@@ -327,8 +327,8 @@ let guard = tokio::spawn(operator.clone().guard_configs_while_leading(member.clo
         join_service.abort();
         credentials.abort();
         pruning.abort();
-guard.abort();
-backups.abort();
+        guard.abort();
+        backups.abort();
         ended
     }
 

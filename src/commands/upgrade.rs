@@ -1,4 +1,4 @@
-//! `kitc upgrade`: installs this version of kitc on all managers.
+//! `kitc upgrade`: installs this version of kitc on all managers, and on workers that are hosts.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -16,7 +16,7 @@ use crate::cluster::AnyCluster;
 use crate::output::confirm;
 use crate::{Console, Exit, Failure, interrupt};
 
-/// Install this version of kitc on all managers, one at a time
+/// Install this version of kitc on all managers and hosts, one at a time
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc upgrade
@@ -25,7 +25,8 @@ use crate::{Console, Exit, Failure, interrupt};
 The Swarm, its services and the machines keep running. Only the controllers restart, the one on the Swarm leader last. A manager whose
 new controller fails gets its former version back, and the upgrade stops. Run the command
 again after an error: managers with this version are skipped. New machines get kitc from the managers. Workers on hosts of
-std/ssh are upgraded too, except with --via.")]
+std/ssh are upgraded too, except with --via. Until its own upgrade, a manager may log requests of the new version as
+refused (KIT8047).")]
 pub(crate) struct Upgrade {
     #[command(flatten)]
     cluster: AnyCluster,

@@ -42,7 +42,9 @@ pub(crate) fn write(
         }
         return Ok(());
     }
-    if let Some(why) = &plan.paused {
+    if let Some(why @ kit_planner::RESTORE_PAUSE) = plan.paused.as_deref() {
+        writeln!(out, "Paused {why}.")?;
+    } else if let Some(why) = &plan.paused {
         writeln!(
             out,
             "Paused: {}. Changes start after `kitc resume`.",

@@ -32,13 +32,6 @@ const SENT_WITHIN: Duration = Duration::from_secs(300);
 /// took minutes for one download.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// True if the connection begins with an HTTP request. TLS begins with another byte.
-pub(crate) async fn is_http(stream: &TcpStream) -> bool {
-    let mut first = [0];
-    let peeked = timeout(REQUEST_WITHIN, stream.peek(&mut first)).await;
-    matches!(peeked, Ok(Ok(1))) && first.is_ascii() && first[0].is_ascii_uppercase()
-}
-
 /// Answers one request for a program. Errors of the client are ignored: it tries again.
 pub(crate) async fn serve(stream: TcpStream, handler: &Arc<dyn JoinHandler>) {
     let service = service_fn(|request: Request<Incoming>| async move {

@@ -171,7 +171,13 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
         let (requests, downloads) = (Arc::clone(&requests), Arc::clone(&downloads));
         answering.spawn(async move {
             let _held: (Connection, Option<OwnedSemaphorePermit>) = (connection, permit);
-            let is_download = program::is_http(&stream).await;
+            let mut first = [0];
+            if let Ok(Ok(0) | Err(_)) = timeout(REQUEST_WITHIN, stream.peek(&mut first)).await {
+                // A check of the port, such as Kit's own, is no request.
+                return;
+            }
+            // HTTP starts with its method, and TLS with the byte 22.
+            let is_download = first[0].is_ascii_uppercase();
             let places = if is_download { &downloads } else { &requests };
             let _place = if is_reserved {
                 None

@@ -355,6 +355,8 @@ async fn request_is_sent_only_to_managers_of_the_swarm() {
 #[tokio::test]
 async fn invalid_requests_are_rejected_in_time() {
     let manager = Manager::with(&ca(), &MANAGER).await;
+    // A check of the port is not reported.
+    drop(TcpStream::connect(manager.at).await.unwrap());
     // Not TLS.
     let mut plain = TcpStream::connect(manager.at).await.unwrap();
     plain.write_all(b"hello\r\n\r\n").await.unwrap();
@@ -407,7 +409,9 @@ async fn open_connections_are_limited_by_address() {
         ask(manager.at, other, &manager.pin, &request()).await,
         Ok(granted())
     );
-    drop(held);
+    for mut stream in held {
+        stream.write_all(b"hello").await.unwrap();
+    }
     manager.rejected(5).await;
     assert_eq!(manager.ask().await, Ok(granted()));
 }

@@ -322,6 +322,10 @@ impl Operator {
             .under_state(new, &view, inventory, swarm, cluster_state)
             .await;
         plan.paused.clone_from(&cluster_state.paused);
+        if plan.paused.as_deref() == Some(kit_planner::RESTORE_PAUSE) {
+            // The end of the restore orders the repairs that they ask for.
+            plan.conditions.clear();
+        }
         plan.warnings
             .extend(view.warnings(&new.spec.scaled(cluster_state)));
         plan.warnings.extend(repair);

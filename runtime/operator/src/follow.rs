@@ -25,6 +25,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1000);
 /// command ends. A new IAM policy takes some seconds to work.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(30);
 
+/// Time without a leader after which the progress shows the error of each manager. Each update of
+/// the leader causes an election.
+const ELECTION_PATIENCE: Duration = Duration::from_mins(1);
+
 /// Refusals of one machine.
 struct Refusals {
     first_seen: Instant,
@@ -85,6 +89,7 @@ impl Operator {
         let deadline = Instant::now() + time_limit;
         let (mut lost, mut refusals) = (Lost::default(), BTreeMap::new());
         let mut terminations = SeenTerminations::default();
+        let mut election_until = Instant::now() + ELECTION_PATIENCE;
         loop {
             let begun = Instant::now();
             let observe = self.view(Some(spec)).await;
@@ -102,6 +107,7 @@ impl Operator {
                         return Err(error);
                     }
                     Ok(found) => {
+                        election_until = Instant::now() + ELECTION_PATIENCE;
                         self.check_refusals(&view, &mut refusals)?;
                         if let Ok(inventory) = &view.inventory {
                             self.check_launches(inventory, &mut terminations, progress)?;
@@ -134,7 +140,14 @@ impl Operator {
                         if let Err(error) = self.recover_if_lost(spec, &mut lost, progress).await {
                             progress.waits_for(&error.in_one_line());
                         }
-                        let why = why.to_string();
+                        let why = if view.via.is_err()
+                            && view.inventory.is_ok()
+                            && Instant::now() < election_until
+                        {
+                            "a Swarm leader to answer; an election takes about 20 s".to_owned()
+                        } else {
+                            why.to_string()
+                        };
                         progress.waits_for(&why);
                         why
                     }
@@ -412,6 +425,7 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
             Condition::ServiceBudget { .. }
                 | Condition::WaitingForTasks { .. }
                 | Condition::PinningService { .. }
+                | Condition::MovingTasks { .. }
         );
         let is_refusal = matches!(&blocked.reason, Condition::Backoff { why, .. } if !why.contains("no effect yet"));
         if (is_for_service || is_refusal || matches!(blocked.reason, Condition::BootFailed { .. }))
@@ -422,6 +436,11 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
             drift.why = blocked.reason.to_string();
         }
     }
+    // Nodes that only wait for their turn come last.
+    found.sort_by_key(|drift| {
+        let is_in_progress = |address| cluster_state.intent(address).is_some();
+        drift.kind == DriftKind::Outdated && !drift.address.as_ref().is_some_and(is_in_progress)
+    });
     Ok(found)
 }
 

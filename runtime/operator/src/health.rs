@@ -658,6 +658,13 @@ impl MemberReport {
         if self.state == MemberState::Ready && self.outdated {
             status.push_str(", outdated");
         }
+        if self
+            .conditions
+            .iter()
+            .any(|condition| condition.code == crate::report::MEMBER_PAUSED)
+        {
+            status.push_str(", paused");
+        }
         for node in &self.nodes {
             match (self.role, node.role) {
                 (Role::Worker, NodeRole::Manager) => status.push_str(", promoted"),
@@ -668,7 +675,7 @@ impl MemberReport {
             }
             match node.availability {
                 Availability::Active => {}
-                Availability::Pause => status.push_str(", paused"),
+                Availability::Pause => status.push_str(", no new tasks"),
                 Availability::Drain => status.push_str(", drained"),
             }
         }

@@ -166,6 +166,9 @@ impl Report {
         .chain(self.resources.iter_mut().map(|it| &mut it.address))
         .chain(self.controllers.iter_mut().map(|it| &mut it.member))
         .collect_vec();
+        if let Next::Acts { promises } = &mut self.next {
+            addresses.extend(promises.iter_mut().flat_map(|promise| &mut promise.address));
+        }
         let mut groups = self
             .autoscaling
             .iter_mut()

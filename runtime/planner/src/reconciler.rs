@@ -548,12 +548,7 @@ impl Reconciler {
                 self.reconcile_state = Some(ReconcileState::new(now));
                 self.lease_guard = LeaseGuard::closed();
                 self.role = ControllerRole::Waiting;
-                out.push(report(
-                    Level::Info,
-                    "leads",
-                    None,
-                    "elected as Swarm leader",
-                ));
+                out.push(report(Level::Info, "leads", None, "is the Swarm leader"));
             }
             self.quorum_loss.reset(now);
             self.observe_in(self.policy.observe_every, now);
@@ -563,12 +558,13 @@ impl Reconciler {
             return;
         }
         if led {
-            out.push(report(
-                Level::Info,
-                "follows",
-                None,
-                "no longer Swarm leader",
-            ));
+            let message = match &seen.leadership {
+                Leadership::Unknown(why) => {
+                    format!("stops acting until Docker confirms the Swarm leader: {why}")
+                }
+                _ => "no longer Swarm leader".to_owned(),
+            };
+            out.push(report(Level::Info, "follows", None, message));
         }
         if self.role != ControllerRole::Recovering {
             self.stand_down(ControllerRole::Standby);

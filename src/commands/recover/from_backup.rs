@@ -45,6 +45,7 @@ pub(super) async fn restore(
         writeln!(
             console.out(),
             "Services, secrets and configs return to that time. Services that were created later are stopped.\n\
+             All tasks that are newer than the backup stop at once, also those of unchanged services; Docker starts others.\n\
              {} starts the Swarm. The other managers, and workers that joined later, join as new nodes.",
             origin.member.current(&spec.moves)
         )?;

@@ -47,7 +47,8 @@ impl Refusals {
             }
             reported.insert(key, now);
         }
-        let what = format!("refused the join request from {from}: {why} ({code})");
+        // Nodes also send their facts to the join service.
+        let what = format!("the join service refused a request from {from}: {why} ({code})");
         self.reporter.report_with_code(
             Level::Warn,
             "ticket-refused",

@@ -132,6 +132,7 @@ fn paused_member_may_be_down() {
     let mut member = worker(MemberState::NotReady);
     let paused = kit_model::Condition::MemberPaused { why: String::new() };
     member.conditions.push(ConditionReport::new(None, &paused));
+    assert_eq!(member.status(), "NotReady, paused");
     assert_eq!(Sender::new().sees(&[member], 600), NOTHING);
 }
 
