@@ -379,6 +379,9 @@ class Host:
             domain.setAutostart(True)  # after a restart of the host
             domain.create()
 
+    def do_shut_down_machine(self, id, **_):
+        self.api.lookupByUUIDString(id).shutdown()
+
     def do_stop_machine(self, id, **_):
         domain = self.api.lookupByUUIDString(id)
         if domain.isActive():

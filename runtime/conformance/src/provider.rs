@@ -83,6 +83,7 @@ fn call(address: &Address, action: Action) -> Call {
 
 async fn send_for(world: &impl CloudWorld, member: &Address, action: Action) -> Outcome {
     let call = call(member, action);
+    world.provider().set_shutdown_timeout(Duration::ZERO);
     world.provider().send(&world.uid(), &call, &|| Ok(())).await
 }
 
@@ -92,7 +93,10 @@ async fn send(world: &impl CloudWorld, action: Action) -> Outcome {
 
 async fn done(world: &impl CloudWorld, action: Action) {
     let verb = action.verb();
-    assert_done(verb, send(world, action).await);
+    match send(world, action.clone()).await {
+        Outcome::Begun(_) => repeat(world, &"contract.a".into(), action).await,
+        outcome => assert_done(verb, outcome),
+    }
 }
 
 /// Authors of plugins read this message, so it has no notation of Rust.
@@ -101,7 +105,9 @@ fn assert_done(verb: &str, outcome: Outcome) {
     match outcome {
         Outcome::Done => {}
         Outcome::Refused(error) => panic!("\"{verb}\" was refused: {}", error.message),
-        Outcome::Unknown(why) | Outcome::NotSent(why) => panic!("\"{verb}\" failed: {why}"),
+        Outcome::Begun(why) | Outcome::Unknown(why) | Outcome::NotSent(why) => {
+            panic!("\"{verb}\" failed: {why}")
+        }
     }
 }
 
@@ -545,6 +551,25 @@ pub async fn call_without_a_reply_can_be_repeated(world: &impl CloudWorld) {
             return;
         }
     }
+}
+
+/// A shutdown does not delete the machine, and listings show it.
+pub async fn machine_gets_time_to_shut_down(world: &impl CloudWorld) {
+    let machine = running(world, "a", 1).await;
+    let terminate = Action::TerminateMachine {
+        machine: machine.clone(),
+    };
+    if let Outcome::Begun(_) = send(world, terminate).await {
+        world.provider().set_shutdown_timeout(Duration::MAX);
+        let seen = list(world).await;
+        let is_in = |state| live(&seen, "a", state).is_some();
+        assert!(
+            is_in(MachineState::ShuttingDown) || is_in(MachineState::Stopped),
+            "expected a machine that shuts down or is stopped, found {}",
+            summary(&seen)
+        );
+    }
+    terminated(world, &machine).await;
 }
 
 /// No second machine gets the address before the first one is terminated.

@@ -28,6 +28,7 @@ pub async fn logged(call: &Call, send: impl Future<Output = Outcome>) -> Outcome
 pub fn describe_failure(outcome: &Outcome) -> Option<String> {
     match outcome {
         Outcome::Done => None,
+        Outcome::Begun(what) => Some(what.clone()),
         Outcome::NotSent(why) => Some(format!("not sent: {why}")),
         Outcome::Refused(error) => Some(format!("refused: {error}")),
         Outcome::Unknown(why) => Some(format!("result unknown: {why}")),

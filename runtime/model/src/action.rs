@@ -276,6 +276,9 @@ pub struct Call {
 pub enum Outcome {
     /// Accepted. Its effect may become visible later.
     Done,
+    /// A termination has begun with a shutdown. It must be repeated once the machine is no longer
+    /// listed as shutting down.
+    Begun(String),
     /// Not sent, because the lease guard refused it. Of a call with several requests, earlier ones
     /// may have left something that its repetition finishes.
     NotSent(String),

@@ -147,6 +147,10 @@ pub trait Provider: Send + Sync {
         crate::ListingPace::default()
     }
 
+    /// Changes the time between a shutdown and the power cut, if Kit cuts the power. The
+    /// conformance tests need it: a machine that has just started ignores a shutdown.
+    fn set_shutdown_timeout(&self, _timeout: std::time::Duration) {}
+
     /// Lists all resources with the tags of `uid`, and unmanaged resources at `ips`.
     async fn list(
         &self,

@@ -690,7 +690,7 @@ impl ReconcileState {
         }
         if matches!(call.action, Action::RebootMachine { .. }) {
             let reboot = match outcome {
-                Outcome::Done => Reboot::Done,
+                Outcome::Done | Outcome::Begun(_) => Reboot::Done,
                 Outcome::Unknown(_) => self.reboot(&call.address, now).0.clone(),
                 Outcome::Refused(error) if error.class == ErrorClass::Fatal => {
                     Reboot::Refused(error.message.clone())
@@ -712,7 +712,7 @@ impl ReconcileState {
         }
         match outcome {
             // Until a listing shows the result, nothing else is created in its place.
-            Outcome::Done | Outcome::Unknown(_) => {
+            Outcome::Done | Outcome::Begun(_) | Outcome::Unknown(_) => {
                 self.unconfirmed.insert(call.address.clone(), now.boot);
             }
             Outcome::Refused(error)
@@ -1024,7 +1024,7 @@ impl RetryTracker {
                     self.throttled = None;
                 }
             }
-            Outcome::NotSent(_) => {
+            Outcome::NotSent(_) | Outcome::Begun(_) => {
                 attempt.count = count.saturating_sub(1);
                 attempt.next_at = now.boot;
             }

@@ -1353,6 +1353,7 @@ impl Reconciler {
         let verb = call.action.verb();
         let (level, text) = match outcome {
             Outcome::Done => (Level::Debug, format!("{verb}: done")),
+            Outcome::Begun(what) => (Level::Info, format!("{verb}: {what}")),
             Outcome::NotSent(why) => (Level::Info, format!("{verb}: not sent: {why}")),
             Outcome::Refused(error) => (Level::Warn, format!("{verb}: refused: {error}")),
             Outcome::Unknown(why) => (Level::Warn, format!("{verb}: result unknown: {why}")),

@@ -285,6 +285,7 @@ impl Cloud for Plugin {
     async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult {
         let verb = match power {
             Power::Start => Verb::StartMachine,
+            Power::ShutDown => Verb::ShutDownMachine,
             Power::Off => Verb::StopMachine,
             Power::Reboot => Verb::RebootMachine,
         };

@@ -70,6 +70,7 @@ pub enum Verb {
         launch: Launch,
     },
     StartMachine(Target),
+    ShutDownMachine(Target),
     StopMachine(Target),
     RebootMachine(Target),
     DeleteMachine(Target),

@@ -14,6 +14,7 @@ mod listing;
 mod load_balancers;
 mod machines;
 mod provider;
+mod termination;
 mod volumes;
 
 use std::net::IpAddr;
@@ -365,7 +366,9 @@ pub struct Launch<'a> {
 pub enum Power {
     /// Starts a stopped machine.
     Start,
-    /// Turns a machine off at once, before its deletion.
+    /// Asks its operating system to shut down, and does not wait for that.
+    ShutDown,
+    /// Turns a machine off at once, if it has not shut down before its deletion.
     Off,
     /// Restarts a machine that may not answer.
     Reboot,

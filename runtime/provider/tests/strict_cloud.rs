@@ -11,7 +11,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_conformance::CloudWorld;
 use kit_graph::{Instance, Properties, Value};
-use kit_model::{Address, ClusterUid, MachineState, Provider};
+use kit_model::{
+    Action, Address, Authority, BootInstant, Call, CallId, ClusterUid, MachineState, Outcome,
+    Provider,
+};
 use kit_provider::labels::Labels;
 use kit_provider::{
     Cloud, CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume,
@@ -174,6 +177,8 @@ impl Cloud for StrictCloud {
             machine.has_run |= power == Power::Start;
             machine.state = match power {
                 Power::Start | Power::Reboot => MachineState::Running,
+                // Its machines hang.
+                Power::ShutDown => machine.state,
                 Power::Off => MachineState::Stopped,
             };
         };
@@ -263,3 +268,34 @@ impl CloudWorld for World {
 }
 
 kit_conformance::provider_promises!(World::new().await);
+
+#[tokio::test]
+async fn power_is_cut_only_after_the_timeout_and_within_a_lease() {
+    let world = World::new().await;
+    kit_conformance::provider::new_machine_runs_with_its_tags(&world).await;
+    let (provider, uid) = (world.provider(), world.uid());
+    let machines = async || provider.list(&uid, &[]).await.unwrap().machines;
+    let call = Call {
+        id: CallId(0),
+        address: "contract.a".into(),
+        authority: Authority::Operator,
+        not_after: BootInstant::MAX,
+        action: Action::TerminateMachine {
+            machine: machines().await[0].id.clone(),
+        },
+    };
+    let send = async || provider.send(&uid, &call, &|| Ok(())).await;
+    let send_late = async || provider.send(&uid, &call, &|| Err("late".to_owned())).await;
+
+    provider.set_shutdown_timeout(Duration::from_mins(1));
+    assert!(matches!(send_late().await, Outcome::NotSent(_)));
+    assert!(matches!(send().await, Outcome::Begun(_)));
+    assert!(matches!(send().await, Outcome::Refused(_)));
+    assert_eq!(machines().await[0].state, MachineState::ShuttingDown);
+
+    provider.set_shutdown_timeout(Duration::ZERO);
+    assert!(matches!(send_late().await, Outcome::NotSent(_)));
+    assert_eq!(machines().await[0].state, MachineState::Running);
+    assert_eq!(send().await, Outcome::Done);
+    assert_eq!(machines().await, []);
+}

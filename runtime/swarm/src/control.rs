@@ -83,7 +83,8 @@ pub(crate) async fn edit_node(
 ) -> Result<(), SwarmError> {
     match change(engine, &node.id, node.version, &|| Ok(()), edit).await {
         Outcome::Done => Ok(()),
-        Outcome::NotSent(why)
+        Outcome::Begun(why)
+        | Outcome::NotSent(why)
         | Outcome::Unknown(why)
         | Outcome::Refused(CallError { message: why, .. }) => Err(SwarmError::NodeNotChanged(why)),
     }

@@ -106,6 +106,7 @@ impl CloudProvider {
         let mut machines = read("list machines", self.cloud.machines()).await?;
         for machine in &mut machines {
             labels::decode(&mut machine.labels);
+            self.shutdowns.lock().observe(machine);
         }
         Ok(machines)
     }

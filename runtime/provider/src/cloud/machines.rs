@@ -1,4 +1,4 @@
-//! Creation and termination of machines.
+//! Creation of machines.
 //!
 //! A creation first creates a machine that does not run, then lists all machines, and starts its
 //! own only if no other one has its member, IP address or volume. Of two concurrent creations, the
@@ -318,30 +318,6 @@ impl CloudProvider {
                 Err(CloudError::not_yet("MachineState", why))
             }
         }
-    }
-
-    pub(super) async fn terminate(
-        &self,
-        uid: &ClusterUid,
-        id: &MachineId,
-        lease: Admission<'_>,
-    ) -> CloudResult {
-        let Some(machine) = self.machine(uid, id).await? else {
-            return Ok(());
-        };
-        if !machine.is_off() {
-            match change(
-                "turn off machine",
-                lease,
-                self.cloud.power(&machine, Power::Off),
-            )
-            .await
-            {
-                Ok(()) | Err(CloudError::NotFound(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        self.delete(Object::Machine(&machine), lease).await
     }
 }
 

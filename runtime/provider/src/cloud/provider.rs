@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::access::CloudAccess;
 use super::addresses::ReservedIps;
+use super::termination::Shutdowns;
 use super::{Cloud, CloudError, CloudResult, NewObject, Object, Power};
 use crate::labels::{self, Labels};
 use crate::{FirstManager, OperatorProvider};
@@ -34,6 +35,7 @@ pub struct CloudProvider {
     pub(super) is_on_manager: bool,
     pub(super) first_manager: FirstManager,
     pub(super) reserved_ips: ReservedIps,
+    pub(super) shutdowns: Mutex<Shutdowns>,
     /// Machines that need nothing more from this operator.
     pub(super) supplied: Mutex<BTreeSet<MachineId>>,
 }
@@ -64,6 +66,7 @@ impl CloudProvider {
             is_on_manager,
             first_manager: FirstManager::default(),
             reserved_ips: ReservedIps::default(),
+            shutdowns: Mutex::default(),
             supplied: Mutex::default(),
         }
     }
@@ -87,8 +90,8 @@ impl CloudProvider {
         uid: &ClusterUid,
         action: &Action,
         lease: Admission<'_>,
-    ) -> CloudResult {
-        match action {
+    ) -> CloudResult<Outcome> {
+        let result = match action {
             Action::CreateResource {
                 address,
                 instance,
@@ -111,7 +114,9 @@ impl CloudProvider {
             Action::RebootMachine { machine } => {
                 self.power(uid, machine, Power::Reboot, lease).await
             }
-            Action::TerminateMachine { machine } => self.terminate(uid, machine, lease).await,
+            Action::TerminateMachine { machine } => {
+                return self.terminate(uid, machine, lease).await;
+            }
             Action::DiscardMachine { machine } => match self.machine(uid, machine).await? {
                 Some(machine) if !machine.has_run => {
                     self.delete(Object::Machine(&machine), lease).await
@@ -133,7 +138,8 @@ impl CloudProvider {
                     .await
             }
             other => self.execute_on_volume(uid, other, lease).await,
-        }
+        };
+        result.map(|()| Outcome::Done)
     }
 
     async fn create_resource(
@@ -350,13 +356,17 @@ impl Provider for CloudProvider {
         self.cloud.listing_pace()
     }
 
+    fn set_shutdown_timeout(&self, timeout: Duration) {
+        self.shutdowns.lock().timeout = timeout;
+    }
+
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         Ok(self.inventory(uid, ips).await?)
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
         let result = self.execute(uid, &call.action, admission).await;
-        result.map_or_else(Outcome::from, |()| Outcome::Done)
+        result.unwrap_or_else(Outcome::from)
     }
 
     async fn remove_resource(

@@ -43,7 +43,7 @@ pub(crate) fn name(cluster: &str) -> String {
 
 fn unsent(outcome: Outcome) -> ProviderError {
     let why = match outcome {
-        Outcome::NotSent(why) | Outcome::Unknown(why) => why,
+        Outcome::Begun(why) | Outcome::NotSent(why) | Outcome::Unknown(why) => why,
         other => format!("{other:?}"),
     };
     failed("NotSent", why)

@@ -10,7 +10,7 @@ use bollard::models::{
     EndpointSettings, HostConfig, Mount, MountType, MountVolumeOptions, NetworkingConfig,
 };
 use bollard::query_parameters::{
-    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder,
+    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder, KillContainerOptionsBuilder,
     ListContainersOptionsBuilder, RemoveContainerOptionsBuilder, RestartContainerOptionsBuilder,
     UploadToContainerOptionsBuilder,
 };
@@ -245,6 +245,17 @@ impl Engine {
         let (docker, id) = (self.connect().await?, id.as_str());
         let result = match power {
             Power::Start => docker.start_container(id, None).await,
+            Power::ShutDown => {
+                // `docker stop` would wait. After its own stop signal, Docker does not restart it.
+                let config = self
+                    .result(docker.inspect_container(id, None).await)?
+                    .config;
+                let signal = config.and_then(|config| config.stop_signal);
+                let options = KillContainerOptionsBuilder::new()
+                    .signal(signal.as_deref().unwrap_or("SIGTERM"))
+                    .build();
+                docker.kill_container(id, Some(options)).await
+            }
             Power::Off => docker.kill_container(id, None).await,
             Power::Reboot => {
                 let options = RestartContainerOptionsBuilder::new()
@@ -256,7 +267,7 @@ impl Engine {
         match (power, self.result(result)) {
             // It is in that state already.
             (Power::Start, Err(EngineError::Answered(304, _)))
-            | (Power::Off, Err(EngineError::Answered(409, _))) => Ok(()),
+            | (Power::ShutDown | Power::Off, Err(EngineError::Answered(409, _))) => Ok(()),
             (_, Err(EngineError::Answered(_, message)))
                 if message
                     .to_ascii_lowercase()

@@ -242,13 +242,14 @@ impl Project {
                 return Err(CloudError::not_yet("Discarded", why));
             }
             // It would stay off, and could not be replaced.
-            Power::Off if present.protection["delete"] == true => {
+            Power::ShutDown | Power::Off if present.protection["delete"] == true => {
                 let why = format!(
                     "server {id} is protected against deletion; run `hcloud server disable-protection {id} delete rebuild`"
                 );
                 return Err(CloudError::fatal("Protected", why));
             }
             Power::Start => "poweron",
+            Power::ShutDown => "shutdown",
             Power::Off => "poweroff",
             Power::Reboot => "reset",
         };

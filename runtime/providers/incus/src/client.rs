@@ -115,6 +115,14 @@ impl Incus {
         }
     }
 
+    /// Sends a request that changes something, and does not wait for its end.
+    pub(crate) async fn begin(&self, method: Method, path: &[&str], body: Value) -> CloudResult {
+        self.verify_server().await?;
+        self.send(method, path, ("", None), Some(body))
+            .await
+            .map(drop)
+    }
+
     /// Checks that the project exists. Otherwise its listings are empty, and every machine would
     /// seem to be gone.
     pub(crate) async fn check_project(&self) -> CloudResult {

@@ -198,6 +198,12 @@ impl Incus {
     pub(crate) async fn set_power(&self, name: &str, power: Power) -> CloudResult {
         let (action, is_done) = match power {
             Power::Start => ("start", "already running"),
+            Power::ShutDown => {
+                // With the default timeout of 0, Incus would cut the power.
+                let state = json!({ "action": "stop", "timeout": -1 });
+                let path = ["instances", name, "state"];
+                return self.begin(Method::PUT, &path, state).await;
+            }
             Power::Off => ("stop", "already stopped"),
             Power::Reboot => ("restart", "already restarting"),
         };

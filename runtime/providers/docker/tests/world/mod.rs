@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 use kit_docker::DockerCloud;
 use kit_graph::{Instance, Properties, Value};
@@ -174,7 +175,12 @@ impl World {
             not_after: BootInstant::MAX,
             action,
         };
-        self.provider.send(&self.uid, &call, &|| Ok(())).await
+        self.provider.set_shutdown_timeout(Duration::ZERO);
+        let send = async || self.provider.send(&self.uid, &call, &|| Ok(())).await;
+        match send().await {
+            Outcome::Begun(_) => send().await,
+            outcome => outcome,
+        }
     }
 
     pub async fn list(&self) -> Inventory {
