@@ -88,6 +88,7 @@ macro_rules! provider_promises {
             cluster_name_is_claimed_once,
             only_the_owner_releases_a_cluster_name,
             machine_gets_time_to_shut_down,
+            machines_of_a_member_have_one_host_name,
             volume_has_one_machine,
             forced_detach_from_another_machine_is_refused,
             retired_volume_is_listed_separately,

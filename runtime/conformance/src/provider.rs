@@ -35,6 +35,11 @@ pub trait CloudWorld: Send + Sync {
     /// Gives another cluster a machine in the same network, if the provider looks for conflicts
     /// only in a cluster's own networks.
     fn share_network_with(&self, _other: &ClusterUid) {}
+    /// Returns the host name of a running machine, if the provider sets it. Elsewhere `kitc boot`
+    /// does, which these machines do not run.
+    async fn host_name(&self, _machine: &MachineId) -> Option<String> {
+        None
+    }
     /// Waits for this time.
     async fn pass(&self, duration: Duration);
     /// Maximum time until a listing shows a change.
@@ -550,6 +555,21 @@ pub async fn call_without_a_reply_can_be_repeated(world: &impl CloudWorld) {
         if !is_lost {
             return;
         }
+    }
+}
+
+/// A service that is pinned by host name fits the member's next machine.
+pub async fn machines_of_a_member_have_one_host_name(world: &impl CloudWorld) {
+    for generation in 1..=2 {
+        let machine = runs(world, "a", &request(world, "a", generation, 1)).await;
+        let Some(name) = world.host_name(&machine).await else {
+            return;
+        };
+        assert!(
+            name == "contract-a",
+            "the host name is {name}, expected contract-a"
+        );
+        terminated(world, &machine).await;
     }
 }
 

@@ -229,6 +229,16 @@ impl ContentHash {
 /// End of the address of a data volume. No member ID has a slash.
 const DATA_VOLUME: &str = "/data";
 
+/// Limit of a label in DNS.
+const MAX_HOST_NAME_BYTES: usize = 63;
+
+/// True if Kit may give a machine this name.
+#[must_use]
+pub fn is_host_name(name: &str) -> bool {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+    (1..=MAX_HOST_NAME_BYTES).contains(&name.len()) && name.chars().all(is_allowed)
+}
+
 impl Address {
     /// Returns the address of a slot, counted from 1.
     #[must_use]
@@ -259,6 +269,16 @@ impl Address {
     #[must_use]
     pub fn within_group(&self) -> Option<&str> {
         self.split().map(|(_, id)| id)
+    }
+
+    /// Returns the host name of a new member or slot: `managers-m1`.
+    #[must_use]
+    pub fn host_name(&self) -> String {
+        let mut name = self
+            .as_str()
+            .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+        name.truncate(MAX_HOST_NAME_BYTES);
+        name.trim_matches('-').to_ascii_lowercase()
     }
 
     /// Returns the address of a member's data volume: `database.db/data`.

@@ -80,7 +80,7 @@ pub use graph_format::{NEWER_FIELDS, newest_field};
 pub use guarded_call::GuardedCall;
 pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId,
-    RevisionId, SnapshotId, Token, VolumeId,
+    RevisionId, SnapshotId, Token, VolumeId, is_host_name,
 };
 pub use inventory::{
     Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource,

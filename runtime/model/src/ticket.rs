@@ -214,6 +214,9 @@ pub struct JoinCredentials {
     pub ticket: Ticket,
     /// Expected managers.
     pub pin: SwarmPin,
+    /// Host name of the member's node, if that is not [`Address::host_name`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_name: Option<String>,
 }
 
 /// Expected certificates of the managers. A new machine trusts no others.
@@ -303,6 +306,7 @@ mod tests {
     #[test]
     fn secrets_are_not_printed_but_serialized() {
         let entry = JoinCredentials {
+            host_name: None,
             ticket: Ticket::of(&key(1), &"u".into(), &"managers.m2".into(), Generation(4)),
             pin: SwarmPin {
                 swarm: "s".to_owned(),

@@ -13,9 +13,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_conformance::{CloudWorld, Promise};
 use kit_graph::{Instance, Properties, Value};
-use kit_model::{Address, ClusterUid, ContentHash, Provider, ResourceSpec, Spec};
+use kit_model::{Address, ClusterUid, ContentHash, MachineId, Provider, ResourceSpec, Spec};
 use kit_provider::labels::{self, Labels};
-use kit_provider::{CloudError, CloudProvider, CloudResult};
+use kit_provider::{Cloud as _, CloudError, CloudProvider, CloudResult, Exec as _};
 use parking_lot::Mutex;
 
 use crate::Plugin;
@@ -244,6 +244,21 @@ impl CloudWorld for Suite {
     }
 
     /// A listing must not lag, so only a machine that starts or stops needs the whole time.
+    async fn host_name(&self, id: &MachineId) -> Option<String> {
+        let machines = self.plugin.machines().await.ok()?;
+        let machine = machines.iter().find(|machine| machine.id == *id)?;
+        let (mut input, mut output) = (tokio::io::empty(), Vec::new());
+        let run = self
+            .plugin
+            .run(machine, &["uname", "-n"], &mut input, &mut output);
+        tokio::time::timeout(self.plugin.start_time(), run)
+            .await
+            .ok()?
+            .ok()?;
+        let name = String::from_utf8(output).ok()?;
+        name.trim().split('.').next().map(str::to_owned)
+    }
+
     async fn pass(&self, duration: Duration) {
         let listing = self.plugin.latest();
         let mut machines = listing.machines.iter();

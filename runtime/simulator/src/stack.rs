@@ -12,8 +12,8 @@ pub struct StackService {
     pub name: String,
     /// Its mode. Jobs are not simulated.
     pub mode: ServiceMode,
-    /// Its placement constraints. Simulated nodes have a role, the labels of their group, and their
-    /// member's ID as hostname.
+    /// Its placement constraints. Simulated nodes have a role, the labels of their group, and a
+    /// host name such as `managers-m1`.
     pub constraints: Vec<String>,
     /// Maximum number of its tasks on one node.
     pub max_per_node: Option<u32>,
@@ -112,8 +112,7 @@ pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
     let replicated = |name, replicas| StackService::new(name, ServiceMode::Replicated(replicas));
     let pinned = managers
         .last()
-        .and_then(Address::within_group)
-        .map(|id| format!("node.hostname=={id}"));
+        .map(|manager| format!("node.hostname=={}", manager.host_name()));
     vec![
         StackService::new("agent", ServiceMode::Global),
         StackService {

@@ -11,7 +11,7 @@ use kit_simulator::{
 /// Two replicas that need 40 s to start, a global service, and a database that is pinned to a
 /// manager.
 fn stack() -> [StackService; 3] {
-    let pinned = vec!["node.hostname == m2".to_owned()];
+    let pinned = vec!["node.hostname == managers-m2".to_owned()];
     [
         StackService {
             start_time: Duration::from_secs(40),

@@ -112,6 +112,9 @@ pub struct BackupOrigin {
     /// The manager that it was copied from. Only this member can restore it.
     pub member: Address,
     pub node: NodeId,
+    /// Its host name. Backups of earlier versions lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_name: Option<String>,
     /// Start of the backup by that manager's clock. It has each change that was confirmed before.
     #[serde(rename = "taken_wall_ms")]
     pub taken_at: Timestamp,

@@ -325,7 +325,14 @@ impl SwarmControl for ManagerEngine {
         let key = self.ticket_key().await.map_err(EffectError::new)?;
         let ticket = Ticket::of(&key, &boot.uid, &boot.address, boot.generation);
         let pin = self.engine.swarm_pin().await.map_err(EffectError::new)?;
-        Ok(Some(JoinCredentials { ticket, pin }))
+        let host_name = former_host_name(&self.engine, &boot.address)
+            .await
+            .map_err(EffectError::new)?;
+        Ok(Some(JoinCredentials {
+            ticket,
+            pin,
+            host_name,
+        }))
     }
 }
 
@@ -639,6 +646,29 @@ fn claim_of(node: &models::Node, uid: &ClusterUid) -> Option<Claim> {
     })
 }
 
+/// Returns the host name of the oldest node that a manager has recorded for a member, unless a new
+/// member would get the same.
+async fn former_host_name(
+    engine: &Engine,
+    member: &Address,
+) -> Result<Option<String>, EngineError> {
+    if member.slot().is_some() {
+        return Ok(None);
+    }
+    let nodes = engine
+        .send_request(CALL_TIMEOUT, async |docker| docker.list_nodes(None).await)
+        .await?;
+    let named = |node: models::Node| {
+        let is_own = node.spec?.labels?.get(MEMBER_LABEL)? == member.as_str();
+        is_own.then_some((node.created_at, node.description?.hostname?))
+    };
+    let oldest = nodes.into_iter().filter_map(named).min();
+    // The node reports its name itself, so it can be any text.
+    Ok(oldest
+        .map(|(_, name)| name)
+        .filter(|name| kit_model::is_host_name(name) && *name != member.host_name()))
+}
+
 fn label<'a>(node: &'a models::Node, name: &str) -> Option<&'a str> {
     node.description
         .as_ref()?
@@ -720,6 +750,23 @@ mod tests {
 
     const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not have a leader. It's possible that too \
                              few managers are online.";
+
+    #[tokio::test]
+    async fn only_a_valid_host_name_of_the_members_own_node_is_inherited() {
+        for (member, name, is_inherited) in [
+            ("db.d1", "kit-db-d1-2f5afd7128", true),
+            ("db.d1", "db-d1", false),
+            ("db.d1", "a\n10.0.0.9 registry", false),
+            ("db.d2", "other", false),
+        ] {
+            let nodes = serde_json::json!([
+                { "Spec": { "Labels": { MEMBER_LABEL: member } }, "Description": { "Hostname": name } }
+            ]);
+            let fake = FakeEngine::with_replies(vec![reply(&nodes.to_string())]);
+            let found = former_host_name(&fake.engine, &"db.d1".into()).await;
+            assert_eq!(found.unwrap().as_deref(), is_inherited.then_some(name));
+        }
+    }
 
     fn info(swarm: &str) -> Reply {
         reply(&format!(r#"{{"Swarm":{swarm}}}"#))

@@ -31,7 +31,10 @@ pub(super) fn start(
     });
     let (sender, committed) = watch::channel(Arc::clone(spec));
     let connection = Arc::clone(&operator.connection);
-    let facts = kit_agent::report_facts(boot::paths(BOOT_DOCUMENT.into())?, Arc::clone(&events));
+    let paths = boot::paths(BOOT_DOCUMENT.into())?;
+    // After an error, the next boot records it.
+    let _ = kit_agent::keep_host_name(&paths);
+    let facts = kit_agent::report_facts(paths, Arc::clone(&events));
     let mut tasks = JoinSet::new();
     tasks.spawn(async move { connection.follow_revision(sender).await });
     // It fails only without a boot document, which this process has read.

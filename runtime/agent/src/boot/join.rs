@@ -386,7 +386,11 @@ pub(super) mod tests {
                 maintenance: None,
                 restores: false,
                 health: false,
-                join: Some(Box::new(JoinCredentials { ticket, pin })),
+                join: Some(Box::new(JoinCredentials {
+                    host_name: None,
+                    ticket,
+                    pin,
+                })),
             };
             Self {
                 document,

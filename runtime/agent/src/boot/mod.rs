@@ -9,6 +9,7 @@ mod facts;
 mod health;
 mod host;
 mod host_keys;
+mod host_name;
 mod ingress;
 mod join;
 mod last_boot;
@@ -34,6 +35,7 @@ use engine_config::EngineConfig;
 pub use facts::report_facts;
 pub use host::{HOST_RECORD, INSTALL_DOCKER, Installation, InstallationError};
 use host_keys::{HostKeys, HostKeysError};
+pub use host_name::keep_host_name;
 use join::{JoinAttempts, JoinOutcome};
 use kit_model::{BootDocument, BootReport, BootStage, NodeId, ServiceReport, Spec};
 use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
@@ -337,6 +339,7 @@ impl Machine<'_> {
         let mut runs = self.engine_is_ours().await?;
         self.force_new_cluster &= !runs || !self.has_leader().await;
         let (finding, record, entry) = self.decide_join(&mut runs).await?;
+        self.set_host_name(record.as_ref());
         self.claim_volume(&finding, record).await?;
         self.plan_log_rotation();
         if let Err(error) = self.mount_data_volume().await {
@@ -434,6 +437,7 @@ impl Machine<'_> {
     /// alone.
     async fn boot_service(&mut self) -> Result<Booted, OperatorError> {
         let (finding, record, _) = self.decide_join(&mut false).await?;
+        self.set_host_name(record.as_ref());
         self.claim_volume(&finding, record).await?;
         let variables = self.prepare_service().await?;
         self.set_up(&variables).await?;

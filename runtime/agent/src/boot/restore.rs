@@ -32,7 +32,10 @@ pub async fn take_backup(paths: &BootPaths) -> Result<Vec<u8>, OperatorError> {
         .take_backup(&document.address, &paths.state, SystemClock.now().wall)
         .await;
     backup
-        .and_then(|backup| backup.to_archive())
+        .and_then(|mut backup| {
+            backup.origin.host_name = Some(super::host_name::current());
+            backup.to_archive()
+        })
         .with_code(codes::BACKUP_FAILED)
 }
 

@@ -683,6 +683,7 @@ mod tests {
             restores: false,
             health: false,
             join: Some(Box::new(JoinCredentials {
+                host_name: None,
                 ticket,
                 pin: pin.clone(),
             })),

@@ -18,7 +18,7 @@ use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_dire
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use super::{Machine, home_directory};
+use super::{Machine, home_directory, host_name};
 
 /// The script as the provider resolved it, in the directory of the boot document.
 pub(super) const SCRIPT: &str = "setup.json";
@@ -100,10 +100,14 @@ impl Machine<'_> {
         self.steps.is("boot-setup", "running the setup script");
         let lock = FileLock::take(&paths.file(LOCK), LOCK_TIMEOUT).await;
         let lock = lock.map_err(failed)?;
-        let begun = Instant::now();
+        let (begun, name) = (Instant::now(), host_name::current());
         tokio::select! {
             result = run(ScriptKind::Setup, &script, &secrets, variables, &paths.document, &paths.run) => result?,
             never = self.report_setup() => match never {},
+        }
+        if !self.is_host() && host_name::current() != name {
+            // The next boot must not take back the name that the script has set.
+            self.record_host_name(&host_name::current());
         }
         atomic_file::replace(&paths.file(DONE), b"").map_err(failed)?;
         drop(lock);

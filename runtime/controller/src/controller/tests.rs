@@ -412,6 +412,7 @@ async fn new_machine_gets_ticket_except_during_recovery() {
         Generation(4),
     );
     let entry = JoinCredentials {
+        host_name: None,
         ticket,
         pin: SwarmPin {
             swarm: "s".to_owned(),

@@ -19,7 +19,7 @@ use kit_system::own_program::own_sha256;
 use super::addresses::IpReservation;
 use super::host_key::HostKey;
 use super::listing::{holder, no_such_machine};
-use super::provider::{change, host_name};
+use super::provider::change;
 use super::{
     CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume, Launch,
     Object, Power,
@@ -35,7 +35,7 @@ impl Launch<'_> {
     /// Returns the machine's host name, such as `managers-m1`.
     #[must_use]
     pub fn host_name(&self) -> String {
-        host_name(&self.boot.address)
+        self.boot.address.host_name()
     }
 
     /// Returns the directory for its volume: that of its stateful service, or else Docker's.

@@ -73,7 +73,7 @@ impl CloudProvider {
 
     /// Returns the name and the labels of a new object.
     pub(super) fn new_object(&self, ownership: OwnershipTags, labels: Labels) -> NewObject {
-        let address = host_name(&ownership.address);
+        let address = ownership.address.host_name();
         let address = address.get(..40).unwrap_or(&address).trim_end_matches('-');
         // The token depends on the cluster, the address and the generation. `Token::in_revision`
         // changes only its end, so both ends are needed.
@@ -193,24 +193,6 @@ impl CloudProvider {
             result => result,
         }
     }
-}
-
-/// Returns the host name of a member's machine: `managers-m1`.
-#[must_use]
-pub(super) fn host_name(address: &Address) -> String {
-    /// Limit of Linux.
-    const MAX_BYTES: usize = 63;
-    let letters = address.as_str().chars().take(MAX_BYTES);
-    let name: String = letters
-        .map(|letter| {
-            if letter.is_ascii_alphanumeric() {
-                letter.to_ascii_lowercase()
-            } else {
-                '-'
-            }
-        })
-        .collect();
-    name.trim_matches('-').to_owned()
 }
 
 /// Sends a request that changes something, if the lease allows it.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_conformance::CloudWorld;
 use kit_graph::{Instance, Properties, Value};
-use kit_model::{Address, ClusterUid, Provider};
+use kit_model::{Address, ClusterUid, MachineId, Provider};
 use world::World;
 
 #[async_trait]
@@ -44,6 +44,13 @@ impl CloudWorld for World {
 
     fn ip(&self, number: u8) -> IpAddr {
         World::ip(self, number)
+    }
+
+    async fn host_name(&self, machine: &MachineId) -> Option<String> {
+        Some(
+            self.docker(&["exec", machine.as_str(), "hostname"])
+                .unwrap_or_default(),
+        )
     }
 
     async fn pass(&self, duration: Duration) {

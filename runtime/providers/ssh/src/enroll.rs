@@ -91,14 +91,14 @@ fn has_setup(spec: &Spec, address: &Address) -> bool {
     matches!(setup, Some(Value::Script(_)))
 }
 
-/// Returns the Swarm of the managers, if one of the `new` hosts is a node of any Swarm.
+/// Returns the Swarm of the managers, if there are `new` hosts.
 async fn find_swarm(
     provider: &SshProvider,
     targets: &BTreeMap<IpAddr, Target>,
     new: &BTreeMap<IpAddr, Candidate>,
     is_formed: impl Fn(&IpAddr) -> bool,
 ) -> Option<FoundSwarm> {
-    if new.values().all(|host| host.node().is_none()) {
+    if new.is_empty() {
         return None;
     }
     let mut managers: Vec<_> = targets
@@ -230,11 +230,13 @@ impl SshProvider {
         }
         let has_formed_volume = |ip: &IpAddr| report(ip).is_some_and(|it| it.record.is_formed());
         let swarm = find_swarm(self, &targets, &new, has_formed_volume).await;
+        let adopts = new.values().any(|host| host.node().is_some());
         let uid = list.as_ref().map(|list| &list.uid);
         for host in new.values() {
             if let Err(finding) = host
                 .check(&self.cluster, uid)
-                .and_then(|()| host.check_node(swarm.as_ref()))
+                .and_then(|()| host.check_node(swarm.as_ref().filter(|_| adopts)))
+                .and_then(|()| host.check_host_name(swarm.as_ref(), &new))
             {
                 errors.push(finding.on_member(&host.target.address, host.ip));
             }
@@ -245,7 +247,7 @@ impl SshProvider {
                 .filter_map(|target| power_of(spec, &target.address).err()),
         );
         let takeover =
-            swarm.filter(|_| list.as_ref().is_none_or(|list| !is_formed(list, &reports)));
+            swarm.filter(|_| adopts && list.as_ref().is_none_or(|list| !is_formed(list, &reports)));
         if let (Some(swarm), true) = (&takeover, errors.is_empty()) {
             check_takeover(swarm, &targets, &new)?;
             if let Some(difference) = swarm.settings.difference(&spec.swarm) {

@@ -9,6 +9,7 @@ account=${account:-$1}
 echo "$account" | fact user
 id "$account" >/dev/null 2>&1 || echo "$account" | fact no-user
 echo "${2##* }" | fact port
+uname -n | fact host-name
 uname -m | fact arch
 echo $(($(date +%s) - ${now:-0})) | fact clock-ahead
 ip -o address | awk '{ sub("/.*", "", $4); print $4 }' | fact ip

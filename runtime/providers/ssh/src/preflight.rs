@@ -166,6 +166,35 @@ impl Candidate {
         }
     }
 
+    /// Checks that no node and no other new host has the name of a host that joins the Swarm.
+    pub(super) fn check_host_name(
+        &self,
+        swarm: Option<&FoundSwarm>,
+        new: &BTreeMap<IpAddr, Self>,
+    ) -> Result<(), HostError> {
+        let name = self.facts.one("host-name");
+        if name.is_empty() || self.is_listed || self.node().is_some() {
+            return Ok(());
+        }
+        // A node that is down may be the one that this host replaces.
+        let nodes = swarm.iter().flat_map(|swarm| &swarm.nodes);
+        let nodes = nodes
+            .filter(|node| node.is_ready)
+            .filter_map(|node| Some((node.ip?, node.hostname.as_str())));
+        let hosts = new
+            .values()
+            .map(|host| (host.ip, host.facts.one("host-name")));
+        match nodes
+            .chain(hosts)
+            .find(|(ip, other)| *ip != self.ip && other.eq_ignore_ascii_case(name))
+        {
+            Some((ip, _)) => Err(HostError::Check(format!(
+                "{ip} also has the host name {name}, so a constraint on that name would fit both: run `hostnamectl set-hostname NAME` on the new host"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that the host's node belongs to `swarm`, with the role and the address of the file.
     pub(super) fn check_node(&self, swarm: Option<&FoundSwarm>) -> Result<(), HostError> {
         let Some(id) = self.node() else {
@@ -297,6 +326,26 @@ mod tests {
             .facts
             .swarm()
             .unwrap()
+    }
+
+    #[test]
+    fn new_host_with_the_name_of_another_is_refused() {
+        let host = manager(&[FRESH, "fact host-name debian\n"]);
+        let mut swarm = swarm(&["worker", "manager"]);
+        let mut new = BTreeMap::from([(ip(1), host.clone())]);
+        swarm.nodes[0].hostname = "debian".to_owned();
+        host.check_host_name(Some(&swarm), &new).unwrap();
+        swarm.nodes[1].hostname = "Debian".to_owned();
+        let error = host.check_host_name(Some(&swarm), &new).unwrap_err();
+        assert!(error.to_string().starts_with("10.0.0.2 also has"));
+        new.insert(
+            ip(3),
+            Candidate {
+                ip: ip(3),
+                ..host.clone()
+            },
+        );
+        host.check_host_name(None, &new).unwrap_err();
     }
 
     #[test]

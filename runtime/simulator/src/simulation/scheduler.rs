@@ -519,13 +519,10 @@ fn service_of(settings: &StackService) -> SwarmService {
 }
 
 fn attributes_of(node: &Node, address: &Address) -> NodeAttributes {
-    let hostname = address
-        .within_group()
-        .filter(|_| address.slot().is_none())
-        .unwrap_or(node.id.as_str());
+    let hostname = address.host_name();
     let fixed = [
         ("node.id", node.id.as_str()),
-        ("node.hostname", hostname),
+        ("node.hostname", hostname.as_str()),
         (
             "node.role",
             if node.role == NodeRole::Manager {

@@ -65,6 +65,7 @@ impl ManagerEngine {
                     uid: state.uid.clone(),
                     swarm: swarm.clone(),
                     member: member.clone(),
+                    host_name: None,
                     node: node.node,
                     taken_at: now,
                     raft_index,

@@ -21,6 +21,7 @@ fn backup() -> Backup {
         uid: "u".into(),
         swarm: "s".to_owned(),
         member: "managers.m1".into(),
+        host_name: None,
         node: "n1".into(),
         taken_at: Timestamp::ZERO,
         raft_index: 2,
