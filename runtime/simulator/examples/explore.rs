@@ -1,6 +1,7 @@
 //! Runs random schedules on all cores and prints broken invariants:
-//! `explore [--no-tokens] [RUNS] [FIRST_SEED] [STEP]`. One run also prints its timeline.
-//! `--no-tokens` selects a cloud like Incus, and leaves out the shapes with hosts.
+//! `explore [--no-tokens] [--dense] [RUNS] [FIRST_SEED] [STEP]`. One run also prints its timeline.
+//! `--no-tokens` selects a cloud like Incus, and leaves out the shapes with hosts. `--dense` draws
+//! many events of few kinds.
 //!
 //! With the number of shapes as the step between seeds, all runs have the same shape.
 
@@ -44,6 +45,12 @@ fn main() {
             .map(|cluster| Simulator::new(cluster, Policy::default()))
             .collect::<Vec<_>>()
     };
+    let is_dense = std::env::args().any(|argument| argument == "--dense");
+    let schedule = if is_dense {
+        Simulator::dense_schedule
+    } else {
+        Simulator::schedule
+    };
     let started = std::time::Instant::now();
     let next = AtomicU64::new(first);
     let broken: Mutex<BTreeMap<u64, Run>> = Mutex::new(BTreeMap::new());
@@ -60,7 +67,7 @@ fn main() {
                     let simulator = shape_of(seed, &simulators).expect("a cluster");
                     let run = simulator.run(
                         seed,
-                        &simulator.schedule(seed, &kinds),
+                        &schedule(simulator, seed, &kinds),
                         Duration::ZERO,
                         false,
                     );

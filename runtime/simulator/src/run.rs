@@ -9,7 +9,7 @@ use kit_model::{Address, Level, MachineId, Policy, Timestamp};
 use crate::cluster::SimulatedCluster;
 use crate::fault::{Fault, FaultKind, Origin};
 use crate::invariants::InvariantViolation;
-use crate::schedule::{random_schedule, shrink};
+use crate::schedule::{dense_schedule, random_schedule, shrink};
 use crate::simulation::Simulation;
 use crate::stack::ServiceOutage;
 
@@ -172,6 +172,12 @@ impl Simulator {
     #[must_use]
     pub fn schedule(&self, seed: u64, kinds: &BTreeSet<FaultKind>) -> Vec<Fault> {
         random_schedule(seed, &self.cluster, kinds)
+    }
+
+    /// Returns a schedule of `seed` with 8 to 14 events of few kinds in five minutes.
+    #[must_use]
+    pub fn dense_schedule(&self, seed: u64, kinds: &BTreeSet<FaultKind>) -> Vec<Fault> {
+        dense_schedule(seed, &self.cluster, kinds)
     }
 
     /// Runs the cluster with `faults` until it is healthy again, and for at least `at_least`.

@@ -94,6 +94,52 @@ pub(crate) fn random_schedule(
     faults
 }
 
+/// Kinds with which an operator changes the cluster.
+const CHANGES: [FaultKind; 7] = [
+    FaultKind::Update,
+    FaultKind::Rollback,
+    FaultKind::Scale,
+    FaultKind::Resize,
+    FaultKind::Rename,
+    FaultKind::Replace,
+    FaultKind::Reboot,
+];
+
+/// Returns the dense schedule of `seed`: 8 to 14 events in five minutes, of two kinds of changes and
+/// four other kinds. With so few kinds, one change often overtakes another.
+pub(crate) fn dense_schedule(
+    seed: u64,
+    cluster: &SimulatedCluster,
+    kinds: &BTreeSet<FaultKind>,
+) -> Vec<Fault> {
+    let mut draw = ScheduleGenerator {
+        random: Random::new(seed, Stream::Schedule),
+        cluster,
+        kinds,
+        from: Origin::Ready,
+        window: Duration::from_mins(5),
+        faults: Vec::new(),
+        lost: BTreeSet::new(),
+    };
+    let possible = kinds.iter().copied().filter(|kind| cluster.can_have(*kind));
+    let (changes, others): (Vec<_>, Vec<_>) = possible.partition(|kind| CHANGES.contains(kind));
+    let pools = [&changes, &changes, &others, &others, &others, &others];
+    let chosen = Vec::from_iter(
+        pools
+            .into_iter()
+            .filter_map(|pool| draw.random.pick(pool).copied()),
+    );
+    if draw.random.percent(2 * SERVICES_PERCENT) {
+        draw.any_of(&[FaultKind::Deploy, FaultKind::DeployData], Duration::ZERO);
+    }
+    for _ in 0..draw.random.within(8, 14) {
+        let at = draw.time();
+        draw.any_of(&chosen, at);
+    }
+    draw.faults.sort_by_key(|fault| fault.at);
+    draw.faults
+}
+
 struct ScheduleGenerator<'a> {
     random: Random,
     cluster: &'a SimulatedCluster,
