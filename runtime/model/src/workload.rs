@@ -161,6 +161,16 @@ pub enum TaskState {
     Failed,
 }
 
+impl Pin {
+    /// Returns the members among its nodes.
+    pub fn members(&self) -> impl Iterator<Item = &Address> {
+        self.nodes
+            .iter()
+            .filter(|(key, node)| key.as_str() != node.as_str())
+            .map(|(member, _)| member)
+    }
+}
+
 impl Workload {
     /// Returns the services and jobs. Empty if they are unknown.
     #[must_use]

@@ -281,9 +281,12 @@ impl<'a> ServiceHealth<'a> {
         if let Some(hazard) = self.service.hazard {
             return Some(hazard.to_string());
         }
-        let is_removed = |node: &Node| {
-            leaving.contains(&node.id) && node.address.as_ref().is_some_and(|it| !spec.contains(it))
+        let is_unwanted = |node: &Node| {
+            node.address
+                .as_ref()
+                .is_some_and(|address| !spec.contains(address))
         };
+        let is_removed = |node: &Node| leaving.contains(&node.id) && is_unwanted(node);
         if let (ServiceMode::Replicated(replicas), Some(max)) =
             (self.service.mode, self.service.max_per_node)
             && self.destinations().any(is_removed)
@@ -296,7 +299,10 @@ impl<'a> ServiceHealth<'a> {
             ));
         }
         // Kit removes its pin if the node does not return.
-        if self.service.pin.is_some() || self.destinations().any(|node| !leaving.contains(&node.id))
+        if self.service.pin.is_some()
+            || self
+                .destinations()
+                .any(|node| !leaving.contains(&node.id) && !is_unwanted(node))
         {
             return None;
         }

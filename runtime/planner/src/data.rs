@@ -98,13 +98,23 @@ fn lives_on(service: &SwarmService, node: &Node) -> bool {
 impl<'a> DataView<'a> {
     /// Returns each machine that is a node of the Swarm.
     pub(crate) fn nodes(self) -> impl Iterator<Item = (&'a Machine, &'a Node)> {
+        let nodes = self.observed.swarm.nodes.iter();
+        nodes.filter_map(move |node| Some((self.machine_of(node.address.as_ref()?, node)?, node)))
+    }
+
+    /// Returns the machine on which a node of `address` runs or ran, unless it is terminated.
+    pub(crate) fn machine_of(self, address: &Address, node: &Node) -> Option<&'a Machine> {
+        let inventory = self.observed.inventory;
+        if inventory.self_reported {
+            // The node of a host may work while its SSH server does not answer.
+            return inventory
+                .live_machines()
+                .find(|machine| machine.ownership.address == *address);
+        }
         self.observed
-            .inventory
-            .live_machines()
-            .filter_map(move |machine| {
-                let member = self.observed.member(&machine.ownership.address);
-                Some((machine, member.node_of(machine)?))
-            })
+            .member(address)
+            .live()
+            .find(|machine| node.generation == Some(machine.ownership.generation))
     }
 
     /// True if Docker's volumes and containers outlive the machine of `address`.
@@ -147,7 +157,7 @@ impl<'a> DataView<'a> {
 
     /// True if the revision takes `node` away from a service: it removes the node, or gives the service
     /// another one.
-    fn moves_away(self, service: &SwarmService, node: &Node) -> bool {
+    pub(crate) fn moves_away(self, service: &SwarmService, node: &Node) -> bool {
         let ObservedState { spec, swarm, .. } = *self.observed;
         let is_usable = service.fits(node) && node.availability != Availability::Drain;
         let is_awaited = || service.is_pinned_to(&node.id) || !has_node(service, swarm);

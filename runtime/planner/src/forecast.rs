@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use kit_graph::Moves;
 use kit_model::{
-    Address, Availability, ClusterState, ContentHash, Inventory, Machine, MachineState,
-    Maintenance, Node, NodeState, Spec, SwarmView, Workload,
+    Address, Availability, ClusterState, ContentHash, Inventory, LocalData, Machine, MachineState,
+    Maintenance, Node, NodeState, Pin, Spec, SwarmView, Workload,
 };
 use serde::Serialize;
 
@@ -114,7 +114,7 @@ pub fn forecast(
                 .extend((ends || is_evicted || effect.is_loss()).then_some(effect));
         }
     }
-    forecast.add_forgotten_data(inventory, state);
+    forecast.add_recorded_data(view.observed, state);
     forecast.data.sort();
     let managers = spec.manager_group().map_or(0, |group| group.count);
     forecast.quorum = Some(QuorumForecast::of(swarm, stops_manager, managers));
@@ -226,24 +226,33 @@ impl Forecast {
             }));
     }
 
-    /// Adds the data of kept machines whose tasks Docker has forgotten.
-    fn add_forgotten_data(&mut self, inventory: &Inventory, state: &ClusterState) {
-        for machine in inventory.live_machines() {
-            let address = &machine.ownership.address;
+    /// Adds the data that only Kit's records know: that of kept machines whose tasks Docker has
+    /// forgotten, and that of removed members without a machine, for which a pinned service waits.
+    fn add_recorded_data(&mut self, observed: &ObservedState<'_>, state: &ClusterState) {
+        let mut add = |fate, owner: &String, data: &[LocalData], address: &Address| {
+            if !self
+                .losses()
+                .any(|loss| loss.owner == *owner && loss.address == *address)
+            {
+                self.data.push(DataEffect {
+                    fate,
+                    owner: owner.clone(),
+                    is_container: false,
+                    is_old_copy: false,
+                    data: data.to_vec(),
+                    address: address.clone(),
+                });
+            }
+        };
+        for machine in observed.inventory.live_machines() {
             for owner in state.guard.kept.get(&machine.id).into_iter().flatten() {
-                if !self
-                    .losses()
-                    .any(|loss| loss.owner == *owner && loss.address == *address)
-                {
-                    self.data.push(DataEffect {
-                        fate: DataFate::Deleted,
-                        owner: owner.clone(),
-                        is_container: false,
-                        is_old_copy: false,
-                        data: Vec::new(),
-                        address: address.clone(),
-                    });
-                }
+                add(DataFate::Deleted, owner, &[], &machine.ownership.address);
+            }
+        }
+        for service in observed.swarm.workload.services() {
+            let members = service.pin.iter().flat_map(Pin::members);
+            for member in members.filter(|member| !observed.spec.contains(member)) {
+                add(DataFate::LeftBehind, &service.name, &service.data, member);
             }
         }
     }

@@ -35,10 +35,13 @@ impl<'s> PlanInput<'s> {
         ends: bool,
     ) -> StepResult {
         self.services()?;
-        let machines = member.observed.live().filter(|machine| {
-            node.generation == Some(machine.ownership.generation) && !self.is_given_up(machine)
-        });
-        let effects = machines.flat_map(|machine| self.data().effects(machine, node, ends));
+        let machine = self
+            .data()
+            .machine_of(&member.address, node)
+            .filter(|machine| !self.is_given_up(machine));
+        let effects = machine
+            .into_iter()
+            .flat_map(|machine| self.data().effects(machine, node, ends));
         let owners = Vec::from_iter(self.without_consent(effects.collect()));
         if owners.is_empty() {
             Ok(())
@@ -111,8 +114,8 @@ impl<'s> Planner<'s> {
                 .is_some_and(|operation| is_former(&operation, machine))
         {
             // It has failed during its update, and a reboot may bring it back.
-            let operation = self.next_state.operation(address)?;
-            (operation.kind, operation.rebooted) = (OperationKind::Repair, true);
+            self.reboot(member, machine, false)?;
+            self.next_state.operation(address)?.kind = OperationKind::Repair;
             return Err(Condition::DataAtRisk { owners });
         }
         self.next_state.keep_machine(&machine.id, &owners);

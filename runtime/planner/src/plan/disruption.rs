@@ -457,9 +457,19 @@ impl<'s> Planner<'s> {
         let mut live = self.input.observed.member(address).live();
         let terminates = live.any(|machine| operation.pending_termination.contains(&machine.id));
         let is_removed = !self.input.spec.members.contains_key(address);
+        // The turn of a removed voter must not end when it becomes stable: its demotion may be on its way.
+        let is_back = is_removed
+            && !operation.rebooted
+            && self
+                .input
+                .observed
+                .member(address)
+                .nodes
+                .iter()
+                .any(|node| has_vote(node) && node.is_healthy_voter());
         Some((
             !terminates,
-            !is_down,
+            !is_down || is_back,
             operation.kind != OperationKind::Remove,
             is_removed.then_some((!operation.rebooted, Reverse(operation.generation))),
             operation.generation,

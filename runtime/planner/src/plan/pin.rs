@@ -154,6 +154,22 @@ impl<'s> Planner<'s> {
     /// Corrects a pin, or removes it once all tasks are back, unless an update `continues`.
     fn update_pin(&mut self, service: &SwarmService, pin: &Pin, continues: bool) {
         let input = self.input;
+        let is_protected =
+            !service.data.is_empty() && !input.state.guard.may_lose_data_of(&service.name);
+        // A member was removed while its node was down, or no longer fits.
+        let never_returns = |member: &&Address| match input.swarm.node(&pin.nodes[*member]) {
+            None => !input.spec.contains(member),
+            Some(node) => {
+                input.spec.contains(member)
+                    && !service.has_task_on(&node.id)
+                    && input.state.intent(member).is_none()
+                    && input.data().moves_away(service, node)
+            }
+        };
+        if let Some(member) = pin.members().filter(|_| is_protected).find(never_returns) {
+            let owners = vec![service.name.clone()];
+            return self.wait(Some(member), Condition::DataAtRisk { owners });
+        }
         let current = |(address, id): (&Address, &NodeId)| {
             let id = if input.spec.has_volume(address) {
                 // A member can return with its data as a new node.

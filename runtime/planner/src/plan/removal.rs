@@ -477,12 +477,13 @@ impl<'s> Planner<'s> {
             self.may_leave(it, self.unready_successor().as_ref())?;
         }
         self.check_wave_is_final(address)?;
+        if voter.role == NodeRole::Manager && voter.state != NodeState::Down {
+            // The demotion stops the tasks that need a manager.
+            input.check_data(it, voter, true)?;
+        }
         if voter.is_healthy_voter() {
             self.may_demote(it)?;
-            if voter.role == NodeRole::Manager {
-                // The demotion stops the tasks that need a manager.
-                input.check_data(it, voter, true)?;
-            }
+
             if !input.state.operations.contains_key(address) {
                 self.check_only_managers_vote()?;
             }

@@ -421,9 +421,15 @@ impl<'s> Planner<'s> {
             {
                 guard.excuse(name, excused);
             }
-            let own = health.tasks_on(&node.id);
-            match health.why_ends(&leaving, input.spec).filter(|_| own > 0) {
-                Some(_) if guard.may_end => guard.excuse(name, excused + own),
+            // An empty node may be the last place for the tasks of the others.
+            let (own, taken) = (
+                health.tasks_on(&node.id),
+                leaving.iter().map(|id| health.tasks_on(id)).sum::<u32>(),
+            );
+            let is_needed =
+                own > 0 || (health.service.fits(node) && health.service.hazard.is_none());
+            match health.why_ends(&leaving, input.spec).filter(|_| is_needed) {
+                Some(_) if guard.may_end => guard.excuse(name, taken.max(excused + own)),
                 Some(why) => {
                     return Err(Condition::ServiceWouldEnd {
                         service: name.clone(),

@@ -176,9 +176,20 @@ impl Scheduler {
 
     /// Returns a service that has Kit's temporary settings.
     pub(super) fn changed_service(&self) -> Option<&str> {
+        // A service that no node fits stays pinned.
+        let has_node = |service: &RunningService| {
+            self.listed.get(service.index).is_none_or(|listed| {
+                listed
+                    .eligible
+                    .as_ref()
+                    .is_none_or(|nodes| !nodes.is_empty())
+            })
+        };
         self.services
             .iter()
-            .find(|service| !service.leaving.is_empty() || service.listed.pin.is_some())
+            .find(|service| {
+                !service.leaving.is_empty() || (service.listed.pin.is_some() && has_node(service))
+            })
             .map(|service| service.settings.name.as_str())
     }
 

@@ -24,6 +24,8 @@ pub(super) struct WrittenData {
     first_disks: Option<BTreeSet<(Address, Option<MachineId>)>>,
     /// Tasks that Kit has stopped, each with the members on which it may start again.
     stopped: Vec<(Slot, BTreeSet<Address>)>,
+    /// Last commit with a consent. Its requests may arrive after a new revision has ended that.
+    consent_at: Option<Timestamp>,
 }
 
 impl RunningService {
@@ -125,7 +127,11 @@ impl Simulation {
                 .history
                 .state
                 .as_ref()
-                .is_some_and(|state| state.guard.may_lose_data_of(name));
+                .is_some_and(|state| state.guard.may_lose_data_of(name))
+                || service
+                    .data
+                    .consent_at
+                    .is_some_and(|at| self.at < at + self.policy.settle_time);
             for (slot, homes) in std::mem::take(&mut service.data.stopped)
                 .into_iter()
                 .filter(|_| !has_consent)
@@ -160,6 +166,7 @@ impl Simulation {
             let name = &service.settings.name;
             if new.guard.may_lose_data_of(name) {
                 service.data.stopped.clear();
+                service.data.consent_at = Some(self.at);
                 service
                     .outage
                     .iter_mut()
