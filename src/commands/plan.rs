@@ -90,9 +90,14 @@ impl Plan {
         let has_changes = plan.refused.is_none() && plan.base.as_ref() != Some(&plan.revision);
         if has_changes && self.format == Format::Human {
             // Without the options: a value may be a secret.
+            let consent = if plan.review.needs_consent.is_empty() {
+                ""
+            } else {
+                ", and that consent"
+            };
             writeln!(
                 console.out(),
-                "To make these changes, run `kitc apply` with the same options."
+                "To make these changes, run `kitc apply` with the same options{consent}."
             )?;
         }
         // Also without changes: a pipeline always passes the value on.

@@ -25,7 +25,7 @@ use super::wire::{read, write_json};
 const MAX_MANAGER_BYTES: usize = 1 << 20;
 
 /// The same for a worker. Its facts list its containers and volumes.
-const MAX_WORKER_BYTES: usize = 64 << 10;
+pub(crate) const MAX_WORKER_BYTES: usize = 64 << 10;
 
 /// Request of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -498,7 +498,9 @@ async fn node_is_known_by_its_certificate_and_its_request_is_limited() {
     let send =
         async |group| ask_as_node(manager.at, None, directory.path(), &facts_of_group(group)).await;
     assert_eq!(send("workers".to_owned()).await, Ok(NodeAnswer::Refused));
-    send("w".repeat(MAX_REQUEST_BYTES)).await.unwrap_err();
+    send("w".repeat(crate::node::MAX_WORKER_BYTES))
+        .await
+        .unwrap_err();
     assert_eq!(manager.rejected(1).await, ["too-large"]);
     let worker = NodeIdentity {
         node: "w1".into(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LocalData, NodeId, SwarmView, Workload};
+use crate::{LocalData, Node, NodeId, ServiceMode, SwarmView, Workload};
 
 /// Maximum size of each list of a report as JSON, in bytes.
 const MAX_LIST_BYTES: usize = 16 << 10;
@@ -48,6 +48,19 @@ impl NodeContents {
         let place = self.volume(data).map_or(Some(data), Option::as_ref)?;
         let is_shared = self.shared_paths.iter().any(|path| place.is_in(path));
         (!is_shared).then_some(place)
+    }
+
+    /// True if it has a volume with this name, which may be a template such as `db-{{.Task.Slot}}`.
+    fn has_volume(&self, wanted: &str) -> bool {
+        let around = wanted.split_once("{{").zip(wanted.rsplit_once("}}"));
+        self.volumes.iter().any(|(name, _)| match around {
+            Some(((start, _), (_, end))) => {
+                name.starts_with(start)
+                    && name.ends_with(end)
+                    && !(start.is_empty() && end.is_empty())
+            }
+            None => name == wanted,
+        })
     }
 
     fn volume(&self, data: &LocalData) -> Option<&Option<LocalData>> {
@@ -106,17 +119,25 @@ impl SwarmView {
         let known = BTreeSet::from_iter(self.nodes.iter().map(|node| &node.id));
         reports.retain(|node, _| known.contains(node));
         for service in Arc::make_mut(services) {
-            // A service with zero replicas has no tasks that show where its volume is.
-            let has_volume = |report: &NodeContents| {
+            // Docker deletes the tasks of a service with zero replicas.
+            let has_no_history =
+                service.mode == ServiceMode::Replicated(0) && service.used_nodes.is_empty();
+            let may_have_data = |node: &&Node| {
                 service
                     .data
                     .iter()
-                    .any(|data| report.volume(data).is_some())
+                    .any(|data| match (data, reports.get(&node.id)) {
+                        (LocalData::Volume(name), Some(report)) => report.has_volume(name),
+                        _ => has_no_history && service.fits(node),
+                    })
             };
-            let with_volume = reports.iter().filter(|(_, report)| has_volume(report));
-            service
-                .used_nodes
-                .extend(with_volume.map(|(node, _)| node.clone()));
+            let found = Vec::from_iter(
+                self.nodes
+                    .iter()
+                    .filter(may_have_data)
+                    .map(|node| node.id.clone()),
+            );
+            service.used_nodes.extend(found);
             let own = Vec::from_iter(
                 service
                     .used_nodes

@@ -18,8 +18,8 @@ const SYSTEM_DIRECTORIES: &str = "/bin /boot /dev /etc /lib /lib64 /proc /run /s
     /usr/share/zoneinfo /var/cache /var/lib/containerd /var/lib/dbus /var/lib/docker/containers \
     /var/lib/docker/plugins /var/lock /var/log /var/run /var/tmp";
 
-/// Certificates, and the files of Dokploy's applications.
-const DATA_IN_SYSTEM_DIRECTORIES: &str = "/etc/dokploy /etc/letsencrypt";
+/// Directories in which applications keep certificates, keys or databases.
+const DATA_IN_SYSTEM_DIRECTORIES: &str = "/etc/dokploy /etc/gitlab /etc/letsencrypt /etc/pihole";
 
 /// Directories that agents mount to look at the whole node. A directory in them can have data.
 const NODE_DIRECTORIES: &str = "/ /usr /var /var/lib /var/lib/docker /var/lib/docker/volumes";
@@ -75,8 +75,8 @@ impl Mount {
     pub fn local_data(&self) -> Option<LocalData> {
         let option = |name| self.options.get(name).map_or("", String::as_str);
         let has_flag = |flags: &[&str]| {
-            let mut given = option("o").split([',', '=']);
-            given.any(|flag| flags.contains(&flag))
+            let mut options = option("o").split([',', '=']);
+            options.any(|flag| flags.contains(&flag))
         };
         // Each new task starts with an empty one, also on the same node.
         let is_per_task = self.source.is_empty()
@@ -132,7 +132,8 @@ fn data_at(source: &str) -> Option<LocalData> {
     let has_no_data = (is_in(SYSTEM_DIRECTORIES) && !is_in(DATA_IN_SYSTEM_DIRECTORIES))
         || any_of(NODE_DIRECTORIES, |directory| path == Path::new(directory))
         || any_of(EXTENSIONS_WITHOUT_DATA, |other| other == extension);
-    (!has_no_data).then(|| LocalData::Path(source.to_owned()))
+    // Traefik keeps its certificates in this file.
+    (!has_no_data || path.ends_with("acme.json")).then(|| LocalData::Path(source.to_owned()))
 }
 
 fn any_of(words: &str, holds: impl Fn(&str) -> bool) -> bool {
@@ -168,7 +169,7 @@ mod tests {
             (bind("/var/lib/mysql"), "/var/lib/mysql"),
             (bind("/etcd"), "/etcd"),
             (bind("/etc/letsencrypt"), "/etc/letsencrypt"),
-            (bind("/opt/traefik/acme.json"), "/opt/traefik/acme.json"),
+            (bind("/etc/traefik/acme.json"), "/etc/traefik/acme.json"),
         ] {
             assert_eq!(mount.local_data().unwrap().to_string(), expected);
         }

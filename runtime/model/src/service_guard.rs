@@ -112,6 +112,10 @@ impl ServiceGuard {
             .extend(consent.data_loss.iter().map(|name| key_of(name)));
     }
 
+    pub fn withdraw_consent(&mut self, name: &str) {
+        self.may_lose.remove(&key_of(name));
+    }
+
     /// True if an operator has given up the data of this service or container.
     #[must_use]
     pub fn may_lose_data_of(&self, name: &str) -> bool {

@@ -69,6 +69,9 @@ pub struct SwarmService {
     pub used_nodes: BTreeSet<NodeId>,
     /// True if it has had a node, also one that no longer exists.
     pub was_placed: bool,
+    /// True if a task without a node is older than the service's last change. Docker does not try to
+    /// place it again (swarmkit, `noSuitableNode`).
+    pub has_stale_task: bool,
     /// Kit's temporary placement. The other fields ignore it.
     pub pin: Option<Pin>,
     /// Maximum number of its tasks on one node.
@@ -224,6 +227,7 @@ impl SwarmService {
             data_label: None,
             used_nodes: BTreeSet::new(),
             was_placed: false,
+            has_stale_task: false,
             pin: None,
             max_per_node: None,
             hazard: None,
@@ -231,9 +235,22 @@ impl SwarmService {
         }
     }
 
+    /// True if each replica has a volume of its own. Only one may wait for its node at a time, because
+    /// two could swap their nodes.
+    #[must_use]
+    pub fn has_data_per_slot(&self) -> bool {
+        let is_per_slot = |(LocalData::Volume(name) | LocalData::Path(name)): &LocalData| {
+            name.contains(".Task.Slot")
+        };
+        matches!(self.mode, ServiceMode::Replicated(2..)) && self.data.iter().any(is_per_slot)
+    }
+
     /// Returns the disruption budget: that of its label, or a quarter.
     #[must_use]
     pub fn budget(&self) -> Amount {
+        if self.has_data_per_slot() {
+            return Amount::Count(1);
+        }
         self.budget_label
             .as_deref()
             .and_then(parse_budget)

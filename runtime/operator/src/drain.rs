@@ -141,7 +141,7 @@ impl Operator {
                 )
             } else if let Some(health) = harmed
                 .iter()
-                .find(|health| health.missing() > health.unplaced)
+                .find(|health| health.missing() > lasting_shortage(health))
             {
                 format!("it has no tasks, but {}", health.shortage())
             } else {
@@ -215,6 +215,14 @@ impl Operator {
             ),
             _ => Ok(node),
         }
+    }
+}
+
+/// Returns the number of tasks that a drain need not wait for.
+const fn lasting_shortage(health: &ServiceHealth<'_>) -> u32 {
+    match health.service.hazard {
+        Some(_) => health.broken(),
+        None => health.unplaced,
     }
 }
 

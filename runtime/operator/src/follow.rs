@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::condition::about_address;
 use crate::launches::SeenTerminations;
 use crate::lost::Lost;
+use crate::swarm_services::health_of_services;
 use crate::view::ClusterView;
 use crate::{Operator, Progress};
 
@@ -28,6 +29,9 @@ const REFUSAL_PATIENCE: Duration = Duration::from_secs(30);
 /// Time without a leader after which the progress shows the error of each manager. Each update of
 /// the leader causes an election.
 const ELECTION_PATIENCE: Duration = Duration::from_mins(1);
+
+/// Time for which a complete change waits for a service that has got its node back.
+const RETURN_PATIENCE: Duration = Duration::from_secs(45);
 
 /// Refusals of one machine.
 struct Refusals {
@@ -88,20 +92,29 @@ impl Operator {
     ) -> Result<ClusterView, OperatorError> {
         let deadline = Instant::now() + time_limit;
         let (mut lost, mut refusals) = (Lost::default(), BTreeMap::new());
+        let mut complete_since = None;
         let mut terminations = SeenTerminations::default();
         let mut election_until = Instant::now() + ELECTION_PATIENCE;
         loop {
             let begun = Instant::now();
             let observe = self.view(Some(spec)).await;
-            let state = observe.as_ref().ok().and_then(ClusterView::state);
-            let spec = &state.map_or_else(|| Arc::clone(spec), |state| spec.scaled(state));
+            let state = observe.as_ref().ok().and_then(state_with_next_slots);
+            let spec = &state.map_or_else(|| Arc::clone(spec), |state| spec.scaled(&state));
             let total = targets_of(spec);
             let waits = match observe {
                 Ok(view) => match seen(spec, &view) {
                     Ok(_) if let Some(error) = stopped_for_services(&view) => return Err(error),
                     Ok(found) if found.iter().all(|drift| is_postponed(drift, spec, &view)) => {
-                        progress.waiting(total, total, "done");
-                        return check_services_have_nodes(&view).map(|()| view);
+                        check_services_have_nodes(&view)?;
+                        let since = *complete_since.get_or_insert(begun);
+                        let is_early = Instant::now() < deadline.min(since + RETURN_PATIENCE);
+                        let Some(name) = returning_service(&view).filter(|_| is_early) else {
+                            progress.waiting(total, total, "done");
+                            return Ok(view);
+                        };
+                        let text = format!("service {name} to start");
+                        progress.waiting(total, total, &text);
+                        text
                     }
                     Ok(found) if let Some(error) = held_by_pause(&found, spec, &view) => {
                         return Err(error);
@@ -282,6 +295,14 @@ fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
     // The leader may not have seen a consent yet.
     let lacks_consent = |blocked: &&BlockedCondition| match &blocked.reason {
         Condition::ServiceWouldEnd { .. } => !state.guard.may_end,
+        Condition::NeedsOutage => {
+            is_idle
+                && state.approvals.is_empty()
+                && state.operations.is_empty()
+                && view
+                    .committed()
+                    .is_some_and(|spec| spec.managers().len() == 1)
+        }
         Condition::DataAtRisk { owners } | Condition::DataKept { owners, .. } => {
             is_idle
                 && !owners
@@ -306,11 +327,23 @@ fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
         Condition::DataAtRisk { .. } | Condition::DataKept { .. } => {
             format!("`{command}` shows how; Kit then continues by itself")
         }
+        Condition::NeedsOutage => {
+            "to allow it, run `kitc apply` with the same file and --allow-outage".to_owned()
+        }
         reason => format!(
             "`{command}` continues; `kitc explain {}` has the details",
             reason.code()
         ),
     }))
+}
+
+/// Returns the cluster state with the slots that the controller is about to choose.
+fn state_with_next_slots(view: &ClusterView) -> Option<ClusterState> {
+    let mut state = view.state()?.clone();
+    if let (Ok(inventory), Ok(swarm)) = (&view.inventory, &view.swarm) {
+        kit_planner::choose_slots(&view.specs, inventory, swarm, &mut state);
+    }
+    Some(state)
 }
 
 fn check_services_have_nodes(view: &ClusterView) -> Result<(), OperatorError> {
@@ -330,6 +363,16 @@ fn check_services_have_nodes(view: &ClusterView) -> Result<(), OperatorError> {
     )
     .with_causes(causes.collect())
     .with_help(format!("run `{command}`")))
+}
+
+/// Returns a service that has run before, and whose first task is about to run again.
+fn returning_service(view: &ClusterView) -> Option<&str> {
+    let services = health_of_services(view.swarm.as_ref().ok()?)?;
+    let mut stopped = services
+        .iter()
+        .filter(|health| health.service.was_placed && health.is_guarded() && health.running == 0);
+    let health = stopped.find(|health| health.broken() < health.missing() + health.unplaced)?;
+    Some(&health.service.name)
 }
 
 /// True if the leader has planned for `spec`, and leaves this difference for later.

@@ -3,8 +3,8 @@
 use itertools::Itertools as _;
 use kit_model::{
     Address, Availability, BUDGET_LABEL, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, MEMBER_LABEL,
-    Node, NodeState, ORDER_LABEL, START_FIRST, ServiceShortage, Spec, SwarmService, SwarmView,
-    Workload,
+    Node, NodeState, ORDER_LABEL, START_FIRST, ServiceMode, ServiceShortage, Spec, SwarmService,
+    SwarmView, Workload,
 };
 use kit_planner::{
     DataEffect, DataFate, ServiceHealth, data_at_risk, service_health, stranded_services,
@@ -16,6 +16,10 @@ use crate::view::ClusterView;
 
 /// Code of a service that has lost all its nodes.
 pub(crate) const NO_NODE: &str = "KIT7097";
+
+const USE_A_VOLUME: &str = "move it into a named volume, such as `volumes: [\"data:/data\"]`";
+const LABEL_ITS_MEMBERS: &str = "give the members with its data a label in `nodes`, and add a \
+    constraint on it and `max_replicas_per_node: 1`";
 
 /// Services of the Swarm, without jobs.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -103,6 +107,12 @@ pub(crate) fn service_warnings(swarm: &SwarmView) -> Vec<String> {
         {
             warnings.push(format!("service {name} has data in {data}, so Kit ignores its label {ORDER_LABEL}: the new task would start empty"));
         }
+        if service.pin.is_some() {
+            warnings.push(format!(
+                "service {name} is pinned to its data. Do not deploy it now: that removes the \
+                 pin, and it may start empty on another node"
+            ));
+        }
         if let Some(hazard @ DrainHazard::FinishedJob) = service.hazard {
             warnings.push(format!(
                 "job {name} has finished tasks. {hazard}. Remove the job when it is done"
@@ -150,32 +160,35 @@ impl DataRisk {
                 "`constraints: [node.labels.{MEMBER_LABEL} == {member}]` under `deploy.placement`"
             )
         };
-        let mut remedy = match fate {
-_ if *is_old_copy => "check if the service lacks something of that copy".to_owned(),
-DataFate::Deleted if spec.has_volume(address) => "move it into a named volume, such as `volumes: [\"data:/data\"]`".to_owned(),
-DataFate::Deleted if *is_container => "move it to a member with a volume".to_owned(),
-DataFate::Deleted => format!("move it to a member with a volume, and add {}", constraint("GROUP.MEMBER")),
-_ if effects.len() == 1 => format!("add {}", constraint(address.as_str())),
-_ => "give these members a label in `nodes`, and add a constraint on it and `max_replicas_per_node: 1`".to_owned(),
-};
         let service = swarm
             .workload
             .services()
             .iter()
             .find(|service| service.name == *owner);
-        if let Some(service) = service.filter(|_| *fate != DataFate::Deleted) {
-            let former = service
+        let is_single = service.is_some_and(|service| service.mode == ServiceMode::Replicated(1));
+        let former = service.iter().flat_map(|service| {
+            service
                 .used_nodes
                 .iter()
-                .filter(|node| !service.has_task_on(node));
-            let former = former
-                .filter_map(|node| Some(swarm.node(node)?.address.as_ref()?.current(&spec.moves)))
-                .join(", ");
-            if !former.is_empty() {
-                remedy.push_str(&format!(
-                    ". It has also run on {former}: check first which copy it needs"
-                ));
-            }
+                .filter(|node| !service.has_task_on(node))
+        });
+        let former = former
+            .filter_map(|node| Some(swarm.node(node)?.address.as_ref()?.current(&spec.moves)))
+            .join(", ");
+        let (any, own) = (constraint("GROUP.MEMBER"), constraint(address.as_str()));
+        let mut remedy = match fate {
+            _ if *is_old_copy => "check if the service lacks something of that copy".to_owned(),
+            DataFate::Deleted if spec.has_volume(address) => USE_A_VOLUME.to_owned(),
+            DataFate::Deleted if *is_container => "move it to a member with a volume".to_owned(),
+            DataFate::Deleted => format!("move it to a member with a volume, and add {any}"),
+            _ if is_single && former.is_empty() => format!("add {own}"),
+            _ if is_single => format!("add {any}"),
+            _ => LABEL_ITS_MEMBERS.to_owned(),
+        };
+        if *fate != DataFate::Deleted && !former.is_empty() {
+            remedy = format!(
+                "it has moved, and left a copy on {former}. Check which copy it needs, then {remedy}"
+            );
         }
         let places = spec.moves.in_text(&DataEffect::describe_places(effects));
         Self {
@@ -211,9 +224,13 @@ impl ClusterView {
             let Some(address) = swarm.node(node).and_then(|node| node.address.as_ref()) else {
                 continue;
             };
-            warnings.extend(containers.iter().filter(|container| container.has_failed).map(|container| {
-format!("{address}: container {} has failed to start. If it lacks only its overlay network, Kit starts it within a minute once the node is active", container.name)
-}));
+            for container in containers.iter().filter(|container| container.has_failed) {
+                warnings.push(format!(
+                    "{address}: container {} has failed to start. If it lacks only its overlay \
+                     network, Kit starts it within a minute once the node is active",
+                    container.name
+                ));
+            }
         }
         warnings
     }
@@ -231,6 +248,17 @@ format!("{address}: container {} has failed to start. If it lacks only its overl
                     .map_or_else(|| node.id.to_string(), ToString::to_string)
             };
             let fitting = Vec::from_iter(swarm.nodes.iter().filter(|node| service.fits(node)));
+            if fitting
+                .iter()
+                .any(|node| node.availability == Availability::Active)
+            {
+                let message = "Docker does not place its task, because the service was changed while that had no node";
+                return no_node(
+                    service,
+                    message.to_owned(),
+                    format!("docker service update --force {}", service.name),
+                );
+            }
             let homes = swarm
                 .nodes
                 .iter()
@@ -265,16 +293,20 @@ format!("{address}: container {} has failed to start. If it lacks only its overl
                 Some(address) => format!("kitc drain {address} --undo"),
                 None => format!("kitc explain {NO_NODE}"),
             };
-            ConditionReport {
-                address: Some(service.address()),
-                code: NO_NODE,
-                message: format!("no node accepts it: {why}"),
-                action_required: true,
-                command: Some(command),
-            }
+            no_node(service, format!("no node accepts it: {why}"), command)
         };
         stranded_services(swarm, spec, state)
             .map(condition)
             .collect()
+    }
+}
+
+fn no_node(service: &SwarmService, message: String, command: String) -> ConditionReport {
+    ConditionReport {
+        address: Some(service.address()),
+        code: NO_NODE,
+        message,
+        action_required: true,
+        command: Some(command),
     }
 }

@@ -319,8 +319,10 @@ impl<'a> ServiceHealth<'a> {
         if !spec.contains(address) {
             return Some(format!("no other node fits it, and {address} is removed"));
         }
-        // Only a member with a volume returns as the same node.
-        let unmet = unmet_on_new_node(self.service, spec, address, address.slot().is_none());
+        // Only a member with a volume returns as the same node. The slots of earlier versions get
+        // another host name once.
+        let keeps_name = address.slot().is_none();
+        let unmet = unmet_on_new_node(self.service, spec, address, keeps_name);
         let key = unmet.filter(|_| !spec.has_volume(address))?.key;
         Some(format!(
             "it is pinned to {address} by `{key}`, which the new node does not inherit"

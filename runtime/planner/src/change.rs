@@ -427,7 +427,7 @@ pub fn order_maintenance(
         |it: &&MemberSpec| matches!(it.machine.properties.get("patch"), Some(Value::Script(_)));
     let why = match work {
         Some(_) if spec.managers().len() == 1 && is_target(&spec.managers()[0]) => {
-            "no other manager could take over. Log in to the host, and reboot it yourself"
+            "no other manager could take over. If `kitc status` names no data at risk on it, log in to the host, and reboot it yourself"
         }
         Some(work) if work.patch && !members.iter().any(has_script) => {
             "--patch needs a `patch` script in its `ssh.Machine`"

@@ -96,23 +96,26 @@ fn lives_on(service: &SwarmService, node: &Node) -> bool {
 }
 
 impl<'a> DataView<'a> {
-    /// Returns each machine that is a node of the Swarm.
-    pub(crate) fn nodes(self) -> impl Iterator<Item = (&'a Machine, &'a Node)> {
-        let nodes = self.observed.swarm.nodes.iter();
-        nodes.filter_map(move |node| Some((self.machine_of(node.address.as_ref()?, node)?, node)))
+    /// Returns the nodes whose disks exist. The node of a host may work although the listing lacks the
+    /// host.
+    pub(crate) fn nodes(self) -> impl Iterator<Item = (&'a Address, &'a Node)> {
+        let nodes = self
+            .observed
+            .swarm
+            .nodes
+            .iter()
+            .filter(move |node| self.has_disk(node));
+        nodes.filter_map(|node| Some((node.address.as_ref()?, node)))
     }
 
-    /// Returns the machine on which a node of `address` runs or ran, unless it is terminated.
-    pub(crate) fn machine_of(self, address: &Address, node: &Node) -> Option<&'a Machine> {
-        let inventory = self.observed.inventory;
-        if inventory.self_reported {
-            // The node of a host may work while its SSH server does not answer.
-            return inventory
-                .live_machines()
-                .find(|machine| machine.ownership.address == *address);
-        }
+    fn has_disk(self, node: &Node) -> bool {
+        self.observed.inventory.self_reported || self.machine_of(node).is_some()
+    }
+
+    /// Returns the machine on which a node runs or ran, unless it is terminated.
+    pub(crate) fn machine_of(self, node: &Node) -> Option<&'a Machine> {
         self.observed
-            .member(address)
+            .member(node.address.as_ref()?)
             .live()
             .find(|machine| node.generation == Some(machine.ownership.generation))
     }
@@ -155,8 +158,7 @@ impl<'a> DataView<'a> {
         }
     }
 
-    /// True if the revision takes `node` away from a service: it removes the node, or gives the service
-    /// another one.
+    /// True if the revision takes `node` away from a service, and it could then start on another one.
     pub(crate) fn moves_away(self, service: &SwarmService, node: &Node) -> bool {
         let ObservedState { spec, swarm, .. } = *self.observed;
         let is_usable = service.fits(node) && node.availability != Availability::Drain;
@@ -170,25 +172,20 @@ impl<'a> DataView<'a> {
             && lives_on(service, node)
             && !may_stay(service, node, spec)
             && (is_usable || is_awaited())
-            && (node
-                .address
-                .as_ref()
-                .is_some_and(|address| !spec.contains(address))
+            && (service.has_data_per_slot()
                 || swarm.nodes.iter().any(other_fits)
                 || new_nodes(service, swarm, spec) > 0)
     }
 
     /// Returns the effects of the revision's settings on the data of `node`, and those of the end of
     /// its machine if that `ends`.
-    pub(crate) fn effects(self, machine: &Machine, node: &Node, ends: bool) -> Vec<DataEffect> {
-        let swarm = self.observed.swarm;
-        let fate_of = |place| {
-            if ends {
-                self.fate_of(place, machine)
-            } else {
-                DataFate::Kept
-            }
+    pub(crate) fn effects(self, node: &Node, ends: bool) -> Vec<DataEffect> {
+        let Some(address) = node.address.as_ref().filter(|_| self.has_disk(node)) else {
+            return Vec::new();
         };
+        let swarm = self.observed.swarm;
+        let ending = self.machine_of(node).filter(|_| ends);
+        let fate_of = |place| ending.map_or(DataFate::Kept, |machine| self.fate_of(place, machine));
         let worst_effect = |owner: &str, data: &'a [LocalData]| {
             let fate = data.iter().map(fate_of).min()?;
             Some(DataEffect {
@@ -201,7 +198,7 @@ impl<'a> DataView<'a> {
                     .filter(|place| fate_of(place) == fate)
                     .cloned()
                     .collect(),
-                address: machine.ownership.address.clone(),
+                address: address.clone(),
             })
         };
         let containers = swarm.containers.get(&node.id).into_iter().flatten();
@@ -226,17 +223,23 @@ impl<'a> DataView<'a> {
                 effects.extend((is_home || effect.is_loss()).then_some(effect));
             }
         }
+        // Also that of containers and global services, which start nowhere else.
+        for effect in effects
+            .iter_mut()
+            .filter(|_| !self.observed.spec.contains(address))
+        {
+            effect.fate = effect.fate.min(DataFate::LeftBehind);
+        }
         effects
     }
 
     /// True if the removal of a slot would delete data.
     pub(crate) fn has_data(self, address: &Address) -> bool {
-        let member = self.observed.member(address);
-        member.live().any(|machine| {
-            member
-                .node_of(machine)
-                .is_some_and(|node| !self.effects(machine, node, true).is_empty())
-        })
+        self.observed
+            .member(address)
+            .nodes
+            .iter()
+            .any(|node| !self.effects(node, true).is_empty())
     }
 
     /// Returns other slots for a group with a count, if it needs them. A failed machine that Kit keeps
@@ -330,8 +333,9 @@ pub fn data_at_risk(
         specs,
     };
     let mut risks = Vec::new();
-    for (machine, node) in view.nodes() {
-        for mut effect in view.effects(machine, node, true) {
+    // The condition of a node that the revision removes names its data.
+    for (_, node) in view.nodes().filter(|(address, _)| spec.contains(address)) {
+        for mut effect in view.effects(node, true) {
             let mut services = swarm.workload.services().iter();
             if services.any(|service| {
                 service.name == effect.owner && needs_pin(service, node, swarm, spec)

@@ -18,7 +18,7 @@ pub use self::quorum::QuorumForecast;
 pub use self::services::{AffectedService, ServiceForecast};
 use crate::data::{DataEffect, DataFate, DataView};
 use crate::observed::{ObservedState, Specs};
-use crate::placement::{may_stay, needs_pin};
+use crate::placement::{could_swap_nodes, may_stay, needs_pin};
 use crate::plan::{is_former, wanted_availability, wanted_labels};
 
 /// Number of items in one line of text. JSON has all.
@@ -35,6 +35,9 @@ pub struct Forecast {
     /// Data on the nodes that change, the worst fate first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataEffect>,
+    /// Services that Kit pins to their data during the change.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub pinned: BTreeSet<String>,
     /// Running containers outside of services that do not return.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub containers: Vec<EndedContainer>,
@@ -81,14 +84,16 @@ pub fn forecast(
     let pinned_ips = spec.pinned_ips();
     let (mut forecast, mut leaving) = (Forecast::default(), BTreeSet::new());
     let mut stops_manager = false;
-    for (machine, node) in view.nodes() {
-        let address = &machine.ownership.address;
+    for (address, node) in view.nodes() {
+        let machine = view.machine_of(node);
         let is_in_the_way = machine
-            .ip
+            .and_then(|machine| machine.ip)
             .is_some_and(|ip| pinned_ips.contains(&ip) && spec.ip_of(address) != Some(ip));
-        let ends = is_in_the_way || will_end(machine, view.observed, state);
+        let ends = !spec.contains(address)
+            || is_in_the_way
+            || machine.is_some_and(|machine| will_end(machine, view.observed, state));
         stops_manager |= ends && node.may_vote();
-        if machine.state == MachineState::ShuttingDown {
+        if machine.is_some_and(|machine| machine.state == MachineState::ShuttingDown) {
             continue;
         }
         if ends {
@@ -96,19 +101,25 @@ pub fn forecast(
             forecast.add_containers(view, address, node);
         }
         let drain = drain.filter(|drain| drain.address == address);
-        for mut effect in view.effects(machine, node, ends) {
+        for mut effect in view.effects(node, ends) {
             let mut services = swarm.workload.services().iter();
             let service =
                 services.find(|service| !effect.is_container && service.name == effect.owner);
             let can_move = service.is_some_and(|service| {
                 service.pin.is_some() || needs_pin(service, node, swarm, spec)
             });
-            if can_move && drain.is_some_and(|drain| drain.moving.contains(&effect.owner)) {
+            let swaps = service
+                .is_some_and(|service| service.has_task_on(&node.id) && could_swap_nodes(service));
+            if can_move && drain.is_some_and(|drain| swaps || drain.moving.contains(&effect.owner))
+            {
                 effect.fate = effect.fate.min(DataFate::LeftBehind);
             }
             let is_evicted = service.is_some_and(|service| {
-                drain.is_some() || (service.has_task_on(&node.id) && !may_stay(service, node, spec))
+                service.has_task_on(&node.id) && (drain.is_some() || !may_stay(service, node, spec))
             });
+            if can_move && (ends || is_evicted) && !effect.is_loss() {
+                forecast.pinned.insert(effect.owner.clone());
+            }
             forecast
                 .data
                 .extend((ends || is_evicted || effect.is_loss()).then_some(effect));
@@ -316,7 +327,7 @@ impl Forecast {
         if !self.unreported.is_empty() {
             let nodes = shortened(self.unreported.iter().map(ToString::to_string), ", ");
             lines.push(format!(
-                "Containers: unknown on {nodes}, so Kit protects only the data of tasks there"
+                "Containers: unknown on {nodes}, so Kit cannot protect their data"
             ));
         }
         let mut safe = BTreeSet::from_iter(self.data.iter().map(|effect| &effect.owner));
@@ -347,8 +358,12 @@ impl Forecast {
                 "Data: kept for {}",
                 shortened(safe.into_iter().cloned(), ", ")
             ));
-        } else if self.data.is_empty() && self.services.is_some() {
+        } else if self.data.is_empty() && self.services.is_some() && self.unreported.is_empty() {
             lines.push("Data: none is affected".to_owned());
+        }
+        if !self.pinned.is_empty() {
+            let names = shortened(self.pinned.iter().cloned(), ", ");
+            lines.push(format!("Do not deploy {names} during the change: a deploy removes the pin that keeps a service with its data"));
         }
         lines
     }

@@ -33,6 +33,7 @@ pub(crate) fn unmet_on_new_node<'a>(
     keeps_host_name: bool,
 ) -> Option<Constraint<'a>> {
     let group = spec.group_of(address)?;
+    let host_name = address.host_name();
     let is_met = |constraint: &Constraint<'_>| {
         let value = match (constraint.node_label(), constraint.attribute().as_deref()) {
             (Some(MEMBER_LABEL), _) if address.slot().is_none() => address.as_str(),
@@ -42,7 +43,7 @@ pub(crate) fn unmet_on_new_node<'a>(
                 .map_or("", String::as_str),
             (_, Some("node.role")) if group.role == Role::Manager => "manager",
             (_, Some("node.role")) => "worker",
-            (_, Some("node.hostname")) if !keeps_host_name => "",
+            (_, Some("node.hostname")) if !keeps_host_name => &host_name,
             (_, Some("node.id")) => "",
             _ => return true,
         };
@@ -70,6 +71,15 @@ pub(crate) fn lacks_placed_tasks(service: &SwarmService) -> bool {
     matches!(service.mode, ServiceMode::Replicated(replicas) if service.task_nodes().count() < replicas as usize)
 }
 
+/// True if a second task that waits could return to the node of the first one, which lacks its
+/// volume.
+pub(crate) fn could_swap_nodes(service: &SwarmService) -> bool {
+    let mut pinned = service.pin.iter().flat_map(|pin| pin.nodes.values());
+    service.has_data_per_slot()
+        && lacks_placed_tasks(service)
+        && pinned.any(|node| !service.has_task_on(node))
+}
+
 /// True if a node accepts new tasks of `service`, or keeps one that it has.
 pub(crate) fn has_node(service: &SwarmService, swarm: &SwarmView) -> bool {
     swarm
@@ -84,7 +94,7 @@ pub(crate) fn has_node(service: &SwarmService, swarm: &SwarmView) -> bool {
 }
 
 /// Returns the services that have lost all their nodes, and get none back from a running change or
-/// repair.
+/// repair, and those whose only tasks Docker no longer places.
 pub fn stranded_services<'a>(
     swarm: &'a SwarmView,
     spec: &'a Spec,
@@ -107,7 +117,8 @@ pub fn stranded_services<'a>(
     swarm.workload.services().iter().filter(move |service| {
         service.was_placed
             && !matches!(service.mode, ServiceMode::Job | ServiceMode::Replicated(0))
-            && !has_node(service, swarm)
+            && (!has_node(service, swarm)
+                || (service.has_stale_task && service.task_nodes().next().is_none()))
             && !swarm.nodes.iter().any(|node| will_accept(service, node))
             && new_nodes(service, swarm, spec) == 0
     })

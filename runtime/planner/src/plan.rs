@@ -511,12 +511,16 @@ impl<'s> Planner<'s> {
 
     /// Plans the next steps of all other groups, and records which groups run the revision.
     fn plan_workers(&mut self) {
+        self.update_slots_and_kept_machines();
         let spec = self.input.spec;
         for group in spec
             .groups
             .values()
             .filter(|group| spec.leader.as_ref() != Some(&group.name))
         {
+            if self.has_new_slots(&group.name) {
+                continue;
+            }
             if group.service.is_some() {
                 self.plan_service(group);
             } else if group.members.is_empty() {
@@ -527,7 +531,7 @@ impl<'s> Planner<'s> {
             }
         }
         self.continue_removed_waves();
-        self.update_slots_and_kept_machines();
+
         self.remove_workers();
         // These steps depend on the operations that the ones above have started.
         self.autoscale();

@@ -118,12 +118,13 @@ fn update_names_the_data_and_the_containers_that_it_deletes() {
         lines_of(&cluster, None)[1..],
         [
             "Containers: wiki on workers.2 is deleted",
-            "Containers: unknown on workers.1, so Kit protects only the data of tasks there",
+            "Containers: unknown on workers.1, so Kit cannot protect their data",
             "Data: db LOSES volume db on workers.1: the disk is deleted",
             "Data: db LOSES an earlier copy of volume db on workers.2: the disk is deleted",
             "Data: files LOSES /srv/files on managers.m2: the disk is deleted",
             "Data: container wiki LOSES volume pages on workers.2: the disk is deleted",
             "Data: kept for admin",
+            "Do not deploy admin during the change: a deploy removes the pin that keeps a service with its data",
         ]
     );
 }
@@ -185,7 +186,8 @@ fn drain_keeps_a_service_with_its_data_unless_it_may_move() {
         drain([].into()),
         [
             "Services: 0 stay up; db (1 replica) waits for its data for as long as workers.1 is drained",
-            "Data: kept for db"
+            "Data: kept for db",
+            "Do not deploy db during the change: a deploy removes the pin that keeps a service with its data"
         ]
     );
     assert_eq!(
@@ -208,4 +210,33 @@ fn service_is_stranded_only_if_no_operation_returns_its_node() {
         0
     );
     assert_eq!(stranded("node managers.m3 drained"), 0);
+}
+
+#[test]
+fn service_without_tasks_may_have_data_on_each_node_that_fits_and_cannot_tell() {
+    let mut cluster = cluster(&format!(
+        "{UPDATE}; swarm-service db 0 volume=db; swarm-service files 0 bind=/srv fits@managers.m3"
+    ));
+    cluster
+        .swarm
+        .add_contents([("n-w2".into(), NodeContents::default())].into());
+    assert_eq!(
+        lines_of(&cluster, None)[2..],
+        [
+            "Data: db LOSES volume db on workers.1: the disk is deleted",
+            "Data: files LOSES /srv on managers.m3: the disk is deleted"
+        ]
+    );
+}
+
+#[test]
+fn second_drain_could_swap_the_volumes_of_two_slots() {
+    let cluster = cluster(
+        "swarm-service db 2 volume=db{{.Task.Slot}} unplaced running@managers.m3 pinned@managers.m2 pinned@managers.m3",
+    );
+    let drain = ManualDrain {
+        address: &"managers.m3".into(),
+        moving: &BTreeSet::new(),
+    };
+    assert!(lines_of(&cluster, Some(drain))[1].starts_with("Data: db LOSES"));
 }

@@ -4,12 +4,14 @@
 //! The specification is changed as plain JSON, so that each field that Kit does not know stays as
 //! it is.
 
+use bollard::query_parameters::ListTasksOptions;
 use kit_model::{Admission, NodeId, Outcome, Pin, START_FIRST, ServiceChange};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::control::{out_of_sequence, outcome_of};
-use crate::engine::Engine;
+use crate::engine::{CALL_TIMEOUT, Engine};
+use crate::workload::is_pending;
 
 /// Label of a service while it has temporary settings. Its value is JSON: `nodes` are the excluded
 /// nodes, `own` is the service's `UpdateConfig`, and `set` has the fields of it that Kit has
@@ -75,29 +77,45 @@ pub(crate) async fn send(
             return labelled;
         }
     }
+    let writes_twice = matches!(change, ServiceChange::Restore | ServiceChange::Pin(_))
+        && !has_pending_task(engine, name).await;
     let former = PinRecord::from_spec(&service["Spec"]);
     apply(&mut service["Spec"], change, &label);
     let outcome = write(engine, "services", &service, admission).await;
-    if outcome == Outcome::Done && *change == ServiceChange::Restore {
-        // `docker service rollback` would return to Kit's settings. After a second write, it
-        // changes nothing. That one may fail.
+    if outcome == Outcome::Done && writes_twice {
+        // `docker service rollback` would return to Kit's settings, or remove the pin. After a second
+        // write, it changes nothing. That one may fail.
         let again = engine.send_json(&format!("/services/{name}"), None).await;
+        let is_restore = *change == ServiceChange::Restore;
         let is_next = |again: &Value| {
             let has_label = |spec: &str| {
                 [RESTORE_LABEL, PIN_LABEL]
                     .iter()
                     .any(|label| again[spec]["Labels"][label].is_string())
             };
-            has_label("PreviousSpec") && !has_label("Spec")
+            has_label("PreviousSpec") != has_label("Spec") && has_label("Spec") != is_restore
         };
         if let Some(again) = again.ok().filter(is_next) {
             write(engine, "services", &again, admission).await;
-            if former.is_some_and(|former| former.pin.nodes.len() > 1) {
+            if is_restore && former.is_some_and(|former| former.pin.nodes.len() > 1) {
                 label_nodes(engine, &label, None, admission).await;
             }
         }
     }
     outcome
+}
+
+/// True if a task of a service waits for a node, or that is unknown. After a write that does not
+/// replace such a task, Docker never places it.
+async fn has_pending_task(engine: &Engine, name: &str) -> bool {
+    let filters = [("service".to_owned(), vec![name.to_owned()])];
+    let options = ListTasksOptions {
+        filters: Some(filters.into()),
+    };
+    let tasks = engine.send_request(CALL_TIMEOUT, async |docker| {
+        docker.list_tasks(Some(options)).await
+    });
+    !tasks.await.is_ok_and(|tasks| !tasks.iter().any(is_pending))
 }
 
 /// Gives `label` to the nodes of `pin`, and removes it from all others. Constraints have no "or", so
@@ -155,11 +173,15 @@ async fn write(
 }
 
 /// Adds a pin. Docker restarts no task for a change of the placement that its node fits.
-fn add_pin(spec: &mut Value, pin: &Pin, node_label: &str) {
-    let constraint = match Vec::from_iter(pin.nodes.values())[..] {
+fn add_pin(spec: &mut Value, pin: &Pin, node_label: &str, former: Option<PinRecord>) {
+    let mut constraint = match Vec::from_iter(pin.nodes.values())[..] {
         [node] => format!("node.id=={node}"),
         _ => format!("node.labels.{node_label}==true"),
     };
+    if former.is_some_and(|former| former.constraint == constraint) {
+        // Another spelling makes Docker replace the pending tasks, which it would never place.
+        constraint = constraint.replace("==", " == ");
+    }
     let placement = &mut spec["TaskTemplate"]["Placement"];
     let own_max = placement["MaxReplicas"].as_i64();
     let own = placement["Constraints"]
@@ -205,11 +227,12 @@ fn remove_pin(spec: &mut Value) {
 
 /// Changes a specification. `node_label` marks the nodes of a pin with several.
 fn apply(spec: &mut Value, change: &ServiceChange, node_label: &str) {
+    let former = PinRecord::from_spec(spec);
     remove_pin(spec);
     let mut nodes = restore(spec);
     let set = match change {
         ServiceChange::Restore => return,
-        ServiceChange::Pin(pin) => return add_pin(spec, pin, node_label),
+        ServiceChange::Pin(pin) => return add_pin(spec, pin, node_label, former),
         ServiceChange::LeaveNode(node) => {
             nodes.push(node.clone());
             // The old task runs on if the new one fails. A paused update would look like one of the
@@ -394,5 +417,12 @@ mod tests {
             out_of_sequence()
         );
         assert_eq!(fake.asked().len(), 1);
+    }
+
+    #[test]
+    fn each_write_of_a_pin_changes_the_placement() {
+        let first = changed(own_spec(), &[pin(&["a"])]);
+        let second = changed(first.clone(), &[pin(&["a"])]);
+        assert_ne!(first["TaskTemplate"], second["TaskTemplate"]);
     }
 }

@@ -187,6 +187,9 @@ fn service_of(
         // Docker forgets the tasks of a removed node.
         was_placed: !used_nodes.is_empty()
             || tasks.iter().any(|task| is_later(task, &service.updated_at)),
+        has_stale_task: tasks.iter().any(|task| {
+            is_pending(task) && time_of(&task.created_at) < time_of(&service.updated_at)
+        }),
         used_nodes,
         max_per_node: if has_host_port {
             Some(1)
@@ -226,6 +229,15 @@ pub(crate) fn mount_kind(name: Option<impl ToString>) -> MountKind {
 
 fn state_of(task: &models::Task) -> Option<models::TaskState> {
     task.status.as_ref()?.state
+}
+
+/// True if a task waits for a node.
+pub(crate) fn is_pending(task: &models::Task) -> bool {
+    task.node_id.as_deref().is_none_or(str::is_empty)
+        && matches!(
+            task.desired_state,
+            Some(models::TaskState::READY | models::TaskState::RUNNING)
+        )
 }
 
 /// True if a task has had a container, which may have written data.

@@ -139,6 +139,9 @@ fn effect_of_eviction(
     };
     let places = room.saturating_mul(health.service.max_per_node.unwrap_or(u32::MAX));
     let harm = match health.service.hazard {
+        Some(hazard) if room == 0 => {
+            format!("is left without a node, and may end permanently: {hazard}")
+        }
         _ if room == 0 => {
             format!("({size}) is left without a node: {cause}, and no other node fits")
         }

@@ -28,21 +28,16 @@ impl<'s> PlanInput<'s> {
     }
 
     /// Checks that the settings of `node` lose no data, nor the end of its machine if that `ends`.
-    pub(super) fn check_data(
-        &'s self,
-        member: &MemberContext<'s>,
-        node: &Node,
-        ends: bool,
-    ) -> StepResult {
+    pub(super) fn check_data(&'s self, node: &Node, ends: bool) -> StepResult {
         self.services()?;
-        let machine = self
+        if self
             .data()
-            .machine_of(&member.address, node)
-            .filter(|machine| !self.is_given_up(machine));
-        let effects = machine
-            .into_iter()
-            .flat_map(|machine| self.data().effects(machine, node, ends));
-        let owners = Vec::from_iter(self.without_consent(effects.collect()));
+            .machine_of(node)
+            .is_some_and(|machine| self.is_given_up(machine))
+        {
+            return Ok(());
+        }
+        let owners = Vec::from_iter(self.without_consent(self.data().effects(node, ends)));
         if owners.is_empty() {
             Ok(())
         } else {
@@ -81,9 +76,9 @@ impl<'s> Planner<'s> {
                     if member.is_manager() && !node.is_healthy_voter() => {}
                 Err(condition) => return Err(condition),
                 Ok(_) if node.state == NodeState::Unknown || works(member, machine) => {
-                    return input.check_data(member, node, true);
+                    return input.check_data(node, true);
                 }
-                Ok(_) => effects = input.data().effects(machine, node, true),
+                Ok(_) => effects = input.data().effects(node, true),
             }
         }
         effects.retain(|effect| effect.fate == DataFate::Deleted);
@@ -101,7 +96,15 @@ impl<'s> Planner<'s> {
             .get(&machine.id)
             .into_iter()
             .flatten();
-        let mut owners = input.without_consent(effects);
+        // A consent is for the machines of a change, and for those that had failed before it.
+        let is_new_failure = input.spec.contains(address)
+            && !self.is_outdated(member)
+            && !input.state.guard.kept.contains_key(&machine.id);
+        let mut owners = if is_new_failure {
+            effects.into_iter().map(|effect| effect.owner).collect()
+        } else {
+            input.without_consent(effects)
+        };
         owners.extend(recorded.filter(|owner| !is_given_up(owner)).cloned());
         let owners = Vec::from_iter(owners);
         if owners.is_empty() {
@@ -124,6 +127,11 @@ impl<'s> Planner<'s> {
             machine: machine.id.clone(),
             owners,
         })
+    }
+
+    /// True if this plan changes the slots of a group. The next one creates and removes machines.
+    pub(super) fn has_new_slots(&self, group: &str) -> bool {
+        self.next_state.state().skipped.get(group) != self.input.state.skipped.get(group)
     }
 
     /// Forgets the kept machines that work again or are gone, and chooses the slots of each group.

@@ -565,7 +565,7 @@ impl<'s> Planner<'s> {
                 return Err(Condition::NeedsOutage);
             }
             if let Some(node) = it.ready_node() {
-                self.input.check_data(it, node, true)?;
+                self.input.check_data(node, true)?;
                 // Docker schedules its tasks again when it is back.
                 self.pin_movable_services(address, node)?;
             }

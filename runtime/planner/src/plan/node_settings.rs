@@ -85,7 +85,7 @@ impl<'s> Planner<'s> {
         if is_new || !evicts || node.availability == Availability::Drain {
             return Ok(());
         }
-        input.check_data(member, node, false)?;
+        input.check_data(node, false)?;
         self.pin_services(address, node, |service| {
             !may_stay(service, node, input.spec)
                 && !input.state.guard.may_lose_data_of(&service.name)

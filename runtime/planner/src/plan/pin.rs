@@ -13,7 +13,9 @@ use kit_model::{
 };
 
 use super::{MemberContext, Planner, StepResult};
-use crate::placement::{lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on};
+use crate::placement::{
+    could_swap_nodes, lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on,
+};
 
 impl<'s> Planner<'s> {
     /// Pins the services that Docker would move away from their data on `node`.
@@ -38,9 +40,16 @@ impl<'s> Planner<'s> {
         let intent = self.next_state.state().intent(address);
         let generation = intent.map_or(Generation(0), |intent| intent.generation);
         let mut result = Ok(());
-        for service in input.services()?.iter().map(|health| health.service) {
+        for health in input.services()? {
+            let service = health.service;
             if !runs_with_data_on(service, node) || !affected(service) {
                 continue;
+            }
+            if could_swap_nodes(service) {
+                return Err(Condition::ServiceBudget {
+                    shortage: health.shortage(),
+                    budget: 1,
+                });
             }
             self.pinned.insert(&service.name);
             if service

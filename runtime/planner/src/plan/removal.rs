@@ -65,12 +65,7 @@ impl<'s> Planner<'s> {
         let mut workers = self.removed(|member| !member.may_vote());
         // A wave first gives its nodes back, or terminates their machines.
         workers.retain(|it| input.state.wave_of(&it.address).is_none());
-        // The next plan knows which slots of these groups stay.
-        let skipped = &self.next_state.state().skipped;
-        workers.retain(|worker| {
-            let group = worker.address.group();
-            skipped.get(group) == input.state.skipped.get(group)
-        });
+        workers.retain(|worker| !self.has_new_slots(worker.address.group()));
         // Open operations first, because their number is limited. Slots go from the last one down.
         workers.sort_by_cached_key(|it| {
             (
@@ -479,7 +474,7 @@ impl<'s> Planner<'s> {
         self.check_wave_is_final(address)?;
         if voter.role == NodeRole::Manager && voter.state != NodeState::Down {
             // The demotion stops the tasks that need a manager.
-            input.check_data(it, voter, true)?;
+            input.check_data(voter, true)?;
         }
         if voter.is_healthy_voter() {
             self.may_demote(it)?;

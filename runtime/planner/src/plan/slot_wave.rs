@@ -497,7 +497,7 @@ impl<'s> Planner<'s> {
             let node = slot
                 .former
                 .and_then(|former| slot.it.observed.node_of(former));
-            let result = node.map_or(Ok(()), |node| input.check_data(&slot.it, node, true));
+            let result = node.map_or(Ok(()), |node| input.check_data(node, true));
             if let Err(Condition::DataAtRisk { .. }) = result {
                 // The data is newer than the wave.
                 self.next_state.set_stage(&wave.group, WaveStage::Cancel);

@@ -448,14 +448,14 @@ impl<'a> StateUpdate<'a> {
         self.state.guard.pinning = is_pinning;
     }
 
-    /// Records a failed machine with data of `owners`, if there is space for it.
+    /// Records a failed machine with data of `owners`, if there is space for it. Earlier consents
+    /// for them end, because they were not meant for this machine.
     pub(crate) fn keep_machine(&mut self, machine: &MachineId, owners: &[String]) {
-        let (kept, owners) = (
+        let (kept, named) = (
             &self.state.guard.kept,
             &owners[..owners.len().min(MAX_KEPT_NAMES)],
         );
-        let bytes =
-            machine.as_str().len() + owners.iter().map(|name| name.len() + 6).sum::<usize>();
+        let bytes = machine.as_str().len() + named.iter().map(|name| name.len() + 6).sum::<usize>();
         if !kept.contains_key(machine)
             && kept.len() < MAX_KEPT_MACHINES
             && self.reserve(bytes, OPERATION_BYTES).is_ok()
@@ -463,7 +463,10 @@ impl<'a> StateUpdate<'a> {
             self.state
                 .guard
                 .kept
-                .insert(machine.clone(), owners.to_vec());
+                .insert(machine.clone(), named.to_vec());
+            owners
+                .iter()
+                .for_each(|owner| self.state.guard.withdraw_consent(owner));
         }
     }
 

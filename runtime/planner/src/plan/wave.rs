@@ -280,7 +280,7 @@ impl<'s> Planner<'s> {
     pub(super) fn join_wave(&mut self, it: &MemberContext<'s>, node: &'s Node) -> StepResult {
         let input = self.input;
         self.check_not_stopped()?;
-        input.check_data(it, node, true)?;
+        input.check_data(node, true)?;
         let services = input.services()?;
         if services.is_empty() {
             return Ok(());
@@ -320,7 +320,7 @@ impl<'s> Planner<'s> {
         let services = input.services()?;
         let is_admitted =
             services.is_empty() || self.wave.iter().any(|admitted| admitted.id == node.id);
-        let mut result = input.check_data(it, node, true);
+        let mut result = input.check_data(node, true);
         if result.is_ok() && !is_admitted {
             result = self.admit(it, node, services);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, Authority, Availability, Batch, ClusterState, GroupSpec, MachineId,
-    MachineRequest, MachineState, Node, NodeState, OperationKind, Role, Spec, WaveStage,
+    MachineRequest, MachineState, Node, NodeState, OperationKind, Role, Spec, WaveStage, Workload,
 };
 use kit_sim::SimMachine;
 
@@ -155,6 +155,14 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
         // Neither is a node that Kit cannot attribute to the member, and whose state an operator
         // has given up.
         Some(_) if is_approved(Approval::Rejoin) => return Ok(()),
+        // The first services were deployed after the observation.
+        Some(_)
+            if view_of(input, sent).swarm.as_ref().is_some_and(
+                |swarm| matches!(&swarm.workload, Workload::Services(seen) if seen.is_empty()),
+            ) =>
+        {
+            return Ok(());
+        }
         Some(tasks) => node.tasks = tasks.get(&node.id).copied().unwrap_or(0),
         // Without services, the tasks of the simulated cloud only make the drains of workers last.
         None if is_manager || node.votes => return Ok(()),
