@@ -30,6 +30,7 @@ pub(crate) const MAX_WORKER_BYTES: usize = 64 << 10;
 /// Request of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[expect(clippy::large_enum_variant, reason = "a connection has one request")]
 pub enum NodeRequest {
     /// Report of its facts. `group` only selects the settings in the answer.
     Facts { group: String, facts: MachineFacts },
