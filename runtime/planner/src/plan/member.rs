@@ -868,9 +868,9 @@ impl<'s> Planner<'s> {
             // The operation must still be open when a late reboot arrives.
             self.check_reboot_settled(address)?;
         }
-        let stays_in_slot =
-            it.member.is_none() && machine.ownership.generation < operation.generation;
-        if stays_in_slot
+        let stays = (it.member.is_none() || operation.kind == OperationKind::Remove)
+            && machine.ownership.generation < operation.generation;
+        if stays
             && operation.availability.is_some()
             && let left = input.settle_left()
             && !left.is_zero()

@@ -130,7 +130,9 @@ impl<'s> Planner<'s> {
                 if self.next_state.state().operations.contains_key(&address) {
                     continue;
                 }
-                if input.observed.member(&address).machines.is_empty()
+                // A listing may still have a terminated machine of an earlier generation.
+                let mut machines = input.observed.member(&address).machines.iter();
+                if machines.all(|machine| machine.ownership.generation < batch.generation)
                     && let Err(condition) = self.check_no_late_machine(&address)
                 {
                     if self.blocked.len() < MAX_REPORTED_SLOTS {

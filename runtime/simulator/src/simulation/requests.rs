@@ -626,7 +626,14 @@ impl Simulation {
         }
         let late = at - sent.at;
         if late >= self.policy.lease_duration
-            && matches!(sent.call.action, Action::SetAvailability { .. })
+            && matches!(
+                sent.call.action,
+                Action::SetAvailability { .. }
+                    | Action::SetRole {
+                        role: kit_model::NodeRole::Worker,
+                        ..
+                    }
+            )
         {
             self.scheduler.note_late_drain(at);
         }

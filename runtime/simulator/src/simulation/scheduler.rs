@@ -143,8 +143,8 @@ impl Scheduler {
         self.services.is_empty()
     }
 
-    /// Records a drain that arrives late. It also stops the tasks that have come to its node since
-    /// it was planned.
+    /// Records a drain or demotion that arrives late. It also stops the tasks that have come to its
+    /// node since it was planned.
     pub(super) const fn note_late_drain(&mut self, at: Timestamp) {
         self.late_drain_at = Some(at);
         self.disturbed_at = Some(at);
