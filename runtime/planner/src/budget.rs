@@ -176,6 +176,14 @@ impl<'a> ServiceHealth<'a> {
                 || self.destinations_with_room().any(|other| other.id != *node))
     }
 
+    /// True if a task on `node` may be about to replace one on a node that the service leaves.
+    pub(crate) fn may_arrive_on(&self, node: &NodeId) -> bool {
+        let mut leaving = self.service.leaving.iter().flatten();
+        self.tasks_on(node) > 0
+            && !self.service.is_leaving(node)
+            && leaving.any(|other| self.tasks_on(other) > 0)
+    }
+
     /// Returns why it has not left a node in time.
     #[must_use]
     pub fn failed_move(&self) -> ServiceShortage {

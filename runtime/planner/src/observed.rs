@@ -123,6 +123,14 @@ impl<'a> ObservedState<'a> {
         }
     }
 
+    /// Returns the managers that the revision no longer has, and that still vote.
+    pub(crate) fn removed_voters(&self) -> impl Iterator<Item = &Address> {
+        let removed = self.removed.iter().copied();
+        removed.filter(|address| {
+            self.spec.leader.as_deref() == Some(address.group()) && self.member(address).may_vote()
+        })
+    }
+
     pub(crate) fn is_healthy(&self, address: &Address) -> bool {
         self.health_of(address)
             .is_some_and(|health| health.is_healthy())

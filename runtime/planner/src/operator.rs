@@ -595,6 +595,8 @@ pub fn outage(
         MachineState::ShuttingDown | MachineState::Unknown => {
             repair::check_running(machine).map(|()| None)
         }
+        // It may lack another manager.
+        _ if !inventory.complete => Err(Condition::PartialListing),
         _ => {
             let action = Action::TerminateMachine {
                 machine: machine.id.clone(),

@@ -269,6 +269,9 @@ impl ReconcileState {
                 self.observe_member(&seen, address, Role::Plain, false, observed.member(address));
             }
         }
+        for address in observed.removed_voters() {
+            self.observe_health(&seen, address, observed);
+        }
         self.observe_operations(&seen, observed);
         for wave in state.waves() {
             self.observe_wave(&seen, wave, observed);

@@ -284,6 +284,7 @@ impl<'s> Planner<'s> {
         let managers = input.spec.managers().iter();
         // A manager that the revision removes again may have got its vote back a moment ago.
         let removed = self.other_operations(&it.address).map(|(other, _)| other);
+        let removed = removed.chain(input.observed.removed_voters());
         let managers = managers.chain(removed.filter(|other| input.observed.is_healthy(other)));
         match managers
             .filter(|other| **other != it.address)

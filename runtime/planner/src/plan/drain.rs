@@ -162,6 +162,16 @@ impl<'s> Planner<'s> {
         group: &GroupSpec,
     ) -> StepResult<bool> {
         let input = self.input;
+        let mut services = input
+            .services()?
+            .iter()
+            .filter(|_| input.state.guard.moving);
+        if let Some(health) = services.find(|health| health.may_arrive_on(&node.id)) {
+            return Err(Condition::ServiceBudget {
+                shortage: health.shortage(),
+                budget: health.budget(),
+            });
+        }
         let moving: Vec<&ServiceHealth<'_>> = input
             .services()?
             .iter()

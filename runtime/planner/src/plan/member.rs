@@ -868,9 +868,8 @@ impl<'s> Planner<'s> {
             // The operation must still be open when a late reboot arrives.
             self.check_reboot_settled(address)?;
         }
-        let stays = (it.member.is_none() || operation.kind == OperationKind::Remove)
-            && machine.ownership.generation < operation.generation;
-        if stays
+        let keeps_node = operation.kind == OperationKind::Remove || it.member.is_none();
+        if keeps_node
             && operation.availability.is_some()
             && let left = input.settle_left()
             && !left.is_zero()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine,
+    Action, Address, Amount, Availability, Condition, ContentHash, Generation, GroupSpec, Machine,
     MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT, ServiceStage,
     SkippedSlots,
 };
@@ -130,11 +130,7 @@ impl<'s> Planner<'s> {
                 if self.next_state.state().operations.contains_key(&address) {
                     continue;
                 }
-                // A listing may still have a terminated machine of an earlier generation.
-                let mut machines = input.observed.member(&address).machines.iter();
-                if machines.all(|machine| machine.ownership.generation < batch.generation)
-                    && let Err(condition) = self.check_no_late_machine(&address)
-                {
+                if let Err(condition) = self.check_creation_is_known(&address, batch.generation) {
                     if self.blocked.len() < MAX_REPORTED_SLOTS {
                         self.wait(Some(&address), condition);
                     }
@@ -152,6 +148,15 @@ impl<'s> Planner<'s> {
             Duration::ZERO => Ok(()),
             left => Err(outcome_unknown("create machine", left)),
         }
+    }
+
+    /// [`Self::check_no_late_machine`], unless the machine of this `generation` is listed.
+    fn check_creation_is_known(&self, address: &Address, generation: Generation) -> StepResult {
+        let mut machines = self.input.observed.member(address).machines.iter();
+        if machines.any(|machine| machine.ownership.generation >= generation) {
+            return Ok(());
+        }
+        self.check_no_late_machine(address)
     }
 
     /// Returns the members and slots that the revision does not have, and that still have a
@@ -298,6 +303,11 @@ impl<'s> Planner<'s> {
         }
         self.check_listed(it)?;
         if !input.state.operations.contains_key(address) {
+            if let Some(creation) = input.state.intent(address)
+                && it.observed.live().next().is_none()
+            {
+                self.check_creation_is_known(address, creation.generation)?;
+            }
             self.may_leave(it, successor)?;
             for machine in it.observed.live() {
                 self.keep_data(it, machine)?;
@@ -485,6 +495,8 @@ impl<'s> Planner<'s> {
                 self.check_only_managers_vote()?;
             }
         } else {
+            // It may just have joined.
+            it.check_nodes_known()?;
             self.may_repair(it)?;
         }
         self.start(address, OperationKind::Remove, &input.spec.revision, 0)?;

@@ -119,7 +119,17 @@ fn next_removal(
         })
     };
     let joined: Vec<&Address> = group.members.iter().filter(has_joined).collect();
-    if !joined.iter().all(|address| is_healthy(address)) {
+    // A termination that was safe with all members may still arrive.
+    let is_ending = |address: &Address| {
+        state
+            .operations
+            .get(address)
+            .is_some_and(|operation| !operation.pending_termination.is_empty())
+    };
+    if !joined
+        .iter()
+        .all(|address| is_healthy(address) && !is_ending(address))
+    {
         return None;
     }
     // A first member that has not started yet needs the same list of members as those that have.
@@ -483,13 +493,17 @@ impl<'s> Planner<'s> {
         down_for.is_some_and(is_stable) && times.all(is_stable)
     }
 
-    /// Another member of the service that is not healthy.
+    /// Another member of the service that is not healthy, or is paused: its operator may stop it.
     fn unhealthy_member(&self, it: &MemberContext<'s>) -> Option<Address> {
         let members = self.members_of(it.group)?;
         let mut others = members
             .keys()
             .map(|id| Address::new(format!("{}.{id}", it.group.name)));
-        others.find(|address| *address != it.address && !self.input.observed.is_healthy(address))
+        let is_reliable = |address: &Address| {
+            self.input.observed.is_healthy(address)
+                && !self.input.state.paused_members.contains_key(address)
+        };
+        others.find(|address| *address != it.address && !is_reliable(address))
     }
 
     /// Checks that a member that the revision no longer has left its service.

@@ -304,14 +304,20 @@ impl Reconciler {
         // cluster state.
         let is_removed = !spec.members.contains_key(&self.identity.member);
         match leadership {
-            // It may have been removed while it was cut off, and a host that does not answer may
-            // lead.
+            // It may have been removed while it was cut off, and any other host may lead.
             Leadership::NotManager => {
+                let mut running = inventory
+                    .live_machines()
+                    .map(|machine| &machine.ownership.address);
+                let is_other_manager = |address: &Address| {
+                    *address != self.identity.member && spec.managers().contains(address)
+                };
                 is_removed
                     || spec
                         .members
                         .keys()
                         .any(|it| inventory.has_unreachable_host(it))
+                    || (inventory.self_reported && running.any(is_other_manager))
             }
             Leadership::Unknown(_) => is_removed,
             Leadership::Leader | Leadership::Follower(_) | Leadership::NoLeader(_) => false,
