@@ -24,7 +24,12 @@ pub(crate) async fn read(
     engine: &Engine,
     names: &Names,
 ) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-    read_within(QUERY_TIMEOUT, engine, names).await
+    match read_within(QUERY_TIMEOUT, engine, names).await? {
+        // Docker also answers 404 if its search by name fails just before a leader is back (moby,
+        // `getConfig`).
+        None => read_within(QUERY_TIMEOUT, engine, names).await,
+        found => Ok(found),
+    }
 }
 
 async fn read_within(
@@ -245,14 +250,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn missing_unavailable_and_corrupt_state_differ() {
+    async fn state_is_missing_only_if_docker_says_so_twice() {
+        let missing = || error_reply(404, "config kit-u-head not found");
+        let read = async |second| {
+            read(
+                &FakeEngine::with_replies(vec![missing(), second]).engine,
+                &names(),
+            )
+            .await
+        };
+        assert_eq!(read(missing()).await, Ok(None));
+        read(Reply::Incomplete).await.unwrap_err();
+    }
+
+    #[tokio::test]
+    async fn unavailable_and_corrupt_state_differ() {
         let read = async |answer: Reply| {
             read(&FakeEngine::with_replies(vec![answer]).engine, &names()).await
         };
-        assert_eq!(
-            read(error_reply(404, "config kit-u-head not found")).await,
-            Ok(None)
-        );
+
         for silent in [
             error_reply(404, "page not found"),
             error_reply(503, "This node is not a swarm manager."),
