@@ -33,7 +33,12 @@ impl<'s> Planner<'s> {
             node.state == NodeState::Unknown && node.availability != Availability::Drain
         };
         let unknown = it.observed.nodes.iter().copied().find(may_run_tasks);
-        let Some(node) = it.ready_node().or(unknown) else {
+        // A member that has lost its disk may have joined as a second node.
+        let is_busy = |node: &&Node| {
+            it.member.is_some() && node.state == NodeState::Ready && node.running_tasks > 0
+        };
+        let busy = it.observed.nodes.iter().copied().find(is_busy);
+        let Some(node) = busy.or_else(|| it.ready_node()).or(unknown) else {
             return Ok(true);
         };
         input.services()?;
