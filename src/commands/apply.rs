@@ -524,7 +524,11 @@ impl Apply {
         };
         compiled.check_base_revision(&planned)?;
         if self.format == Format::Human {
-            plan::write(&planned, &compiled.parameters, console)?;
+            let complete = |command: &str| {
+                self.cluster_args
+                    .complete(command, &planned.cluster, self.file.as_deref())
+            };
+            plan::write(&planned, &compiled.parameters, &complete, console)?;
             console.flush()?;
         } else if self.consent.dry_run {
             writeln!(

@@ -59,7 +59,11 @@ impl Commit {
         let operator = self.cluster_args.existing(graph).await?;
         let planned = operator.dry_run(&revision).await?;
         compiled.check_base_revision(&planned)?;
-        plan::write(&planned, &compiled.parameters, console)?;
+        let complete = |command: &str| {
+            self.cluster_args
+                .complete(command, &planned.cluster, Some(&self.input.file))
+        };
+        plan::write(&planned, &compiled.parameters, &complete, console)?;
         compiled.warn(console);
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
         if let Some(wanted) = &self.base {

@@ -68,13 +68,16 @@ impl Destroy {
         progress.finish();
         let destroyed = destroyed??;
         let summary = format!(
-            "{} is destroyed: {} terminated, {} deleted, {} kept",
+            "{} is destroyed: {}, {} deleted, {} kept",
             printable(name),
-            count(destroyed.machines, "machine"),
+            operator.wording().choose(
+                format!("{} terminated", count(destroyed.machines, "machine")),
+                format!("Docker stopped on {}", count(destroyed.machines, "host"))
+            ),
             count(destroyed.removed.len(), "volume"),
             destroyed.kept.len()
         );
-        writeln!(console.out(), "{}", operator.translate(&summary))?;
+        writeln!(console.out(), "{summary}")?;
         for kept in &destroyed.kept {
             writeln!(console.out(), "  kept {}", printable(kept.as_str()))?;
         }
@@ -99,14 +102,20 @@ fn write(
 ) -> Result<(), Failure> {
     let out = console.out();
     let summary = format!(
-        "Destroy cluster {}: delete {}, {} and {}; keep {}",
+        "Destroy cluster {}: {} {} and {}; keep {}",
         printable(name),
-        count(planned.machines.len(), "machine"),
+        operator.wording().choose(
+            format!("delete {},", count(planned.machines.len(), "machine")),
+            format!(
+                "stop Docker on {}, delete",
+                count(planned.machines.len(), "host")
+            )
+        ),
         count(planned.resources.len(), "resource"),
         count(planned.removed.len(), "volume"),
         count(planned.kept.len(), "volume"),
     );
-    writeln!(out, "{}", operator.translate(&summary))?;
+    writeln!(out, "{summary}")?;
     let machines = planned
         .machines
         .iter()
@@ -122,6 +131,9 @@ fn write(
             ""
         }
     };
+    let loss = operator
+        .wording()
+        .choose(" WITH ALL ITS DATA", ": its Swarm state is moved aside");
     let removed = planned.removed.iter();
     let removed = removed.map(|(address, id)| {
         let snapshots = match planned.lose_snapshots.contains(id) {
@@ -129,7 +141,7 @@ fn write(
             false => "",
         };
         format!(
-            "- {address:<16} volume {id}{} WITH ALL ITS DATA{snapshots}",
+            "- {address:<16} volume {id}{}{loss}{snapshots}",
             retired(id)
         )
     });
@@ -142,7 +154,7 @@ fn write(
         .chain(machines)
         .collect();
     for line in lines.iter().take(MAX_LINES) {
-        writeln!(out, "  {}", printable(&operator.translate(line)))?;
+        writeln!(out, "  {}", printable(line))?;
     }
     if lines.len() > MAX_LINES {
         writeln!(out, "  and {} more", lines.len() - MAX_LINES)?;

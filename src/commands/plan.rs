@@ -74,7 +74,11 @@ impl Plan {
         let id = PlanId::new(&compiled, &plan);
         match self.format {
             Format::Human => {
-                write(&plan, &compiled.parameters, console)?;
+                let complete = |command: &str| {
+                    self.cluster_args
+                        .complete(command, &plan.cluster, Some(&self.input.file))
+                };
+                write(&plan, &compiled.parameters, &complete, console)?;
                 Self::write_answers(&new_answers, console)?;
             }
             Format::Json => {

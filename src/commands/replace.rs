@@ -36,7 +36,10 @@ impl Replace {
         let effect = format!(
             "{} {}",
             self.address,
-            operator.translate("will get a new machine")
+            operator.wording().choose(
+                "will get a new machine",
+                "will be set up again, with a restart of Docker"
+            )
         );
         let Some(consent) = self
             .change

@@ -39,7 +39,8 @@ impl Rollback {
         let older = operator.stored_revision(&target).await?;
         let former_parameters = Committed::read(&older)?.parameters();
         let planned = operator.dry_run(&older).await?;
-        plan::write(&planned, &former_parameters, console)?;
+        let complete = |command: &str| self.cluster_args.complete(command, &planned.cluster, None);
+        plan::write(&planned, &former_parameters, &complete, console)?;
         plan::check_allowed(&planned)?;
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
         let question = format!("Go back to revision {}?", target.short());

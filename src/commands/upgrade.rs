@@ -106,18 +106,21 @@ struct Installation<'a> {
     path: PathBuf,
 }
 
-/// Gets the program for each of `members`, so that a missing one changes nothing. Stops at a member
-/// that does not answer, and returns its error too: the upgrade of those before it may be the repair.
+/// Gets the program for each of `members`, so that a missing one changes nothing. Skips members
+/// that do not answer, and returns the first error too: only upgraded managers accept the change
+/// that removes a lost host.
 async fn prepare<'a>(
     operator: &Operator,
     members: &[&'a Address],
 ) -> Result<(Vec<Installation<'a>>, Option<Failure>), Failure> {
-    let mut installations = Vec::new();
+    let (mut installations, mut unreachable) = (Vec::new(), None);
     for &member in members {
         let architecture = match operator.connection.architecture(member).await {
             Ok(architecture) => architecture,
-            Err(why) if installations.is_empty() => return Err(not_upgraded(member, why)),
-            Err(why) => return Ok((installations, Some(not_upgraded(member, why)))),
+            Err(why) => {
+                unreachable.get_or_insert(not_upgraded(member, why));
+                continue;
+            }
         };
         let program =
             MachineProgram::find(&architecture).map_err(|why| not_upgraded(member, why))?;
@@ -128,7 +131,10 @@ async fn prepare<'a>(
             program,
         });
     }
-    Ok((installations, None))
+    match unreachable {
+        Some(failure) if installations.is_empty() => Err(failure),
+        _ => Ok((installations, unreachable)),
+    }
 }
 
 fn not_upgraded(member: &Address, why: impl Display) -> Failure {
@@ -151,7 +157,8 @@ fn check_version(member: &Address, output: &str) -> Result<(), Failure> {
     }
 }
 
-/// Returns the managers that have a machine, or `all` such members. The Swarm leader is last.
+/// Returns the managers that have a machine, or `all` such members. The Swarm leader is last:
+/// its new controller writes a format at which older ones stop.
 fn members(report: &Report, all: bool) -> Vec<&Address> {
     let managers = report
         .members

@@ -21,6 +21,7 @@ const MAX_LINES: usize = 40;
 pub(crate) fn write(
     plan: &DryRun,
     parameters: &[ParameterSource],
+    complete: &dyn Fn(&str) -> String,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let color = console.color_out();
@@ -77,7 +78,7 @@ pub(crate) fn write(
         return Ok(());
     }
     write_changes(&plan.changes, color, out)?;
-    write_forecast(plan, out)
+    write_forecast(plan, complete, out)
 }
 
 fn describe_cost(CostForecast { before, after }: &CostForecast) -> String {
@@ -169,7 +170,11 @@ pub(crate) fn change_line(change: &PlannedChange, color: bool) -> String {
 }
 
 /// Prints what blocks the plan, and its effects on the quorum and on services.
-fn write_forecast(plan: &DryRun, out: &mut impl Write) -> Result<(), Failure> {
+fn write_forecast(
+    plan: &DryRun,
+    complete: &dyn Fn(&str) -> String,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     // Of a formed cluster, `kitc status` shows what is pending.
     for cause in plan
         .causes()
@@ -178,7 +183,7 @@ fn write_forecast(plan: &DryRun, out: &mut impl Write) -> Result<(), Failure> {
     {
         writeln!(out, "{}", printable_line(&cause.text))?;
         for command in &cause.commands {
-            writeln!(out, "  Run: {}", printable_line(command))?;
+            writeln!(out, "  Run: {}", printable_line(&complete(command)))?;
         }
     }
     write_review(&plan.review, out)

@@ -1827,38 +1827,24 @@ fn change_that_an_older_controller_cannot_read_is_refused() {
         std::fs::create_dir_all(&directory).expect("a directory");
         std::fs::write(directory.join("status.json"), status.to_string()).expect("written");
     };
-    let pretend_format = |format| pretend_format_of("managers.m2", format);
-    pretend_format(1);
-    let error = error_of(&cluster, &["replace", "workers.1", "--yes"]);
-    assert!(
-        error.contains("the kitc on managers.m2 is too old for this change, which needs format"),
-        "{error}"
-    );
+    pretend_format_of("managers.m2", kit_model::STATE_FORMAT - 1);
+    let commit = ["commit", FILE, "--set", "size=5", "--yes"];
+    for change in [
+        &commit[..],
+        &["replace", "workers.1", "--yes"],
+        &["drain", "workers.1", "--yes"],
+    ] {
+        let error = error_of(&cluster, change);
+        assert!(
+            error.contains("the kitc on managers.m2 is too old"),
+            "{error}"
+        );
+    }
     cluster.ok(&["pause"]);
-    cluster.ok(&["commit", FILE, "--set", "size=5", "--yes"]);
+    cluster.ok(&["resume"]);
 
-    pretend_format(5);
-    copied_with(
-        Path::new(FILE),
-        &cluster.path("slow.kit"),
-        "swarm.Worker {",
-        "swarm.Worker {\nstart_timeout = 20min",
-    );
-    let error = error_of(&cluster, &["commit", "slow.kit", "--yes"]);
-    assert!(
-        error.contains("too old for the field `start_timeout`, which needs format 6"),
-        "{error}"
-    );
-    pretend_format(6);
-    cluster.ok(&["commit", "slow.kit", "--yes"]);
-
-    // As the leader, managers.m3 would record an update in a format that managers.m2 cannot read.
-    pretend_format_of("managers.m3", 8);
-    let error = error_of(&cluster, &["commit", FILE, "--yes"]);
-    assert!(
-        error.contains("the kitc on managers.m2 is too old for this change, which needs format 8"),
-        "{error}"
-    );
+    pretend_format_of("managers.m2", kit_model::STATE_FORMAT);
+    cluster.ok(&commit);
 }
 
 #[test]

@@ -14,7 +14,6 @@ mod emacs;
 mod examples;
 mod files;
 mod formats;
-mod graph_format;
 mod listen;
 mod logins;
 mod managers;

@@ -286,9 +286,8 @@ impl Controller {
     fn emit_with(&self, log: &EventLog, report: Report, moves: Option<&Moves>) {
         let unmoved = Moves::default();
         let moves = moves.unwrap_or(&unmoved);
-        let message = self.context.provider.wording().translate(&report.message);
         let report = Report {
-            message: moves.in_text(&message),
+            message: moves.in_text(&report.message),
             address: report.address.as_ref().map(|it| it.current(moves)),
             ..report
         };

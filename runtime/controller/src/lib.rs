@@ -41,6 +41,6 @@ pub use revision::{RevisionError, spec_of};
 pub use revision_cache::{RevisionCache, envelope, open_envelope};
 pub use state_directory::{CACHED_STATE, StateDirectory};
 pub use status_file::{
-    MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY, memory_in, status_in,
+    MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY, status_in,
 };
 pub use this_machine::ThisMachine;

@@ -40,8 +40,7 @@ pub struct PublishedStatus {
     /// Time of the last write.
     #[serde(rename = "wall_ms")]
     pub at: Timestamp,
-    /// Newest format of the cluster state that it reads. 0 for versions up to format 4.
-    #[serde(default)]
+    /// Newest format of the cluster state that it reads.
     pub state_format: u32,
     pub status: Status,
 }
@@ -67,15 +66,6 @@ pub struct PublishedState {
 /// If the file cannot be read.
 pub fn status_in(directory: &Path) -> std::io::Result<Option<PublishedStatus>> {
     StateDirectory::observe(directory, STATUS)
-}
-
-/// Returns the reconcile state of the controller with this directory. None if it has not published
-/// one.
-///
-/// # Errors
-/// If the file cannot be read.
-pub fn memory_in(directory: &Path) -> std::io::Result<Option<PublishedState>> {
-    StateDirectory::observe(directory, MEMORY)
 }
 
 /// Writer of both files.

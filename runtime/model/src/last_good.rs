@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::identity::RevisionId;
 
-/// Maximum number of groups that are stored by name, as all versions of kitc read it. They need
-/// about 3 KiB.
+/// Maximum number of groups that are stored by name. They need about 3 KiB.
 const MAX_NAMED_GROUPS: usize = 32;
 
 /// Last good revision by group.
@@ -16,7 +15,8 @@ const MAX_NAMED_GROUPS: usize = 32;
 /// Of many groups, only those are stored that differ from the group before them, in order of name.
 /// Kit updates groups in that order, so there are few. [`Self::get`] is then right only for the
 /// groups from which it was collected.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
 pub struct LastGood {
     entries: BTreeMap<String, Option<RevisionId>>,
     /// True if each entry also applies to the names between it and the next one.
@@ -26,10 +26,8 @@ pub struct LastGood {
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Stored {
-    Named(BTreeMap<String, RevisionId>),
-    /// Format 6. A revision has 71 bytes, so each is written once.
-    ByRevision(BTreeMap<RevisionId, Vec<String>>),
-    /// Format 8: the first group of each range, by revision.
+    Named(BTreeMap<String, Option<RevisionId>>),
+    /// The first group of each range, by revision. A revision has 71 bytes, so each is written once.
     Ranges(Vec<(Option<RevisionId>, Vec<String>)>),
 }
 
@@ -71,18 +69,10 @@ impl LastGood {
         }
     }
 
-    /// Returns the record of `groups`, in a form that the same versions of kitc can read. Only
-    /// [`Self::for_groups`] changes to a newer one, in a commit, which checks the versions of the
-    /// managers.
+    /// Returns the record of `groups`.
     #[must_use]
     pub fn replaced_by(&self, groups: impl Iterator<Item = (String, Option<RevisionId>)>) -> Self {
-        if self.has_ranges || self.is_empty() {
-            return groups.collect();
-        }
-        Self {
-            entries: groups.filter(|(_, revision)| revision.is_some()).collect(),
-            has_ranges: false,
-        }
+        groups.collect()
     }
 
     /// Returns all revisions in it, some of them repeatedly.
@@ -100,20 +90,8 @@ impl LastGood {
         self.has_ranges
     }
 
-    /// True for the record of an earlier version that names many groups.
     pub(crate) fn has_many_groups(&self) -> bool {
         self.entries.len() > MAX_NAMED_GROUPS
-    }
-
-    fn names_by_revision(&self) -> BTreeMap<Option<RevisionId>, Vec<String>> {
-        let mut names: BTreeMap<_, Vec<String>> = BTreeMap::new();
-        for (group, revision) in &self.entries {
-            names
-                .entry(revision.clone())
-                .or_default()
-                .push(group.clone());
-        }
-        names
     }
 }
 
@@ -135,54 +113,39 @@ impl FromIterator<(String, Option<RevisionId>)> for LastGood {
     }
 }
 
-impl Serialize for LastGood {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.has_ranges {
-            Stored::Ranges(self.names_by_revision().into_iter().collect()).serialize(serializer)
-        } else if self.has_many_groups() {
-            let names = self
-                .names_by_revision()
-                .into_iter()
-                .filter_map(|(revision, names)| Some((revision?, names)));
-            Stored::ByRevision(names.collect()).serialize(serializer)
-        } else {
-            self.entries.serialize(serializer)
+impl From<LastGood> for Stored {
+    fn from(last_good: LastGood) -> Self {
+        if !last_good.has_ranges {
+            return Self::Named(last_good.entries);
         }
+        let mut names: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        for (group, revision) in last_good.entries {
+            names.entry(revision).or_default().push(group);
+        }
+        Self::Ranges(names.into_iter().collect())
     }
 }
 
-impl<'de> Deserialize<'de> for LastGood {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (names, has_ranges): (Vec<_>, _) = match Stored::deserialize(deserializer)? {
-            Stored::Named(groups) => (
-                groups
-                    .into_iter()
-                    .map(|(name, good)| (Some(good), vec![name]))
-                    .collect(),
-                false,
-            ),
-            Stored::ByRevision(names) => (
-                names
-                    .into_iter()
-                    .map(|(good, names)| (Some(good), names))
-                    .collect(),
-                false,
-            ),
-            Stored::Ranges(names) => (names, true),
+impl From<Stored> for LastGood {
+    fn from(stored: Stored) -> Self {
+        let has_ranges = matches!(stored, Stored::Ranges(_));
+        let entries = match stored {
+            Stored::Named(entries) => entries,
+            Stored::Ranges(ranges) => ranges
+                .into_iter()
+                .flat_map(|(good, names)| names.into_iter().map(move |name| (name, good.clone())))
+                .collect(),
         };
-        let entries = names
-            .into_iter()
-            .flat_map(|(good, names)| names.into_iter().map(move |it| (it, good.clone())));
-        Ok(Self {
-            entries: entries.collect(),
+        Self {
+            entries,
             has_ranges,
-        })
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, from_value, json, to_value};
+    use serde_json::{from_value, json, to_value};
 
     use super::*;
 
@@ -226,31 +189,5 @@ mod tests {
         let last_good = with_groups(50).for_groups(names.iter(), |group| group == "tenant0020b");
         assert_eq!(last_good.get("tenant0020b"), None);
         assert_eq!(last_good.get("tenant0021"), Some(&"A".into()));
-    }
-
-    #[test]
-    fn only_a_commit_changes_to_ranges() {
-        let names: Vec<String> = (0..50).map(name).collect();
-        let stored: LastGood = from_value(json!({ "A": names })).unwrap();
-        assert!(
-            !stored
-                .replaced_by(names.iter().map(|name| (name.clone(), Some("B".into()))))
-                .has_ranges()
-        );
-        assert!(stored.for_groups(names.iter(), |_| false).has_ranges());
-    }
-
-    #[test]
-    fn many_groups_of_earlier_versions_are_read() {
-        let names: Vec<String> = (0..100).map(name).collect();
-        let by_name: Value = names.iter().map(|name| (name.clone(), "A")).collect();
-        for stored in [by_name, json!({ "A": names })] {
-            let read: LastGood = from_value(stored).unwrap();
-            assert_eq!(
-                (read.get("tenant0099"), read.get("tenant0100")),
-                (Some(&"A".into()), None)
-            );
-            assert_eq!(to_value(read).unwrap(), json!({ "A": names }));
-        }
     }
 }

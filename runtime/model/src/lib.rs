@@ -26,7 +26,6 @@ mod docker_api;
 mod effect_error;
 mod event;
 mod facts;
-mod graph_format;
 mod guarded_call;
 mod identity;
 mod inventory;
@@ -76,7 +75,6 @@ pub use docker_api::DockerApiVersion;
 pub use effect_error::EffectError;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
 pub use facts::{DISK_WARNING_PERCENT, DiskFacts, MachineFacts, Usage};
-pub use graph_format::{NEWER_FIELDS, newest_field};
 pub use guarded_call::GuardedCall;
 pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId,

@@ -250,10 +250,7 @@ pub enum Condition {
     TooManyOperations,
     #[display("the revision changes {what}, which a member keeps for life")]
     PairingChanged { what: String },
-    #[display(
-        "{}{why}",
-        if why.contains("leader") { "" } else { "this controller sees no Swarm leader: " }
-    )]
+    #[display("this controller sees no Swarm leader: {why}")]
     NoQuorum { why: String },
     #[serde(rename = "rescue-not-yet")]
     #[display("{why}; automatic recovery starts in {}", short_duration(*left))]
@@ -575,10 +572,9 @@ impl Condition {
             Self::NeedsOutage | Self::OperatorTerminates { .. } => {
                 "kitc apply FILE --allow-outage".to_owned()
             }
-            Self::StoreLost => format!("kitc explain {}", self.code()),
             Self::PairingChanged { .. } => "kitc rollback".to_owned(),
             // The consent deletes data, so it is never a line to paste.
-            Self::DataAtRisk { .. } | Self::DataKept { .. } => {
+            Self::DataAtRisk { .. } | Self::DataKept { .. } | Self::StoreLost => {
                 format!("kitc explain {}", self.code())
             }
             _ => return None,

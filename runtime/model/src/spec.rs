@@ -38,8 +38,7 @@ pub struct Spec {
     pub members: BTreeMap<Address, MemberSpec>,
     /// Settings for notifications, metrics and unused images.
     pub monitoring: crate::Monitoring,
-    /// Address pool of overlay networks. `None` in revisions of earlier versions, which used
-    /// [`DOCKER_POOL`].
+    /// Address pool of overlay networks. `None` for [`DOCKER_POOL`].
     pub overlay_pool: Option<IpNet>,
     /// The other settings of `docker swarm init`.
     pub swarm: crate::SwarmSettings,
@@ -87,7 +86,8 @@ impl ResourceSpec {
 }
 
 /// Role of a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// Managers of the Swarm.
     Manager,
@@ -496,6 +496,14 @@ impl Spec {
             .iter()
             .filter_map(|address| self.ip_of(address))
             .collect()
+    }
+
+    /// Returns the declared resource with this address.
+    #[must_use]
+    pub fn resource(&self, address: &Address) -> Option<&ResourceSpec> {
+        self.resources
+            .iter()
+            .find(|resource| resource.address == *address)
     }
 
     /// Returns the fixed IP address of a member.
@@ -995,7 +1003,7 @@ fn with_service(
 
 /// End of a line in the scripts `run` and `health` that is not part of the hash. Only new machines
 /// get such a line, so the standard library can add one without replacing any.
-pub(crate) const UNHASHED_LINE: &str = " # replaces no machine\n";
+const UNHASHED_LINE: &str = " # replaces no machine\n";
 
 fn hashed_lines(script: &Script) -> Script {
     let lines = script.text.split_inclusive('\n');
@@ -1023,12 +1031,7 @@ fn add_members(
             (Arc::clone(shared), shared_content.clone())
         } else {
             let mut machine = group.machine.clone();
-            machine.properties.extend(
-                member
-                    .machine
-                    .iter()
-                    .map(|(name, value)| (name.clone(), value.clone())),
-            );
+            machine.properties.extend(member.machine.clone());
             let content = content_of(&machine, address.as_str())?;
             (Arc::new(machine), content)
         };

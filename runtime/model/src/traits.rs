@@ -82,11 +82,6 @@ pub trait Provider: Send + Sync {
     /// Releases a cluster name, at the end of a destruction.
     async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError>;
 
-    /// Returns the words in which messages speak of its machines and volumes.
-    fn wording(&self) -> crate::Wording {
-        crate::Wording::Machines
-    }
-
     /// Checks that machines of `spec` can be created, without creating one. Returns the first that
     /// cannot, and the reason.
     async fn check_machines(

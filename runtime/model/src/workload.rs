@@ -294,7 +294,13 @@ impl SwarmService {
     /// Returns its address in requests and events, such as `service/shop_web`.
     #[must_use]
     pub fn address(&self) -> Address {
-        Address::new(format!("service/{}", self.name))
+        Self::address_of(&self.name)
+    }
+
+    /// Returns the address of the service with this name.
+    #[must_use]
+    pub fn address_of(name: &str) -> Address {
+        Address::new(format!("service/{name}"))
     }
 
     /// Returns the request for a change of this version.

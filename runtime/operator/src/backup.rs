@@ -1,18 +1,21 @@
 //! Backups of the Swarm.
 
+pub(crate) mod encryption;
+pub(crate) mod restore;
 mod schedule;
+mod snapshots;
 
 use std::time::Duration;
 
-use kit_model::{Address, Timestamp};
-use kit_provider::AccessError;
+use kit_model::Timestamp;
 use kit_swarm::{Backup, BackupOrigin};
 use kit_system::{OperatorError, ResultExt as _, codes, file_name};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
-use crate::encryption::{Recipient, encrypt};
-use crate::{Operator, Route};
+use self::encryption::{Recipient, encrypt};
+use crate::connection::commands::remote_failure;
+use crate::operator::within;
+use crate::{Operator, Result, Route};
 
 /// Timeout for copying an archive from or to a manager. It may have 100 MB.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_mins(15);
@@ -37,10 +40,7 @@ impl Operator {
     ///
     /// # Errors
     /// If the Swarm has no leader, or the backup fails its verification.
-    pub async fn take_backup(
-        &self,
-        recipients: &[String],
-    ) -> Result<EncryptedBackup, OperatorError> {
+    pub async fn take_backup(&self, recipients: &[String]) -> Result<EncryptedBackup> {
         if self.route() == Route::Simulated {
             let why = "a simulated cluster has no Swarm state to back up";
             return Err(OperatorError::new(codes::BACKUP_FAILED, why));
@@ -52,10 +52,15 @@ impl Operator {
             Some(manager) => self.reach(&[manager]).await?.via,
             None => self.reach_for(None).await?.via,
         };
-        let archive = timeout(TRANSFER_TIMEOUT, self.connection.backup_archive(&member))
+        let archive = within(TRANSFER_TIMEOUT, self.connection.backup_archive(&member))
             .await
-            .unwrap_or_else(|_| Err("no answer in time".into()))
-            .map_err(|error| backup_failed(&member, &error))?;
+            .map_err(|error| {
+                remote_failure(
+                    codes::BACKUP_FAILED,
+                    format!("{member} cannot take a backup"),
+                    error,
+                )
+            })?;
         // A controller runs this too, and must not be blocked for seconds.
         let seal = move || {
             let what = format!("the backup from {member} is not valid");
@@ -69,15 +74,4 @@ impl Operator {
         };
         spawn_blocking(seal).await.with_code(codes::BACKUP_FAILED)?
     }
-}
-
-fn backup_failed(member: &Address, error: &AccessError) -> OperatorError {
-    let why = format!("{member} cannot take a backup: {}", without_code(error));
-    OperatorError::new(codes::BACKUP_FAILED, why)
-}
-
-/// Returns the error of `kitc` on another machine without its code.
-pub(crate) fn without_code(error: &AccessError) -> String {
-    let text = error.to_string();
-    text.split_once("]: ").map_or(&*text, |it| it.1).to_owned()
 }

@@ -1,13 +1,17 @@
 //! An operator's connection to one cluster: its provider, and the route to its Swarm.
 
-mod backup;
-mod committed;
+pub(crate) mod clusters;
+pub(crate) mod commands;
+pub(crate) mod committed;
 mod credentials;
-mod direct;
-mod manager;
+pub(crate) mod logins;
+pub(crate) mod manager;
+pub(crate) mod reach;
+pub(crate) mod remote_files;
 mod search;
-mod simulated;
+pub(crate) mod simulated;
 mod swarm_secrets;
+mod unavailable;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,17 +23,15 @@ use kit_model::{Address, MachineId, Now, Policy, Provider};
 use kit_provider::{
     AccessError, Bootstrap, MachineAccess, OperatorProvider, Registry, Revision, Shell,
 };
+use kit_swarm::ManagerEngine;
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::machine_program::Architecture;
 use kit_system::ssh::{SshLogin, SshTunnel};
 use kit_system::{OperatorError, ResultExt as _, codes};
 use parking_lot::Mutex;
 
-use self::direct::MemberMachine;
-pub use self::manager::EngineLocation;
 use self::manager::Manager;
-pub(crate) use self::simulated::CLOUD_FILE;
-pub use self::simulated::{MAX_PACE, SimulatedCloud, check_pace, is_simulated, set_pace};
+use self::simulated::SimulatedCloud;
+use crate::Result;
 
 /// The way from this process to the Swarm of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,10 +133,7 @@ impl Connection {
     }
 
     /// Opens [`Self::member_directory`], and creates a missing one.
-    pub(crate) fn open_member_directory(
-        &self,
-        member: &Address,
-    ) -> Result<StateDirectory, OperatorError> {
+    pub(crate) fn open_member_directory(&self, member: &Address) -> Result<StateDirectory> {
         let directory = self.member_directory(member);
         let what = format!("cannot create {}", directory.display());
         StateDirectory::open(directory).context(codes::STATE_UNREADABLE, what)
@@ -190,23 +189,26 @@ impl Connection {
         }
     }
 
-    /// Returns the Swarm and its store as `member` sees them.
-    #[must_use]
-    pub fn context_of(&self, member: &Address) -> Context {
-        let machines = match &self.endpoints {
-            Endpoints::Simulated(cloud) => return cloud.context_of(member),
-            Endpoints::OnManager(manager) | Endpoints::ThroughManager(manager, _) => {
-                return self.context_through(manager, member);
-            }
-            Endpoints::Direct(machines) => Ok(Arc::clone(machines)),
-            Endpoints::ProviderOnly { errors, .. } => Err(errors
-                .lock()
-                .get(member)
-                .map_or(search::NOT_CONNECTED, String::as_str)
-                .to_owned()
-                .into()),
-        };
-        MemberMachine::new(self, member, machines).into_context()
+    /// Returns the interfaces for a controller of `member` in this process.
+    pub(crate) fn controller_context(&self, member: &Address) -> Result<Context> {
+        match &self.endpoints {
+            Endpoints::Simulated(cloud) => Ok(cloud.context_of(member)),
+            Endpoints::OnManager(Manager {
+                engine, machine, ..
+            }) if self.can_run_controller(member) => Ok(Context {
+                cluster: self.cluster.clone(),
+                provider: Arc::clone(&self.provider),
+                detector: Arc::clone(engine) as _,
+                swarm: Arc::clone(engine) as _,
+                store: Arc::clone(engine) as _,
+                host: Arc::new(machine.clone()),
+                clock: Arc::new(SystemClock),
+            }),
+            _ => Err(OperatorError::new(
+                codes::NOT_A_MANAGER,
+                format!("this machine is not the manager {member}"),
+            )),
+        }
     }
 
     /// Returns the limits for this cluster's controllers.
@@ -282,11 +284,7 @@ impl Connection {
     ///
     /// # Errors
     /// If it cannot be written.
-    pub async fn cache_first_revision(
-        &self,
-        member: &Address,
-        revision: &Revision,
-    ) -> Result<(), OperatorError> {
+    pub async fn cache_first_revision(&self, member: &Address, revision: &Revision) -> Result<()> {
         let state = self.open_member_directory(member)?;
         let stored = state
             .revisions()
@@ -344,81 +342,11 @@ impl Connection {
         }
     }
 
-    /// Runs `kitc` with these arguments as root on the machine of `member`, and returns its output.
-    ///
-    /// # Errors
-    /// If this route does not lead there, or `kitc` fails.
-    pub async fn run_kitc(
-        &self,
-        member: &Address,
-        arguments: &[&str],
-    ) -> Result<Vec<u8>, AccessError> {
+    /// Returns the Docker Engine of this machine, if it is a manager.
+    pub(crate) fn local_engine(&self) -> Option<&ManagerEngine> {
         match &self.endpoints {
-            Endpoints::Simulated(_) => {
-                Err("kitc cannot run commands on the machines of this cluster from here".into())
-            }
-            Endpoints::OnManager(_) => Err("a manager cannot run commands on the others".into()),
-            Endpoints::ThroughManager(manager, tunnel) => {
-                let ip = manager
-                    .ip_of(member)
-                    .ok_or_else(|| format!("{member} is not a manager"))?;
-                Ok(tunnel.run_kitc(ip, arguments).await?)
-            }
-            Endpoints::Direct(machines) => machines.run_kitc(member, arguments).await,
-            Endpoints::ProviderOnly { .. } => self.run_kitc_by_login(member, arguments).await,
+            Endpoints::OnManager(manager) => Some(&manager.engine),
+            _ => None,
         }
-    }
-
-    /// Asks the machine of `member` for its architecture, on the route of [`Self::install_kitc`].
-    ///
-    /// # Errors
-    /// If this route does not lead there.
-    pub async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError> {
-        match &self.endpoints {
-            Endpoints::ThroughManager(manager, tunnel) => {
-                let other = manager
-                    .ip_of(member)
-                    .filter(|_| self.manager() != Some(member));
-                Ok(tunnel.architecture(other).await?)
-            }
-            Endpoints::Direct(machines) => machines.architecture(member).await,
-            _ => Err(self.cannot_install()),
-        }
-    }
-
-    /// Installs the `kitc` at `program`, with this SHA-256, on the machine of `member`, and waits
-    /// until its controller runs it.
-    ///
-    /// # Errors
-    /// If this route does not lead there, or the new version does not run.
-    pub async fn install_kitc(
-        &self,
-        member: &Address,
-        program: &Path,
-        sha256: &str,
-    ) -> Result<(), AccessError> {
-        match &self.endpoints {
-            Endpoints::ThroughManager(manager, tunnel) => {
-                let other = manager
-                    .ip_of(member)
-                    .filter(|_| self.manager() != Some(member));
-                Ok(tunnel.install_kitc(other, program, sha256).await?)
-            }
-            Endpoints::Direct(machines) => machines.install_kitc(member, program, sha256).await,
-            _ => Err(self.cannot_install()),
-        }
-    }
-
-    /// Returns the reason why this route installs nothing.
-    fn cannot_install(&self) -> AccessError {
-        AccessError::from(match &self.endpoints {
-            Endpoints::Simulated(_) => {
-                "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
-            }
-            Endpoints::OnManager(_) => {
-                "a manager cannot reach the others: run this on your own computer"
-            }
-            _ => "this computer cannot log in to a manager; `kitc status` shows why",
-        })
     }
 }

@@ -1,16 +1,15 @@
 //! The operator, and its calls of the provider.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use itertools::Itertools as _;
 use kit_controller::PacedListing;
-use kit_model::{ClusterClaim, ClusterUid, Inventory, Provider, ProviderError, Spec};
-use kit_system::{OperatorError, codes};
-use tokio::time::{sleep, timeout};
+use kit_model::{ClusterClaim, ClusterUid, Inventory, Now, Provider, ProviderError, Spec, Wording};
+use kit_provider::AccessError;
+use kit_system::{AnyError, OperatorError, codes};
+use tokio::time::timeout;
 
-use crate::{Connection, Route};
+use crate::{Connection, Result, Route};
 
 /// Operations of an operator on one cluster.
 #[derive(Clone)]
@@ -61,10 +60,14 @@ impl Operator {
         self.connection.route()
     }
 
-    /// Returns a message about machines and volumes in the words of the cluster's provider.
+    /// Returns the words of the cluster's platform.
     #[must_use]
-    pub fn translate(&self, message: &str) -> String {
-        self.provider().wording().translate(message)
+    pub fn wording(&self) -> Wording {
+        if self.has_hosts() {
+            Wording::Hosts
+        } else {
+            Wording::Machines
+        }
     }
 
     /// True if the cluster's machines are hosts that Kit did not create.
@@ -88,9 +91,22 @@ impl Operator {
         self.connection.policy().call_timeout + self.connection.connect_time()
     }
 
-    /// Waits before the next listing: for `interval`, or longer if the provider's budget is low.
-    pub(crate) async fn wait_to_list(&self, interval: Duration) {
-        sleep(interval.max(self.provider().listing_pace().shortest)).await;
+    /// Returns the answer of a manager, or an error after [`Self::time_limit`].
+    pub(crate) async fn in_time<T>(
+        &self,
+        request: impl Future<Output = Result<T, impl Into<AnyError>>>,
+    ) -> Result<T, AccessError> {
+        within(self.time_limit(), request).await
+    }
+
+    /// Returns the time, with the wall clock of the managers.
+    pub(crate) fn now(&self) -> Now {
+        self.connection.clock_now()
+    }
+
+    /// Returns the remedy for an error of the provider in the form `CODE: message`.
+    pub(crate) fn remedy_for(&self, error: &str) -> Option<&'static str> {
+        self.provider().remedy(error.split_once(':')?.0)
     }
 
     /// Returns how long the machine of a manager may take to boot.
@@ -109,7 +125,7 @@ impl Operator {
     ///
     /// # Errors
     /// If the provider does not answer.
-    pub async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, OperatorError> {
+    pub async fn cluster_claim(&self) -> Result<Option<ClusterClaim>> {
         self.call_provider(self.provider().cluster_claim(self.cluster()))
             .await
     }
@@ -118,18 +134,9 @@ impl Operator {
     ///
     /// # Errors
     /// If the provider does not answer.
-    pub async fn list(
-        &self,
-        uid: &ClusterUid,
-        spec: Option<&Spec>,
-    ) -> Result<Inventory, OperatorError> {
-        let ips: Vec<IpAddr> = spec
-            .iter()
-            .flat_map(|spec| spec.members.values())
-            .filter_map(|member| member.ip)
-            .sorted()
-            .dedup()
-            .collect();
+    pub async fn list(&self, uid: &ClusterUid, spec: Option<&Spec>) -> Result<Inventory> {
+        let ips = spec.map(Spec::pinned_ips).unwrap_or_default();
+        let ips = Vec::from_iter(ips.iter().copied());
         self.call_provider(self.provider().list(uid, &ips)).await
     }
 
@@ -142,7 +149,7 @@ impl Operator {
     pub(crate) async fn call_provider<T>(
         &self,
         question: impl Future<Output = Result<T, ProviderError>>,
-    ) -> Result<T, OperatorError> {
+    ) -> Result<T> {
         let answer = self.within_time_limit(question).await;
         answer.map_err(|error| self.provider_error(&error))
     }
@@ -150,7 +157,7 @@ impl Operator {
     /// Converts an error of the provider, with its remedy.
     pub(crate) fn provider_error(&self, error: &ProviderError) -> OperatorError {
         self.with_remedy(
-            OperatorError::new(codes::PROVIDER_SILENT, error),
+            OperatorError::from_source(codes::PROVIDER_SILENT, error.clone()),
             &error.code,
         )
     }
@@ -168,7 +175,7 @@ impl Operator {
     ///
     /// # Errors
     /// If the provider or none of the running managers answers.
-    pub async fn connect(&self) -> Result<Option<Self>, OperatorError> {
+    pub async fn connect(&self) -> Result<Option<Self>> {
         Ok(self.connection.find_manager().await?.map(Self::new))
     }
 
@@ -190,4 +197,31 @@ impl Operator {
         };
         timeout(time_limit, request).await.map_err(silent)?
     }
+
+    /// Returns the ID of a cluster that must exist.
+    pub(crate) async fn existing_uid(&self) -> Result<ClusterUid> {
+        let claim = self.cluster_claim().await?;
+        Ok(claim.ok_or_else(|| self.not_formed())?.uid)
+    }
+
+    /// Error of a command that needs a cluster with an initialized Swarm.
+    #[must_use]
+    pub fn not_formed(&self) -> OperatorError {
+        OperatorError::new(
+            codes::NOT_FORMED,
+            format!("cluster {} is not created yet", self.cluster()),
+        )
+        .with_help("create it with `kitc apply FILE`")
+    }
+}
+
+/// Returns the answer of a machine, or an error after `time_limit`.
+pub(crate) async fn within<T>(
+    time_limit: Duration,
+    request: impl Future<Output = Result<T, impl Into<AnyError>>>,
+) -> Result<T, AccessError> {
+    let answer = timeout(time_limit, request)
+        .await
+        .map_err(|_| "no answer in time")?;
+    answer.map_err(|error| AccessError::Other(error.into()))
 }

@@ -6,9 +6,9 @@ use std::fmt;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Address, Approval, ClusterState, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
-    Maintenance, MaintenanceCause, MaintenanceOrder, MemberSpec, Operation, OperationKind,
-    RevisionId, Role, Scaling, Spec, VolumeSource, can_change, overlap,
+    Address, Approval, ClusterState, Generation, GroupSpec, IpNet, Machine, MachineId, Maintenance,
+    MaintenanceCause, MaintenanceOrder, MemberSpec, Operation, OperationKind, RevisionId, Role,
+    Scaling, Spec, VolumeSource, can_change,
 };
 
 use crate::plan::order_limit;
@@ -215,9 +215,7 @@ pub fn commit_revision(
     committed: &Spec,
     new: &Spec,
 ) -> Result<ClusterState, ChangeRefused> {
-    if state.destroying {
-        return Err(ChangeRefused::Destroying);
-    }
+    let mut next = changeable(state)?;
     if state.revision != *base {
         return Err(ChangeRefused::BaseMoved {
             planned: base.clone(),
@@ -229,21 +227,11 @@ pub fn commit_revision(
     }
     crate::moves::check_moves(committed, new)?;
     same_cluster(committed, new)?;
-    // Earlier versions accepted another network. A rollback to the revision that the managers still
-    // run undoes that.
-    if new
-        .leader
-        .as_ref()
-        .and_then(|managers| state.last_good.get(managers))
-        != Some(&new.revision)
-    {
-        same_network(committed, new)?;
-    }
+    same_network(committed, new)?;
     check_resources(committed, new)?;
     same_pairing(committed, new)?;
     same_overlay_pool(committed, new)?;
     check_groups(committed, new)?;
-    let mut next = state.clone();
     next.history.insert(
         0,
         std::mem::replace(&mut next.revision, new.revision.clone()),
@@ -262,7 +250,6 @@ pub fn commit_revision(
     next.last_good = state
         .last_good
         .for_groups(groups, |group| !committed.groups.contains_key(group));
-    next.format = next.needed_format();
     Ok(next)
 }
 
@@ -331,12 +318,17 @@ pub fn rollback_target(
 /// # Errors
 /// When the cluster is being destroyed.
 pub fn pause(state: &ClusterState, why: &str) -> Result<ClusterState, ChangeRefused> {
+    let mut next = changeable(state)?;
+    next.paused = Some(pause_reason(why));
+    Ok(next)
+}
+
+/// Returns a copy of the cluster state, unless the cluster is being destroyed.
+fn changeable(state: &ClusterState) -> Result<ClusterState, ChangeRefused> {
     if state.destroying {
         return Err(ChangeRefused::Destroying);
     }
-    let mut next = state.clone();
-    next.paused = Some(pause_reason(why));
-    Ok(next)
+    Ok(state.clone())
 }
 
 fn pause_reason(why: &str) -> String {
@@ -354,13 +346,9 @@ pub fn pause_member(
     address: &Address,
     why: &str,
 ) -> Result<ClusterState, ChangeRefused> {
-    if state.destroying {
-        return Err(ChangeRefused::Destroying);
-    }
-    let mut next = state.clone();
+    let mut next = changeable(state)?;
     next.paused_members
         .insert(address.clone(), pause_reason(why));
-    next.format = next.needed_format();
     let is_manager = |address: &Address| spec.leader.as_deref() == Some(address.group());
     let stops_manager = |(address, operation): (&Address, &Operation)| {
         is_manager(address) && operation.kind == OperationKind::Update
@@ -402,9 +390,7 @@ pub fn order_maintenance(
     target: &Address,
     work: Option<Maintenance>,
 ) -> Result<ClusterState, ChangeRefused> {
-    if state.destroying {
-        return Err(ChangeRefused::Destroying);
-    }
+    let mut next = changeable(state)?;
     let is_target = |address: &Address| address == target || address.group() == target.as_str();
     let members = Vec::from_iter(spec.members.values().filter(|it| is_target(&it.address)));
     if members.is_empty() {
@@ -412,7 +398,6 @@ pub fn order_maintenance(
             address: target.clone(),
         });
     }
-    let mut next = state.clone();
     next.maintenance.retain(|address, order| {
         !is_target(address) || matches!(order.cause, MaintenanceCause::Window(_))
     });
@@ -422,7 +407,6 @@ pub fn order_maintenance(
     });
     next.maintenance
         .extend(order.map(|order| (target.clone(), order)));
-    next.format = next.needed_format();
     let has_script =
         |it: &&MemberSpec| matches!(it.machine.properties.get("patch"), Some(Value::Script(_)));
     let why = match work {
@@ -453,9 +437,7 @@ pub fn resume(
     spec: &Spec,
     what: &Resume,
 ) -> Result<ClusterState, ChangeRefused> {
-    if state.destroying {
-        return Err(ChangeRefused::Destroying);
-    }
+    let mut next = changeable(state)?;
     for address in what.addresses() {
         // A removed node that waits for this approval has no record.
         let known = spec.contains(address)
@@ -474,7 +456,6 @@ pub fn resume(
             });
         }
     }
-    let mut next = state.clone();
     if *what == Resume::default() {
         next.paused = None;
         next.failures.clear();
@@ -522,9 +503,7 @@ pub fn order(
     address: &Address,
     source: Option<&VolumeSource>,
 ) -> Result<ClusterState, ChangeRefused> {
-    if state.destroying {
-        return Err(ChangeRefused::Destroying);
-    }
+    let mut next = changeable(state)?;
     if !spec.contains(address) && source.and(spec.volume(address)).is_none() {
         return Err(ChangeRefused::NoSuchAddress {
             address: address.clone(),
@@ -556,7 +535,6 @@ pub fn order(
         });
     }
     let (address, after) = (address.clone(), Generation(state.epoch.0.saturating_add(1)));
-    let mut next = state.clone();
     next.failures
         .remove(address.owner().as_ref().unwrap_or(&address));
     // A restore also brings a new machine, and must not be lost halfway.
@@ -586,7 +564,6 @@ pub fn order(
             after,
         },
     });
-    next.format = next.needed_format();
     if next.size() > order_limit(spec, &address) {
         return Err(ChangeRefused::OrderImpossible {
             address,
@@ -772,23 +749,10 @@ fn same_network(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
 
 /// Docker fixes the pool of overlay networks when the Swarm is formed.
 fn same_overlay_pool(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
-    let Some(wanted) = new.overlay_pool else {
-        return Ok(());
-    };
-    let formed = committed.overlay_pool.unwrap_or(DOCKER_POOL);
-    // Earlier versions used Docker's default pool even if it overlapped the machines' network.
-    // There, the new default is not a change by the operator.
-    let by_default = committed.overlay_pool.is_none()
-        && new
-            .network()
-            .is_some_and(|network| overlap(&formed, &network));
-    if wanted == formed || by_default {
-        return Ok(());
+    match committed.overlay_pool.zip(new.overlay_pool) {
+        Some((formed, new)) if formed != new => Err(ChangeRefused::OverlayPool { formed, new }),
+        _ => Ok(()),
     }
-    Err(ChangeRefused::OverlayPool {
-        formed,
-        new: wanted,
-    })
 }
 
 /// Refuses changes of resources that the provider does not support. New resources are created
@@ -796,11 +760,7 @@ fn same_overlay_pool(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> 
 /// use them.
 fn check_resources(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     for resource in &new.resources {
-        let Some(known) = committed
-            .resources
-            .iter()
-            .find(|known| known.address == resource.address)
-        else {
+        let Some(known) = committed.resource(&resource.address) else {
             continue;
         };
         if known.content == resource.content || known.can_become(resource) {
@@ -1088,52 +1048,12 @@ mod tests {
 
     #[test]
     fn overlay_pool_of_a_formed_swarm_cannot_change() {
-        let members = [("m1", "10.0.0.1", "20GiB")];
-        let with = |pool: Option<&str>, network: &str| {
-            let mut spec = spec(&members, pool.unwrap_or("none"));
-            let mut net = instance("sim.Network");
-            net.properties
-                .insert("cidr".to_owned(), Value::from(network));
-            spec.resources.push(kit_model::ResourceSpec {
-                address: "net".into(),
-                instance: net.into(),
-                content: "c".into(),
-                depends_on: Vec::new(),
-            });
-            spec.overlay_pool = pool.map(|pool| pool.parse().expect("a network"));
-            spec
-        };
-        let change =
-            |old: &Spec, new: &Spec| commit(&state_of(old), &old.revision, old, new).map(|_| ());
-        let (docker, half) = ("10.0.0.0/8", "10.128.0.0/9");
-        let refused = change(
-            &with(Some(half), "10.0.0.0/16"),
-            &with(Some("10.64.0.0/10"), "10.0.0.0/16"),
-        );
-        assert!(
-            matches!(&refused, Err(ChangeRefused::OverlayPool { formed, .. }) if formed.to_string() == half)
-        );
-        // Earlier versions left the pool to Docker.
-        let away = "0.0.0.0/5";
-        assert_eq!(
-            change(&with(None, "10.0.0.0/16"), &with(Some(half), "10.0.0.0/16")),
-            Ok(()),
-            "by default"
-        );
-        assert_eq!(
-            change(&with(Some(half), "10.0.0.0/16"), &with(None, "10.0.0.0/16")),
-            Ok(()),
-            "a rollback"
-        );
-        assert_eq!(
-            change(&with(None, away), &with(Some(docker), away)),
-            Ok(()),
-            "unchanged"
-        );
-        assert!(
-            change(&with(None, away), &with(Some(half), away)).is_err(),
-            "chosen by the operator"
-        );
+        let [old, new] = ["10.128.0.0/9", "10.64.0.0/10"].map(|pool| Spec {
+            overlay_pool: pool.parse().ok(),
+            ..spec(&[("m1", "10.0.0.1", "20GiB")], pool)
+        });
+        let refused = commit(&state_of(&old), &old.revision, &old, &new);
+        assert!(matches!(refused, Err(ChangeRefused::OverlayPool { .. })));
     }
 
     #[test]
@@ -1247,24 +1167,6 @@ mod tests {
             refusal_of_move(&existing(r#"["sg-1"]"#), &existing(r#"["sg-1", "sg-2"]"#)),
             None
         );
-    }
-
-    #[test]
-    fn rollback_returns_to_the_network_that_the_managers_still_run_in() {
-        let old = managers_with(r#"{"network": {"$ref": "net"}}"#);
-        let moved = managers_with(r#"{"network": {"$ref": "vpc"}}"#);
-        let mut state = state_of(&moved);
-        state.last_good = [("managers".to_owned(), Some(old.revision.clone()))]
-            .into_iter()
-            .collect();
-        assert!(commit(&state, &moved.revision, &moved, &old).is_ok());
-        state.last_good = [("managers".to_owned(), Some(moved.revision.clone()))]
-            .into_iter()
-            .collect();
-        assert!(matches!(
-            commit(&state, &moved.revision, &moved, &old),
-            Err(ChangeRefused::Network { .. })
-        ));
     }
 
     #[test]
@@ -1423,11 +1325,7 @@ mod tests {
             BTreeSet::from([Approval::ReplaceVolume(m1.clone())])
         );
         assert!(ordered.paused.is_some(), "an order does not end a pause");
-        assert_eq!(
-            (paused.format, ordered.format),
-            (1, 2),
-            "an earlier kitc stops instead of ignoring it"
-        );
+
         let none = order(&paused, &spec, &m9, None);
         assert_eq!(none, Err(ChangeRefused::NoSuchAddress { address: m9 }));
     }

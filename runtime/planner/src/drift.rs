@@ -1,14 +1,14 @@
 //! Differences between a cluster and its revision, from one observation. A cluster without any is
 //! healthy and up to date.
 
-use std::collections::BTreeMap;
-
 use kit_model::{
-    Address, Availability, ClusterState, Condition, HostProblem, HostWork, Inventory, Machine,
-    MachineState, Maintenance, Node, NodeState, Reachability, Role, ServiceReport, Spec, SwarmView,
-    Volume,
+    Address, Availability, ClusterState, Condition, GroupSpec, HostProblem, HostWork, Inventory,
+    Machine, MachineState, Maintenance, Node, NodeState, Reachability, Role, Spec, SwarmView,
+    Wording,
 };
 
+use self::DriftKind::{NotReady, Outdated, Stabilizing, Unknown};
+use crate::observed::ObservedState;
 use crate::plan::{has_labels, wanted_availability};
 
 /// One difference between the cluster and its revision.
@@ -47,176 +47,262 @@ pub fn drift(
     swarm: Option<&SwarmView>,
     cluster_state: Option<&ClusterState>,
 ) -> Vec<Drift> {
-    let seen = Observed::of(inventory, swarm);
-    let mut drifts = DriftList::default();
-    drifts.add_cluster(spec, inventory, cluster_state);
-    drifts.add_resources(spec, inventory);
-    drifts.add_load_balancers(spec, inventory, &seen);
-    drifts.add_members(spec, inventory, &seen, cluster_state);
-    drifts.add_removed_members(spec, &seen);
-    drifts.serious.append(&mut drifts.harmless);
-    drifts.serious
-}
-
-#[derive(Default)]
-struct DriftList {
-    serious: Vec<Drift>,
-    /// Differences that need no action.
-    harmless: Vec<Drift>,
-}
-
-impl DriftList {
-    fn add(&mut self, address: Option<&Address>, kind: DriftKind, why: impl Into<String>) {
-        let list = if matches!(kind, DriftKind::Stabilizing | DriftKind::Unknown) {
-            &mut self.harmless
-        } else {
-            &mut self.serious
-        };
-        list.push(Drift {
+    let no_nodes = SwarmView::default();
+    let observed = ObservedState::new(spec, inventory, swarm.unwrap_or(&no_nodes));
+    let wording = inventory.wording();
+    let mut drifts = Vec::new();
+    let mut add = |address: Option<&Address>, difference: Difference| {
+        drifts.extend(difference.map(|(kind, why)| Drift {
             address: address.cloned(),
             kind,
-            why: why.into(),
-        });
-    }
-
-    fn add_cluster(
-        &mut self,
-        spec: &Spec,
-        inventory: &Inventory,
-        cluster_state: Option<&ClusterState>,
-    ) {
-        if let Some(cluster_state) =
-            cluster_state.filter(|cluster_state| cluster_state.revision != spec.revision)
-        {
-            self.add(
+            why,
+        }));
+    };
+    if let Some(state) = cluster_state {
+        if state.revision != spec.revision {
+            add(
                 None,
-                DriftKind::Outdated,
-                format!("revision {} is committed", cluster_state.revision.short()),
+                Outdated.because(format!("revision {} is committed", state.revision.short())),
             );
         }
-        if let Some(why) = cluster_state.and_then(|cluster_state| cluster_state.paused.as_ref()) {
-            self.add(
+        if let Some(why) = &state.paused {
+            add(
                 None,
-                DriftKind::NotReady,
-                format!("the cluster is paused: {why}"),
-            );
-        }
-        if !inventory.complete {
-            self.add(
-                None,
-                DriftKind::NotReady,
-                Condition::PartialListing.to_string(),
+                NotReady.because(format!("the cluster is paused: {why}")),
             );
         }
     }
-
-    fn add_resources(&mut self, spec: &Spec, inventory: &Inventory) {
-        for resource in &spec.resources {
-            let why = match inventory.resource(&resource.address) {
-                None => "not created yet",
-                Some(live) if !live.ready => "is being created",
-                Some(_) => continue,
-            };
-            self.add(Some(&resource.address), DriftKind::NotReady, why);
-        }
+    if !inventory.complete {
+        add(
+            None,
+            NotReady.because(Condition::PartialListing.message_in(wording)),
+        );
     }
-
-    fn add_load_balancers(&mut self, spec: &Spec, inventory: &Inventory, seen: &Observed<'_>) {
-        for (address, balancer) in inventory
-            .load_balancers
-            .iter()
-            .filter(|(_, balancer)| balancer.error.is_none())
-        {
-            let mut machines = seen.machines.values().flatten();
-            let is_wrong = |it: &&&Machine| {
-                spec.is_target_of(&it.ownership.address, address) != balancer.is_registered(&it.id)
-            };
-            if let Some(machine) = machines.find(is_wrong) {
-                self.add(
-                    Some(address),
-                    DriftKind::Stabilizing,
-                    format!("its target {} is not up to date", machine.id),
-                );
-            }
-        }
-    }
-
-    fn add_members(
-        &mut self,
-        spec: &Spec,
-        inventory: &Inventory,
-        seen: &Observed<'_>,
-        cluster_state: Option<&ClusterState>,
-    ) {
-        let needs_maintenance = |address: &Address| {
-            let state = cluster_state.filter(|state| !state.maintenance.is_empty());
-            let mut machines = seen.machines.get(address).into_iter().flatten();
-            state.is_some_and(|state| {
-                machines
-                    .any(|machine| Maintenance::is_due(state, spec, inventory, machine, |_| true))
-            })
+    for resource in &spec.resources {
+        let why = match inventory.resource(&resource.address) {
+            None => "not created yet",
+            Some(live) if !live.ready => "is being created",
+            Some(_) => continue,
         };
-        let is_ordered = |address: &Address| {
-            let mut orders = cluster_state.iter().flat_map(|state| &state.approvals);
-            orders.any(|order| order.is_order() && order.member() == *address)
+        add(Some(&resource.address), NotReady.because(why));
+    }
+    for (address, balancer) in &inventory.load_balancers {
+        let is_wrong = |machine: &&Machine| {
+            spec.is_target_of(&machine.ownership.address, address)
+                != balancer.is_registered(&machine.id)
         };
-        for group in spec.groups.values() {
-            for address in &Vec::from_iter(group.addresses()) {
-                let nodes = || seen.nodes.get(address).into_iter().flatten();
-                if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
-                    let why = host_problem(inventory, address)
-                        .filter(|_| kind != DriftKind::Outdated)
-                        .unwrap_or(why);
-                    self.add(Some(address), kind, why);
-                } else if needs_maintenance(address) {
-                    self.add(Some(address), DriftKind::Outdated, "its maintenance is due");
-                } else if cluster_state
-                    .is_some_and(|cluster_state| cluster_state.intent(address).is_some())
+        if balancer.error.is_none()
+            && let Some(machine) = inventory.live_machines().find(is_wrong)
+        {
+            add(
+                Some(address),
+                Stabilizing.because(format!("its target {} is not up to date", machine.id)),
+            );
+        }
+    }
+    for group in spec.groups.values() {
+        for address in group.addresses() {
+            let difference = match member_drift(&observed, group.role, &address, swarm.is_some()) {
+                Some((kind, _))
+                    if kind != Outdated
+                        && let Some(problem) = host_problem(inventory, &address) =>
                 {
-                    self.add(Some(address), DriftKind::Stabilizing, "stabilizing");
-                } else if is_ordered(address) {
-                    self.add(
-                        Some(address),
-                        DriftKind::Outdated,
-                        "an operator wants a new machine for it",
-                    );
-                } else if !nodes().all(|node| has_labels(group.labels_of(address), node)) {
-                    self.add(Some(address), DriftKind::Stabilizing, "labels are outdated");
-                } else if nodes().any(|node| {
-                    wanted_availability(group, address, node).is_some()
-                        || (node.availability == Availability::Active
-                            && group.availability_of(address) != Availability::Active)
-                }) {
-                    self.add(
-                        Some(address),
-                        DriftKind::Stabilizing,
-                        "availability is outdated",
-                    );
+                    kind.because(problem)
                 }
-            }
+                None => pending_work(&observed, group, &address, cluster_state),
+                difference => difference,
+            };
+            add(Some(&address), difference);
         }
     }
+    for address in &observed.removed {
+        let member = observed.member(address);
+        let ids = Vec::from_iter(member.live().map(|machine| machine.id.as_str()));
+        if !ids.is_empty() || inventory.has_unreachable_host(address) {
+            let machine = format!("machine {}", ids.join(", "));
+            add(
+                Some(address),
+                NotReady.because(format!(
+                    "{} is being removed",
+                    wording.choose(&*machine, "the host")
+                )),
+            );
+        } else if !member.nodes.is_empty() {
+            add(
+                Some(address),
+                NotReady.because("node is being removed from the Swarm"),
+            );
+        }
+    }
+    drifts.sort_by_key(|drift| matches!(drift.kind, Stabilizing | Unknown));
+    drifts
+}
 
-    fn add_removed_members(&mut self, spec: &Spec, seen: &Observed<'_>) {
-        for (address, machines) in &seen.machines {
-            if !spec.contains(address) {
-                let ids: Vec<&str> = machines.iter().map(|machine| machine.id.as_str()).collect();
-                self.add(
-                    Some(address),
-                    DriftKind::NotReady,
-                    format!("machine {} is being removed", ids.join(", ")),
-                );
+/// Severity and description of a difference, if there is one.
+type Difference = Option<(DriftKind, String)>;
+
+impl DriftKind {
+    fn because(self, why: impl Into<String>) -> Difference {
+        Some((self, why.into()))
+    }
+}
+
+/// Compares the machine, the volume and the node of a member or slot with the revision.
+fn member_drift(
+    observed: &ObservedState<'_>,
+    role: Role,
+    address: &Address,
+    has_leader: bool,
+) -> Difference {
+    let ObservedState {
+        spec, inventory, ..
+    } = observed;
+    let (member, wording) = (observed.member(address), inventory.wording());
+    let Some(machine) = member.newest() else {
+        let last = member.machines.iter().map(|machine| {
+            (
+                machine.ownership.generation,
+                inventory.termination_reason(machine),
+            )
+        });
+        return match last.max() {
+            _ if !inventory.complete => {
+                Unknown.because(Condition::PartialListing.message_in(wording))
             }
+            Some((_, Some(reason))) => NotReady.because(format!(
+                "no machine; the provider terminated the last one: {reason}"
+            )),
+            _ => NotReady.because(wording.choose("no machine", "Kit has not started Docker on it")),
+        };
+    };
+    let is_serving_slot = || {
+        address.slot().is_some()
+            && member
+                .live()
+                .any(|machine| member.serves(machine, Role::Worker))
+    };
+    match member.live().count() {
+        1 => {}
+        count if is_serving_slot() => {
+            return Outdated.because(format!("one of its {count} machines will be removed"));
         }
-        for address in seen.nodes.keys().filter(|address| !spec.contains(address)) {
-            if !seen.machines.contains_key(address) {
-                self.add(
-                    Some(address),
-                    DriftKind::NotReady,
-                    "node is being removed from the Swarm",
-                );
-            }
+        count => return NotReady.because(format!("{count} machines are running")),
+    }
+    if machine.state != MachineState::Running {
+        return NotReady.because(describe_machine(machine, wording));
+    }
+    if let Some((actual, wanted)) = machine.ip.zip(spec.ip_of(address))
+        && actual != wanted
+    {
+        return NotReady.because(Condition::WrongIp { actual, wanted }.to_string());
+    }
+    let mut holders = member.volumes.iter().filter_map(|volume| volume.holder());
+    if spec.has_volume(address)
+        && !holders.any(|holder| holder.attached && holder.machine == machine.id)
+    {
+        return NotReady.because("volume is not attached");
+    }
+    let difference = match (role, &member.nodes[..]) {
+        (Role::Plain, _) => None,
+        (Role::Stateful, _) => match member.service_on(machine) {
+            Some(report) => report
+                .failure
+                .as_ref()
+                .and_then(|why| NotReady.because(format!("service: {why}"))),
+            None => Unknown.because("its machine has not reported the state of its service yet"),
+        },
+        _ if !has_leader => Unknown.because("the Swarm has no leader that reports its nodes"),
+        // The Swarm reports the node of the former machine as ready until it misses its heartbeats.
+        (_, [node])
+            if node
+                .generation
+                .is_none_or(|generation| generation == machine.ownership.generation) =>
+        {
+            node_drift(role, node)
         }
+        (_, [] | [_]) => NotReady.because("node has not joined the Swarm yet"),
+        _ if is_serving_slot() => {
+            Outdated.because("the node of its former machine is being removed")
+        }
+        (_, nodes) => NotReady.because(format!("{} nodes in the Swarm", nodes.len())),
+    };
+    if difference.is_some() || spec.content_of(address) == Some(&machine.ownership.content) {
+        return difference;
+    }
+    Outdated.because(match wording {
+        Wording::Machines => format!("machine {} is outdated", machine.id),
+        Wording::Hosts => "its setup is outdated".into(),
+    })
+}
+
+fn node_drift(role: Role, node: &Node) -> Difference {
+    let is_unreachable = node
+        .manager
+        .is_some_and(|status| status.reachability == Reachability::Unreachable);
+    match role {
+        _ if node.is_unknown() && !is_unreachable => {
+            Unknown.because("the new Swarm leader has not heard from its node yet")
+        }
+        Role::Manager if node.manager.is_none() => NotReady.because("node is not a manager"),
+        Role::Manager if !node.is_healthy_voter() => {
+            NotReady.because("node is not a reachable manager")
+        }
+        Role::Worker if node.state != NodeState::Ready => NotReady.because("node is down"),
+        _ => None,
+    }
+}
+
+/// Returns the work that is left for a member or slot that is ready on a current machine.
+fn pending_work(
+    observed: &ObservedState<'_>,
+    group: &GroupSpec,
+    address: &Address,
+    state: Option<&ClusterState>,
+) -> Difference {
+    let ObservedState {
+        spec, inventory, ..
+    } = observed;
+    let member = observed.member(address);
+    if let Some(state) = state {
+        let is_due = |machine| Maintenance::is_due(state, spec, inventory, machine, |_| true);
+        if !state.maintenance.is_empty() && member.live().any(is_due) {
+            return Outdated.because("its maintenance is due");
+        }
+        if state.intent(address).is_some() {
+            return Stabilizing.because("stabilizing");
+        }
+        if state
+            .approvals
+            .iter()
+            .any(|order| order.is_order() && order.member() == *address)
+        {
+            return Outdated.because(inventory.wording().choose(
+                "an operator wants a new machine for it",
+                "an operator wants it set up again",
+            ));
+        }
+    }
+    let node = member.nodes.first()?;
+    if !has_labels(group.labels_of(address), node) {
+        return Stabilizing.because("labels are outdated");
+    }
+    if wanted_availability(group, address, node).is_some()
+        || (node.availability == Availability::Active
+            && group.availability_of(address) != Availability::Active)
+    {
+        return Stabilizing.because("availability is outdated");
+    }
+    None
+}
+
+/// Describes the state of a machine: `machine i-1 is stopped`.
+#[must_use]
+pub fn describe_machine(machine: &Machine, wording: Wording) -> String {
+    match (wording, machine.state) {
+        (Wording::Hosts, MachineState::Stopped | MachineState::Terminated) => {
+            "Docker is stopped".into()
+        }
+        (_, state) => format!("machine {} {}", machine.id, machine_state(state)),
     }
 }
 
@@ -245,186 +331,6 @@ fn boot_work(inventory: &Inventory, address: &Address) -> Option<HostWork> {
     machines.find_map(|machine| inventory.boot_work(&machine.id))
 }
 
-/// Machines, volumes and nodes by address. Terminated machines are left out.
-struct Observed<'a> {
-    machines: BTreeMap<&'a Address, Vec<&'a Machine>>,
-    volumes: BTreeMap<&'a Address, Vec<&'a Volume>>,
-    nodes: BTreeMap<&'a Address, Vec<&'a Node>>,
-    services: Option<&'a BTreeMap<Address, ServiceReport>>,
-    has_no_leader: bool,
-    is_complete: bool,
-    termination_reasons: BTreeMap<&'a Address, &'a str>,
-}
-
-fn not_ready(why: impl Into<String>) -> Option<(DriftKind, String)> {
-    Some((DriftKind::NotReady, why.into()))
-}
-
-impl<'a> Observed<'a> {
-    fn of(inventory: &'a Inventory, swarm: Option<&'a SwarmView>) -> Self {
-        let mut seen = Self {
-            machines: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            nodes: BTreeMap::new(),
-            services: swarm.map(|swarm| &swarm.services),
-            has_no_leader: swarm.is_none(),
-            is_complete: inventory.complete,
-            termination_reasons: termination_reasons(inventory),
-        };
-        for machine in inventory.live_machines() {
-            seen.machines
-                .entry(&machine.ownership.address)
-                .or_default()
-                .push(machine);
-        }
-        for volume in &inventory.volumes {
-            seen.volumes
-                .entry(&volume.ownership.address)
-                .or_default()
-                .push(volume);
-        }
-        for node in swarm.iter().flat_map(|swarm| &swarm.nodes) {
-            if let Some(address) = &node.address {
-                seen.nodes.entry(address).or_default().push(node);
-            }
-        }
-        seen
-    }
-
-    fn drift_of(&self, spec: &Spec, role: Role, address: &Address) -> Option<(DriftKind, String)> {
-        let machine = match self.machines.get(address).map(Vec::as_slice) {
-            None | Some([]) if !self.is_complete => {
-                return Some((DriftKind::Unknown, Condition::PartialListing.to_string()));
-            }
-            None | Some([]) => {
-                return not_ready(match self.termination_reasons.get(address) {
-                    Some(reason) => {
-                        format!("no machine; the provider terminated the last one: {reason}")
-                    }
-                    None => "no machine".to_owned(),
-                });
-            }
-            Some([machine]) => *machine,
-            Some(machines)
-                if address.slot().is_some()
-                    && machines.iter().any(|it| self.serves(address, it)) =>
-            {
-                return Some((
-                    DriftKind::Outdated,
-                    format!("one of its {} machines will be removed", machines.len()),
-                ));
-            }
-            Some(machines) => return not_ready(format!("{} machines are running", machines.len())),
-        };
-        if machine.state != MachineState::Running {
-            return not_ready(format!(
-                "machine {} {}",
-                machine.id,
-                machine_state(machine.state)
-            ));
-        }
-        if let Some((actual, wanted)) = machine.ip.zip(spec.ip_of(address))
-            && actual != wanted
-        {
-            return not_ready(Condition::WrongIp { actual, wanted }.to_string());
-        }
-        if spec.has_volume(address) {
-            let volumes = self.volumes.get(address).into_iter().flatten();
-            let mut holders = volumes.filter_map(|volume| volume.holder());
-            if !holders.any(|holder| holder.attached && holder.machine == machine.id) {
-                return not_ready("volume is not attached");
-            }
-        }
-        let found = match role {
-            Role::Plain => None,
-            Role::Stateful => self.service_drift(address, machine),
-            Role::Manager | Role::Worker => self.node_drift(role, address, machine),
-        };
-        if found.is_some() {
-            return found;
-        }
-        let is_current = spec.content_of(address) == Some(&machine.ownership.content);
-        (!is_current).then(|| {
-            (
-                DriftKind::Outdated,
-                format!("machine {} is outdated", machine.id),
-            )
-        })
-    }
-
-    /// True if a machine runs with a ready node.
-    fn serves(&self, address: &Address, machine: &Machine) -> bool {
-        let is_ready = |node: &&Node| {
-            node.state == NodeState::Ready && node.generation == Some(machine.ownership.generation)
-        };
-        machine.state == MachineState::Running
-            && self.nodes.get(address).into_iter().flatten().any(is_ready)
-    }
-
-    fn service_drift(&self, address: &Address, machine: &Machine) -> Option<(DriftKind, String)> {
-        let report = self.services.and_then(|services| services.get(address));
-        match report.filter(|report| report.generation == machine.ownership.generation) {
-            Some(report) => report
-                .failure
-                .as_ref()
-                .map(|why| (DriftKind::NotReady, format!("service: {why}"))),
-            None => Some((
-                DriftKind::Unknown,
-                "its machine has not reported the state of its service yet".to_owned(),
-            )),
-        }
-    }
-
-    fn node_drift(
-        &self,
-        role: Role,
-        address: &Address,
-        machine: &Machine,
-    ) -> Option<(DriftKind, String)> {
-        if self.has_no_leader {
-            return Some((
-                DriftKind::Unknown,
-                "the Swarm has no leader that reports its nodes".to_owned(),
-            ));
-        }
-        let node = match self.nodes.get(address).map(Vec::as_slice) {
-            None | Some([]) => return not_ready("node has not joined the Swarm yet"),
-            Some([node]) => *node,
-            Some(_) if address.slot().is_some() && self.serves(address, machine) => {
-                return Some((
-                    DriftKind::Outdated,
-                    "the node of its former machine is being removed".to_owned(),
-                ));
-            }
-            Some(nodes) => return not_ready(format!("{} nodes in the Swarm", nodes.len())),
-        };
-        // The Swarm reports the node of the former machine as ready until it misses its heartbeats.
-        if node
-            .generation
-            .is_some_and(|generation| generation != machine.ownership.generation)
-        {
-            return not_ready("node has not joined the Swarm yet");
-        }
-        let is_unreachable = node
-            .manager
-            .is_some_and(|status| status.reachability == Reachability::Unreachable);
-        if node.is_unknown() && !is_unreachable {
-            return Some((
-                DriftKind::Unknown,
-                "the new Swarm leader has not heard from its node yet".to_owned(),
-            ));
-        }
-        match role {
-            Role::Manager if node.manager.is_none() => not_ready("node is not a manager"),
-            Role::Manager if !node.is_healthy_voter() => {
-                not_ready("node is not a reachable manager")
-            }
-            Role::Worker if node.state != NodeState::Ready => not_ready("node is down"),
-            Role::Manager | Role::Worker | Role::Plain | Role::Stateful => None,
-        }
-    }
-}
-
 /// A machine's state as the end of a sentence: `is stopped`.
 #[must_use]
 pub const fn machine_state(state: MachineState) -> &'static str {
@@ -437,24 +343,4 @@ pub const fn machine_state(state: MachineState) -> &'static str {
         MachineState::Terminated => "is terminated",
         MachineState::Unknown => "is in an unknown state",
     }
-}
-
-/// Returns the addresses whose newest machine the provider terminated by itself, with the reason.
-fn termination_reasons(inventory: &Inventory) -> BTreeMap<&Address, &str> {
-    let is_newest = |machine: &&Machine| {
-        let own = &machine.ownership;
-        inventory
-            .machines_of(&own.address)
-            .all(|other| other.ownership.generation <= own.generation)
-    };
-    let terminated = inventory
-        .machines
-        .iter()
-        .filter(|machine| machine.state.is_terminal());
-    let with_reason =
-        terminated.filter_map(|machine| Some((machine, inventory.termination_reason(machine)?)));
-    with_reason
-        .filter(|(machine, _)| is_newest(machine))
-        .map(|(it, reason)| (&it.ownership.address, reason))
-        .collect()
 }

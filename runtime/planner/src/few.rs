@@ -4,7 +4,7 @@
 use std::ops::Deref;
 
 /// List that allocates only for a second item.
-pub(crate) enum Few<T> {
+pub enum Few<T> {
     One(T),
     Other(Vec<T>),
 }

@@ -48,7 +48,7 @@ pub use change::{
     order_maintenance, pause, pause_member, resume, rollback_target,
 };
 pub use data::{DataEffect, DataFate, choose_slots, data_at_risk};
-pub use drift::{Drift, DriftKind, drift, host_problem, machine_state};
+pub use drift::{Drift, DriftKind, describe_machine, drift, host_problem, machine_state};
 pub use forecast::{
     AffectedService, EndedContainer, Forecast, ManualDrain, QuorumForecast, ServiceForecast,
     forecast,
@@ -60,7 +60,7 @@ pub use join::{
 };
 pub use lease_guard::{LeaseGuard, Refusal};
 pub use moves::{Move, addresses_in_plan, missing_moves, moves_between};
-pub use observed::Specs;
+pub use observed::{ObservedMember, Specs, observe_members};
 pub use operator::{
     ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster,
     is_formed, outage, plan_teardown, recover, restart, update_resources,
@@ -71,7 +71,7 @@ pub use plan::{membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
 pub use rebalance::{RebalanceObstacle, UnevenService, uneven_services};
 pub use reconcile_state::{ReconcileState, RetryTracker};
-pub use reconciler::{ControllerRole, GroupStatus, MemberStatus, Reconciler, Status};
+pub use reconciler::{ControllerRole, GroupStatus, Reconciler, Status};
 pub use repair::machine_request;
 pub use restore::{
     RESTORE_PAUSE, begin_restore, finish_restore, machines_outside, restore_generation,

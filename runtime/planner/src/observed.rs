@@ -26,61 +26,74 @@ pub(crate) struct ObservedState<'a> {
 
 /// Observed machines, volumes and nodes of one member or slot, each in order of ID.
 #[derive(Default)]
-pub(crate) struct ObservedMember<'a> {
-    pub(crate) machines: Few<&'a Machine>,
-    pub(crate) volumes: Few<&'a Volume>,
-    pub(crate) nodes: Few<&'a Node>,
+pub struct ObservedMember<'a> {
+    pub machines: Few<&'a Machine>,
+    pub volumes: Few<&'a Volume>,
+    pub nodes: Few<&'a Node>,
     pub(crate) service: Option<&'a ServiceReport>,
     /// Its health, once [`ObservedState::health_of`] has assessed it.
     pub(crate) health: OnceCell<Option<MemberHealth>>,
 }
 
+/// Groups an observation by address. With `spec`, it leaves out the hosts that count as gone, and
+/// the nodes that may be forged.
+#[must_use]
+pub fn observe_members<'a>(
+    spec: Option<&Spec>,
+    inventory: &'a Inventory,
+    swarm: &'a SwarmView,
+) -> BTreeMap<&'a Address, ObservedMember<'a>> {
+    let mut members: BTreeMap<&Address, ObservedMember<'_>> = BTreeMap::new();
+    // Kit cannot terminate a host that does not answer. Once an operator removes it from the
+    // file, it counts as gone.
+    let is_given_up = |it: &Machine| {
+        inventory.is_unreachable(&it.id)
+            && spec.is_some_and(|spec| !spec.contains(&it.ownership.address))
+    };
+    for machine in inventory
+        .machines
+        .iter()
+        .filter(|machine| !is_given_up(machine))
+    {
+        members
+            .entry(&machine.ownership.address)
+            .or_default()
+            .machines
+            .push(machine);
+    }
+    for volume in &inventory.volumes {
+        members
+            .entry(&volume.ownership.address)
+            .or_default()
+            .volumes
+            .push(volume);
+    }
+    for node in &swarm.nodes {
+        let Some(address) = &node.address else {
+            continue;
+        };
+        // A worker at a manager's IP is that member's node only if a manager recorded it: an IP
+        // can be forged in a network.
+        let is_worker = node.role == NodeRole::Worker
+            && node.manager.is_none()
+            && node.state == NodeState::Ready;
+        let is_manager = || {
+            spec.and_then(|spec| spec.group_of(address))
+                .is_some_and(|group| group.role == Role::Manager)
+        };
+        if !(is_worker && is_manager()) || node.is_recorded_as(address) {
+            members.entry(address).or_default().nodes.push(node);
+        }
+    }
+    for (address, report) in &swarm.services {
+        members.entry(address).or_default().service = Some(report);
+    }
+    members
+}
+
 impl<'a> ObservedState<'a> {
     pub(crate) fn new(spec: &'a Spec, inventory: &'a Inventory, swarm: &'a SwarmView) -> Self {
-        let mut members: BTreeMap<&Address, ObservedMember<'_>> = BTreeMap::new();
-        // Kit cannot terminate a host that does not answer. Once an operator removes it from the
-        // file, it counts as gone.
-        let is_given_up = |it: &Machine| {
-            inventory.is_unreachable(&it.id) && !spec.contains(&it.ownership.address)
-        };
-        for machine in inventory
-            .machines
-            .iter()
-            .filter(|machine| !is_given_up(machine))
-        {
-            members
-                .entry(&machine.ownership.address)
-                .or_default()
-                .machines
-                .push(machine);
-        }
-        for volume in &inventory.volumes {
-            members
-                .entry(&volume.ownership.address)
-                .or_default()
-                .volumes
-                .push(volume);
-        }
-        for node in &swarm.nodes {
-            let Some(address) = &node.address else {
-                continue;
-            };
-            // A worker at a manager's IP is that member's node only if a manager recorded it: an IP
-            // can be forged in a network.
-            let is_worker = node.role == NodeRole::Worker
-                && node.manager.is_none()
-                && node.state == NodeState::Ready;
-            let is_manager = || {
-                spec.group_of(address)
-                    .is_some_and(|group| group.role == Role::Manager)
-            };
-            if !(is_worker && is_manager()) || node.is_recorded_as(address) {
-                members.entry(address).or_default().nodes.push(node);
-            }
-        }
-        for (address, report) in &swarm.services {
-            members.entry(address).or_default().service = Some(report);
-        }
+        let members = observe_members(Some(spec), inventory, swarm);
         let removed = members
             .keys()
             .copied()
@@ -191,7 +204,7 @@ impl<'a> ObservedMember<'a> {
     }
 
     /// Machines that are not terminated.
-    pub(crate) fn live(&self) -> impl Iterator<Item = &'a Machine> + '_ {
+    pub fn live(&self) -> impl Iterator<Item = &'a Machine> + '_ {
         self.machines
             .iter()
             .copied()
@@ -199,7 +212,7 @@ impl<'a> ObservedMember<'a> {
     }
 
     /// The newest machine that is not terminated.
-    pub(crate) fn newest(&self) -> Option<&'a Machine> {
+    pub fn newest(&self) -> Option<&'a Machine> {
         self.live()
             .max_by_key(|machine| machine.ownership.generation)
     }
@@ -249,7 +262,7 @@ impl<'a> ObservedMember<'a> {
     }
 
     /// The newest volume.
-    pub(crate) fn volume(&self) -> Option<&'a Volume> {
+    pub fn volume(&self) -> Option<&'a Volume> {
         self.volumes
             .iter()
             .copied()

@@ -249,15 +249,10 @@ pub(crate) fn resource_step(
     if is_ready(&resource.address) {
         return Ok(None);
     }
-    let is_declared = |address: &Address| {
-        spec.resources
-            .iter()
-            .any(|declared| declared.address == *address)
-    };
     if let Some(first) = resource
         .depends_on
         .iter()
-        .find(|address| !is_ready(address) && is_declared(address))
+        .find(|address| !is_ready(address) && spec.resource(address).is_some())
     {
         return Err(Condition::DependsOn {
             address: first.clone(),
@@ -300,7 +295,10 @@ pub(crate) fn volume_step(
                 snapshot: None,
                 token: retries.token(address, Token::of_volume(uid, address, generation), now),
             };
-            Ok(Some((action, "none exists yet".to_owned())))
+            let why = inventory
+                .wording()
+                .choose("none exists yet", "it is new in the cluster");
+            Ok(Some((action, why.to_owned())))
         }
     }
 }
@@ -360,10 +358,10 @@ fn first_manager_step(
         ),
         Some(dead) => (
             Token::of_recovery(uid, address, &dead.id, &seed.content),
-            format!(
-                "the first manager {} was terminated before it initialized the Swarm",
-                dead.id
-            ),
+            inventory.wording().choose(
+                format!("the first manager {} was terminated", dead.id),
+                "Docker was stopped on the first manager".into(),
+            ) + " before it initialized the Swarm",
         ),
     };
     let token = retries.token(address, token, now);
@@ -526,10 +524,11 @@ fn recover_after(
                 (RepairStep::Create, Some(volume)) => volume,
                 _ => return Ok(None),
             };
-            let why = match dead {
-                Some(dead) => format!("{} is terminated and the Swarm has no leader", dead.id),
-                None => "machine is gone and the Swarm has no leader".to_owned(),
-            };
+            let loss = dead.map_or("machine is gone".into(), |dead| {
+                format!("{} is terminated", dead.id)
+            });
+            let loss = inventory.wording().choose(&*loss, "Docker is stopped");
+            let why = format!("{loss} and the Swarm has no leader");
             let mut lost = LostMachine::of(dead, volume, spec);
             if let Some(terminated) = terminated.filter(|_| dead.is_none()) {
                 // Without the listed machine, the request has another generation, and so needs

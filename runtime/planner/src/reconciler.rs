@@ -19,7 +19,7 @@ use kit_model::{
 
 use self::hooks::count_changes;
 use self::quorum_recovery::QuorumLoss;
-pub use self::status::{ControllerRole, GroupStatus, MemberStatus, Status};
+pub use self::status::{ControllerRole, GroupStatus, Status};
 use crate::identity::identify_observed;
 use crate::lease_guard::LeaseGuard;
 use crate::observed::{ObservedMember, ObservedState, Specs};
@@ -432,7 +432,7 @@ impl Reconciler {
                 level: level_of(&one.reason),
                 kind: kind.to_owned(),
                 address: one.address.clone(),
-                message: format!("{}{more}", one.reason),
+                message: format!("{}{more}", one.reason.message_in(self.wording())),
                 reason: Some(one.reason.clone()),
             }));
         }
@@ -1304,7 +1304,7 @@ impl Reconciler {
         for step in steps {
             let id = CallId(self.next_call);
             self.next_call += 1;
-            let text = format!("{}: {}", step.action.verb(), step.why);
+            let text = format!("{}: {}", step.action.verb_in(self.wording()), step.why);
             out.push(report(
                 Level::Info,
                 "step",
@@ -1344,13 +1344,14 @@ impl Reconciler {
 
     /// Handles the result of a request.
     fn on_call_result(&mut self, id: CallId, outcome: &Outcome, now: Now, out: &mut Vec<Effect>) {
+        let wording = self.wording();
         let Some(requests) = &mut self.requests else {
             return;
         };
         let Some(call) = requests.calls.remove(&id) else {
             return;
         };
-        let verb = call.action.verb();
+        let verb = call.action.verb_in(wording);
         let (level, text) = match outcome {
             Outcome::Done => (Level::Debug, format!("{verb}: done")),
             Outcome::Begun(what) => (Level::Info, format!("{verb}: {what}")),

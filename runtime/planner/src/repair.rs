@@ -53,7 +53,7 @@ pub(crate) fn next_step(
             };
             return Ok(RepairStep::Send(
                 action,
-                format!("machine {} is stopped", machine.id),
+                crate::describe_machine(machine, inventory.wording()),
             ));
         }
         Some(machine) => check_running(machine)?,

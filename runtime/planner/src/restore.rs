@@ -127,7 +127,6 @@ pub fn begin_restore(state: &ClusterState, generation: Generation) -> ClusterSta
     next.failures.clear();
     next.redeemed.clear();
     next.tokens_used.clear();
-    next.format = next.needed_format();
     next
 }
 

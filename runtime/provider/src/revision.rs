@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kit_graph::Graph;
 use kit_model::{RevisionId, Spec};
-use kit_system::{OperatorError, ResultExt as _, codes};
+use kit_system::{AnyError, OperatorError, ResultExt as _, codes};
 
 /// A revision ready to be committed.
 #[derive(Debug, Clone)]
@@ -42,8 +42,7 @@ impl Revision {
     /// # Errors
     /// If the bytes are damaged.
     pub fn graph(&self) -> Result<Graph, OperatorError> {
-        Graph::from_bytes(&self.bytes)
-            .map_err(|error| damaged(&self.spec.revision, &error.to_string()))
+        Graph::from_bytes(&self.bytes).map_err(|error| damaged(&self.spec.revision, error))
     }
 
     /// Returns the part of the revision with which a cluster can be created: the managers and all
@@ -64,7 +63,8 @@ impl Revision {
 
 /// Returns the error of a stored revision that the Swarm returns in an unusable state.
 #[must_use]
-pub fn damaged(revision: &RevisionId, why: &str) -> OperatorError {
-    OperatorError::new(codes::STATE_UNREADABLE, format!("the stored revision {} is damaged: {why}", revision.short()))
+pub fn damaged(revision: &RevisionId, source: impl Into<AnyError>) -> OperatorError {
+    let what = format!("the stored revision {} is damaged", revision.short());
+    OperatorError::caused_by(codes::STATE_UNREADABLE, what, source)
         .with_help("`kitc apply FILE` stores the committed revision again, if you give it the same file and parameters")
 }

@@ -89,7 +89,7 @@ impl From<EngineError> for StoreError {
 }
 
 /// True if a message of Docker means that the Swarm has no leader.
-pub(crate) fn is_no_leader_error(message: &str) -> bool {
+pub fn is_no_leader_error(message: &str) -> bool {
     message.contains("does not have a leader")
 }
 

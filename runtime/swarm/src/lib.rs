@@ -33,7 +33,10 @@ mod store;
 mod workload;
 
 pub use backup::{Backup, BackupError, BackupOrigin};
-pub use engine::{DEFAULT_SOCKET, Engine, EngineError, SocketError, docker_client, engine_socket};
+pub use engine::{
+    DEFAULT_SOCKET, Engine, EngineError, SocketError, docker_client, engine_socket,
+    is_no_leader_error,
+};
 pub use identity::{EngineStorage, Identity};
 pub use local_engine::{
     CommandError, EngineService, EngineServiceError, ServiceCommands, run_command,

@@ -3,7 +3,9 @@
 use std::error::Error;
 use std::fmt::Display;
 use std::io;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use thiserror::Error;
 
@@ -33,12 +35,38 @@ impl PathError {
 pub struct OperatorError {
     /// The stable code.
     pub code: &'static str,
+    /// The complete text for the operator, including that of the source.
     pub message: String,
     /// Underlying errors, such as one of each manager.
     pub causes: Vec<String>,
     /// The suggested fix.
     pub help: Option<String>,
+    #[source]
+    source: Option<Source>,
 }
+
+/// Error of any type, or a message.
+pub type AnyError = Box<dyn Error + Send + Sync>;
+
+/// Source of an [`OperatorError`]. Clones share it, and it is compared as its message.
+#[derive(Debug, Clone)]
+struct Source(Arc<dyn Error + Send + Sync>);
+
+impl Deref for Source {
+    type Target = dyn Error + Send + Sync;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.0
+    }
+}
+
+impl PartialEq for Source {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.to_string() == other.0.to_string()
+    }
+}
+
+impl Eq for Source {}
 
 impl OperatorError {
     /// Returns an error with one of the [`crate::codes`].
@@ -48,15 +76,31 @@ impl OperatorError {
             message: message.to_string(),
             causes: Vec::new(),
             help: None,
+            source: None,
         }
     }
 
+    /// Returns an error with this source, and with its message.
+    pub fn from_source(code: &'static str, source: impl Into<AnyError>) -> Self {
+        let source = source.into();
+        Self::new(code, &source).with_source(source)
+    }
+
+    /// Returns an error with this source, and the message `WHAT: SOURCE`.
+    pub fn caused_by(code: &'static str, what: impl Display, source: impl Into<AnyError>) -> Self {
+        let source = source.into();
+        Self::new(code, format_args!("{what}: {source}")).with_source(source)
+    }
+
+    /// Sets the source. The message stays.
+    pub fn with_source(mut self, source: impl Into<AnyError>) -> Self {
+        self.source = Some(Source(source.into().into()));
+        self
+    }
+
     /// Returns the error of a file with Kit's state that cannot be read or written.
-    pub fn at_path(path: &Path, why: impl Display) -> Self {
-        Self::new(
-            codes::STATE_UNREADABLE,
-            format!("{}: {why}", path.display()),
-        )
+    pub fn at_path(path: &Path, source: impl Into<AnyError>) -> Self {
+        Self::caused_by(codes::STATE_UNREADABLE, path.display(), source)
     }
 
     /// Sets the suggested fix.
@@ -89,7 +133,7 @@ impl OperatorError {
     }
 }
 
-/// Converts the error of a result to an [`OperatorError`].
+/// Makes the error of a result the source of an [`OperatorError`].
 pub trait ResultExt<T> {
     /// Gives the error one of the [`crate::codes`]. Its message stays.
     fn with_code(self, code: &'static str) -> Result<T, OperatorError>;
@@ -101,13 +145,13 @@ pub trait ResultExt<T> {
     fn at_path(self, path: &Path) -> Result<T, OperatorError>;
 }
 
-impl<T, E: Display> ResultExt<T> for Result<T, E> {
+impl<T, E: Into<AnyError>> ResultExt<T> for Result<T, E> {
     fn with_code(self, code: &'static str) -> Result<T, OperatorError> {
-        self.map_err(|error| OperatorError::new(code, error))
+        self.map_err(|error| OperatorError::from_source(code, error))
     }
 
     fn context(self, code: &'static str, what: impl Display) -> Result<T, OperatorError> {
-        self.map_err(|error| OperatorError::new(code, format!("{what}: {error}")))
+        self.map_err(|error| OperatorError::caused_by(code, what, error))
     }
 
     fn at_path(self, path: &Path) -> Result<T, OperatorError> {
@@ -118,4 +162,19 @@ impl<T, E: Display> ResultExt<T> for Result<T, E> {
 /// Returns the last error in the chain of sources of `error`.
 pub fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a dyn Error {
     error.source().map_or(error, root_cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn context_keeps_the_source_and_shows_its_message() {
+        let result: io::Result<()> = Err(io::Error::other("disk full"));
+        let error = result
+            .context(codes::STATE_UNREADABLE, "cannot write")
+            .unwrap_err();
+        assert_eq!(error.to_string(), "cannot write: disk full");
+        assert!(error.source().unwrap().is::<io::Error>());
+    }
 }

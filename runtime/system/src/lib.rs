@@ -34,4 +34,4 @@ pub mod random;
 pub mod ssh;
 pub mod tls;
 
-pub use error::{OperatorError, PathError, ResultExt, root_cause};
+pub use error::{AnyError, OperatorError, PathError, ResultExt, root_cause};

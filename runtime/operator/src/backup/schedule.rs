@@ -4,16 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, BackupSchedule, Leadership, Level, Spec, StateStore as _};
+use kit_model::{Address, BackupSchedule, Leadership, Level, Spec};
 use kit_planner::RESTORE_PAUSE;
 use kit_swarm::ManagerEngine;
-use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
+use kit_system::event_log::{EventSink, report};
 use kit_system::process::run_script_with_secrets;
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory};
+use kit_system::{ResultExt as _, atomic_file, codes, private_directory};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{TRANSFER_TIMEOUT, backup_file_name};
-use crate::{Operator, Route};
+use super::TRANSFER_TIMEOUT;
+use crate::connection::committed::committed_revision;
+use crate::{Operator, Result, backup_file_name};
 
 /// Interval at which the leader checks the schedule.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -31,8 +32,7 @@ impl Operator {
         let Some(engine) = self.connection.local_engine() else {
             return;
         };
-        let directory = self.connection.member_directory(&manager);
-        let (log, failure) = (EventLog::in_directory(&directory), directory.join(FAILURE));
+        let failure = self.connection.member_directory(&manager).join(FAILURE);
         let (mut spec, mut retry_at) = (None, Instant::now());
         loop {
             sleep(POLL_INTERVAL).await;
@@ -47,7 +47,7 @@ impl Operator {
             else {
                 continue;
             };
-            let now = self.connection.clock_now().wall;
+            let now = self.now().wall;
             let is_new_revision = former.is_none_or(|former| former.revision != spec.revision);
             let is_due = (is_new_revision || Instant::now() >= retry_at)
                 && (engine.last_upload().await).is_ok_and(|last| schedule.is_due(last, now));
@@ -71,10 +71,7 @@ impl Operator {
                     report(Level::Error, "backup-failed", message)
                 }
             };
-            let now = self.connection.clock_now().wall;
-            let record = EventRecord::new(now, Some(manager.clone()), report);
-            log.event(&record);
-            events.event(&record);
+            self.log_event(&manager, &*events, report);
         }
     }
 
@@ -84,7 +81,7 @@ impl Operator {
         engine: &ManagerEngine,
         spec: &Spec,
         schedule: &BackupSchedule,
-    ) -> Result<String, OperatorError> {
+    ) -> Result<String> {
         let code = codes::BACKUP_FAILED;
         let backup = self.take_backup(&schedule.recipients).await?;
         let name = backup_file_name(&spec.cluster, backup.origin.taken_at);
@@ -118,28 +115,11 @@ impl Operator {
     pub(crate) async fn backup_failure(&self, leader: &Address) -> Option<String> {
         String::from_utf8(self.controller_file(leader, FAILURE).await?).ok()
     }
-
-    /// Reads a file of the controller on `manager`. None if it is missing, and after an error.
-    pub(crate) async fn controller_file(&self, manager: &Address, name: &str) -> Option<Vec<u8>> {
-        if self.route() == Route::OnManager {
-            return std::fs::read(self.connection.member_directory(manager).join(name)).ok();
-        }
-        let file = self.connection.remote_file(manager, name);
-        timeout(self.time_limit(), file).await.ok()?.ok()?
-    }
 }
 
 /// Returns the committed revision, which may be `known`. None if it cannot be read, and during a
 /// restore or a destruction, whose backups could displace good ones.
 async fn active_revision(engine: &ManagerEngine, known: Option<&Arc<Spec>>) -> Option<Arc<Spec>> {
-    let state = engine.cluster_state().await.ok()??.value;
-    if state.destroying || state.paused.as_deref() == Some(RESTORE_PAUSE) {
-        return None;
-    }
-    if let Some(known) = known.filter(|known| known.revision == state.revision) {
-        return Some(Arc::clone(known));
-    }
-    let bytes = engine.revision(&state.revision).await.ok()?;
-    let spec = kit_controller::spec_of(&bytes, &state.revision);
-    spec.ok().map(Arc::new)
+    let (state, spec) = committed_revision(engine, known).await?;
+    (!state.destroying && state.paused.as_deref() != Some(RESTORE_PAUSE)).then_some(spec)
 }

@@ -11,7 +11,8 @@ use kit_provider::Credentials;
 use kit_swarm::ManagerEngine;
 use kit_system::atomic_file;
 
-use super::{Connection, Endpoints};
+use super::Endpoints;
+use crate::{Connection, Result};
 
 /// Name of the copy, in the manager's directory. Only root can read it.
 const COPY: &str = "credentials.json";

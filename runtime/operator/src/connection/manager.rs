@@ -7,25 +7,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-
-use kit_controller::{Context, JoinService, StateDirectory, ThisMachine};
+use kit_controller::{JoinService, ThisMachine};
 use kit_graph::Graph;
 use kit_model::{
-    Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterUid, Host, HostState,
-    Inventory, LeaderDetector, Leadership, Outcome, Provider, ProviderError, Spec, StateStore as _,
-    StoreError,
+    Address, BootDocument, Condition, ProviderError, Spec, StateStore as _, StoreError,
 };
 use kit_provider::{Credentials, Registry, Revision, damaged};
 use kit_swarm::{Engine, EngineService, ManagerEngine};
-use kit_system::clock::SystemClock;
 use kit_system::event_log::EventSink;
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
 use kit_system::{OperatorError, ResultExt as _, codes, file_name};
 
-use super::{Connection, Endpoints, credentials};
-use crate::clusters::operator_provider;
+use super::Endpoints;
+use super::clusters::operator_provider;
+use super::credentials::{from_copy, from_swarm};
+use super::unavailable::UnavailableProvider;
+use crate::state::cache::{latest_state, open_cache};
+use crate::state::revisions::read_stored;
+use crate::{Connection, Result};
 
 /// Timeout of the first request to Docker.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,7 +34,8 @@ const DOCKER_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Manager {
     pub(super) member: Address,
     pub(super) engine: Arc<ManagerEngine>,
-    host: Arc<dyn Host>,
+    /// This machine, which counts only if it is the manager.
+    pub(super) machine: ThisMachine,
     /// Those of the provider, if this machine is the manager.
     pub(super) credentials: Credentials,
     /// All managers of the cluster by IP address.
@@ -70,17 +71,10 @@ impl Connection {
         wanted: Option<&str>,
         directory: &Path,
         providers: &'static Registry,
-    ) -> Result<Self, OperatorError> {
-        let (engine, host, tunnel): (Engine, Arc<dyn Host>, _) = match through {
-            EngineLocation::Local(engine) => {
-                (engine, Arc::new(ThisMachine::new(BOOT_DOCUMENT)), None)
-            }
-            EngineLocation::Remote(tunnel) => (
-                Engine::at(tunnel.socket()),
-                // Requests to its Docker Engine show whether it answers.
-                Arc::new(RemoteMachine(HostState::Running(BootId::from("elsewhere")))),
-                Some(tunnel),
-            ),
+    ) -> Result<Self> {
+        let (engine, tunnel) = match through {
+            EngineLocation::Local(engine) => (engine, None),
+            EngineLocation::Remote(tunnel) => (Engine::at(tunnel.socket()), Some(tunnel)),
         };
         let (manager, graph, member) = open_manager(engine, tunnel.as_deref()).await?;
         let managers = managers_of(&graph);
@@ -96,17 +90,13 @@ impl Connection {
         let credentials = Credentials::default();
         if tunnel.is_none() {
             // Without them, the provider's error says so.
-            credentials.set(
-                credentials::from_swarm(&manager, &graph)
-                    .await
-                    .unwrap_or_default(),
-            );
+            credentials.set(from_swarm(&manager, &graph).await.unwrap_or_default());
         }
         let manager = Manager {
             member,
             credentials: credentials.clone(),
             engine: Arc::new(manager),
-            host,
+            machine: ThisMachine::new(BOOT_DOCUMENT),
             peers: managers,
         };
         let mut bootstrap = None;
@@ -153,7 +143,7 @@ impl Connection {
         service: Arc<dyn EngineService>,
         directory: impl Into<PathBuf>,
         providers: &'static Registry,
-    ) -> Result<(Self, Graph), OperatorError> {
+    ) -> Result<(Self, Graph)> {
         let directory = directory.into();
         let boot = machine.read_boot_document()?;
         if !boot.manager {
@@ -173,12 +163,12 @@ impl Connection {
                 .ok_or(error)
                 .with_code(codes::NO_MANAGER_ANSWERS)?,
         };
-        let credentials = credentials::from_copy(&directory);
+        let credentials = from_copy(&directory);
         let manager = Manager {
             member: boot.address,
             credentials: credentials.clone(),
             engine: Arc::new(manager),
-            host: Arc::new(machine.clone()),
+            machine: machine.clone(),
             peers: BTreeMap::new(),
         };
         let connection = Self {
@@ -202,7 +192,7 @@ impl Connection {
         machine: &ThisMachine,
         graph: &Graph,
         events: Arc<dyn EventSink>,
-    ) -> Result<JoinService, OperatorError> {
+    ) -> Result<JoinService> {
         let Endpoints::OnManager(Manager { member, engine, .. }) = &self.endpoints else {
             return Err(OperatorError::new(
                 codes::NOT_A_MANAGER,
@@ -217,7 +207,7 @@ impl Connection {
         let (spec, directory) = (Revision::of(graph)?.spec, self.member_directory(member));
         JoinService::new(
             machine,
-            self.context_of(member),
+            self.controller_context(member)?,
             Arc::clone(engine),
             spec,
             &directory,
@@ -229,7 +219,7 @@ impl Connection {
     ///
     /// # Errors
     /// If `wanted` is another one.
-    pub fn must_be(&self, wanted: Option<&str>) -> Result<(), OperatorError> {
+    pub fn must_be(&self, wanted: Option<&str>) -> Result<()> {
         match wanted.filter(|wanted| *wanted != self.cluster) {
             None => Ok(()),
             Some(wanted) => {
@@ -245,32 +235,13 @@ impl Connection {
             }
         }
     }
-
-    pub(super) fn context_through(&self, manager: &Manager, member: &Address) -> Context {
-        let (host, detector): (Arc<dyn Host>, Arc<dyn LeaderDetector>) =
-            if self.manager() == Some(member) {
-                (Arc::clone(&manager.host), Arc::clone(&manager.engine) as _)
-            } else {
-                let host = RemoteMachine(HostState::Down(NOT_REACHABLE.to_owned()));
-                (Arc::new(host), Arc::new(UnreachableHost))
-            };
-        Context {
-            cluster: self.cluster.clone(),
-            provider: Arc::clone(&self.provider),
-            detector,
-            swarm: Arc::clone(&manager.engine) as _,
-            store: Arc::clone(&manager.engine) as _,
-            host,
-            clock: Arc::new(SystemClock),
-        }
-    }
 }
 
 /// Checks that `engine` is a manager of a cluster. Returns it, the committed graph and its member.
 async fn open_manager(
     engine: Engine,
     tunnel: Option<&SshTunnel>,
-) -> Result<(ManagerEngine, Graph, Address), OperatorError> {
+) -> Result<(ManagerEngine, Graph, Address)> {
     let at = tunnel.map_or("this machine", SshTunnel::to);
     let silent = |why: String| match tunnel {
         // The error names the local end of the tunnel, which means nothing to the operator.
@@ -332,127 +303,17 @@ fn managers_of(graph: &Graph) -> BTreeMap<IpAddr, Address> {
 
 /// Returns the last graph that the controller of this machine used.
 async fn cached(directory: &Path, boot: &BootDocument) -> Option<Graph> {
-    let place = directory.join("members").join(boot.address.as_str());
-    // Opening a missing directory would create it.
-    let state = StateDirectory::open(Some(place).filter(|place| place.exists())?).ok()?;
-    let cluster_state = state
-        .cached_state()
-        .filter(|cluster_state| cluster_state.value.uid == boot.uid)?;
-    let bytes = state
-        .revisions()
-        .revision(&cluster_state.value.revision)
-        .await
-        .ok()?;
+    let cache = open_cache(directory.join("members").join(boot.address.as_str()))?;
+    let (_, bytes) = latest_state(&[cache], &boot.uid).await?;
     Graph::from_bytes(&bytes).ok()
 }
 
 /// Returns the committed graph.
-async fn committed(manager: &ManagerEngine) -> Result<Graph, OperatorError> {
-    let silent = |error| OperatorError::new(codes::NO_MANAGER_ANSWERS, error);
-    let nothing = || {
-        silent(StoreError::Unavailable(
-            "the cluster state is missing from the Swarm".to_owned(),
-        ))
-    };
-    let revision = manager
-        .cluster_state()
-        .await
-        .map_err(silent)?
-        .ok_or_else(nothing)?
-        .value
-        .revision;
-    match manager.revision(&revision).await {
-        Ok(bytes) => {
-            Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string()))
-        }
-        Err(StoreError::Corrupt(why)) => Err(damaged(&revision, &why)),
-        Err(StoreError::NoRevision(_)) => Err(damaged(&revision, "the Swarm no longer has it")),
-        Err(error) => Err(silent(error)),
-    }
-}
-
-/// A machine of which at most the Docker Engine is reached, with the state that is assumed.
-struct RemoteMachine(HostState);
-
-#[async_trait]
-impl Host for RemoteMachine {
-    async fn state(&self) -> HostState {
-        self.0.clone()
-    }
-
-    async fn boot_document(&self) -> Option<BootDocument> {
-        None
-    }
-
-    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
-        Vec::new()
-    }
-}
-
-/// A machine that cannot be reached from here.
-struct UnreachableHost;
-
-const NOT_REACHABLE: &str = "not reachable from this machine";
-
-#[async_trait]
-impl LeaderDetector for UnreachableHost {
-    async fn observe(&self) -> Leadership {
-        Leadership::Unknown(NOT_REACHABLE.to_owned())
-    }
-}
-
-/// A provider that cannot be used on this machine. The cluster state and the revisions are still
-/// available.
-struct UnavailableProvider(ProviderError);
-
-#[async_trait]
-impl Provider for UnavailableProvider {
-    async fn cluster_claim(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        Err(self.0.clone())
-    }
-
-    async fn claim_cluster(
-        &self,
-        _cluster: &str,
-        _uid: ClusterUid,
-    ) -> Result<ClusterClaim, ProviderError> {
-        Err(self.0.clone())
-    }
-
-    async fn release_cluster(
-        &self,
-        _cluster: &str,
-        _uid: &ClusterUid,
-    ) -> Result<(), ProviderError> {
-        Err(self.0.clone())
-    }
-
-    async fn list(&self, _uid: &ClusterUid, _ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
-        Err(self.0.clone())
-    }
-
-    async fn send(
-        &self,
-        _uid: &ClusterUid,
-        _call: &Call,
-        _admission: kit_model::Admission<'_>,
-    ) -> Outcome {
-        Outcome::NotSent(self.0.message.clone())
-    }
-
-    async fn remove_resource(
-        &self,
-        _uid: &ClusterUid,
-        _address: &Address,
-    ) -> Result<(), ProviderError> {
-        Err(self.0.clone())
-    }
-
-    async fn remove_volume(
-        &self,
-        _uid: &ClusterUid,
-        _volume: &kit_model::VolumeId,
-    ) -> Result<(), ProviderError> {
-        Err(self.0.clone())
-    }
+async fn committed(manager: &ManagerEngine) -> Result<Graph> {
+    let state = manager.cluster_state().await.and_then(|state| {
+        state.ok_or_else(|| StoreError::Unavailable(Condition::StoreLost.to_string()))
+    });
+    let revision = state.with_code(codes::NO_MANAGER_ANSWERS)?.value.revision;
+    let bytes = read_stored(manager, &revision).await?;
+    Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, error))
 }

@@ -1,17 +1,16 @@
 //! Search for a manager through the provider of a cloud.
 
 use std::path::Path;
-use std::process::Stdio;
 use std::sync::Arc;
 
 use kit_model::{Address, Inventory, Provider, ProviderError};
-use kit_provider::{AccessError, Registry};
-use kit_system::own_program::KITC;
+use kit_provider::Registry;
 use kit_system::ssh::{FindManagers, SshTunnel, first_success};
 use kit_system::{OperatorError, ResultExt as _, codes};
 
-use super::{Connection, Endpoints, EngineLocation};
-use crate::logins::{Logins, ManagerLogin, running_managers};
+use super::Endpoints;
+use super::logins::{Logins, ManagerLogin};
+use crate::{Connection, EngineLocation, Result};
 
 /// Error of requests to a manager that [`Connection::find_manager`] did not try.
 pub(super) const NOT_CONNECTED: &str = "has no running machine that has joined the Swarm";
@@ -30,7 +29,7 @@ pub(super) async fn inventory_of(
 impl Connection {
     /// Finds a manager through the provider, and returns the connection through it. None if no
     /// manager runs, or if this connection already reaches the Swarm.
-    pub(crate) async fn find_manager(&self) -> Result<Option<Self>, OperatorError> {
+    pub(crate) async fn find_manager(&self) -> Result<Option<Self>> {
         let Endpoints::ProviderOnly {
             providers,
             errors: last_errors,
@@ -62,26 +61,6 @@ impl Connection {
         }
         let why = format!("cannot reach a manager of {}", self.cluster);
         Err(OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes))
-    }
-
-    pub(super) async fn run_kitc_by_login(
-        &self,
-        member: &Address,
-        arguments: &[&str],
-    ) -> Result<Vec<u8>, AccessError> {
-        let inventory = inventory_of(&*self.provider, &self.cluster)
-            .await
-            .map_err(AccessError::other)?;
-        let machine = running_managers(&inventory)
-            .into_iter()
-            .find(|machine| machine.ownership.address == *member);
-        let login = Logins::of(self)
-            .working(&inventory, machine.ok_or(NOT_CONNECTED)?)
-            .await;
-        let login = login.map_err(AccessError::other)?;
-        Ok(login
-            .run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null())
-            .await?)
     }
 
     /// Opens a tunnel to a manager, and reads the cluster through it. Its files on this machine are

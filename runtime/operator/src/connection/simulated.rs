@@ -18,7 +18,8 @@ use kit_system::{
     OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory, random,
 };
 
-use super::{Connection, Endpoints};
+use super::Endpoints;
+use crate::{Connection, Result};
 
 /// Maximum speed of a simulated cloud, compared to a real one. A lease must still last much longer
 /// than writing a file.
@@ -49,7 +50,7 @@ pub fn is_simulated(provider: &str) -> bool {
 ///
 /// # Errors
 /// If the cloud exists with another speed.
-pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorError> {
+pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<()> {
     let directory = clouds.join(file_name::of(&graph.cluster.name));
     if !directory.join(CLOUD_FILE).exists() {
         return Ok(());
@@ -73,7 +74,7 @@ pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), Operato
 ///
 /// # Errors
 /// If the cloud exists with another speed, or the directory cannot be written.
-pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorError> {
+pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<()> {
     let directory = clouds.join(file_name::of(&graph.cluster.name));
     check_pace(graph, clouds, pace)?;
     if directory.join(CLOUD_FILE).exists() {
@@ -85,7 +86,7 @@ pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorE
         .at_path(&path)
 }
 
-fn pace_in(directory: &Path) -> Result<u32, OperatorError> {
+fn pace_in(directory: &Path) -> Result<u32> {
     let path = directory.join("pace");
 
     match atomic_file::read_limited(&path, 16).at_path(&path)? {
@@ -134,7 +135,7 @@ fn unusable(error: SimFileError) -> OperatorError {
     } else {
         codes::STATE_UNREADABLE
     };
-    OperatorError::new(code, error)
+    OperatorError::from_source(code, error)
 }
 
 impl SimulatedCloud {
@@ -143,7 +144,7 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If the simulated cloud cannot be read or written.
-    pub(crate) fn create(graph: &Graph, clouds: &Path) -> Result<Self, OperatorError> {
+    pub(crate) fn create(graph: &Graph, clouds: &Path) -> Result<Self> {
         let directory = clouds.join(file_name::of(&graph.cluster.name));
         let mut settings = SimSettings::from_provider(&graph.cluster.provider)
             .context(codes::CANNOT_APPLY, PROVIDER)?;
@@ -156,20 +157,15 @@ impl SimulatedCloud {
             .map(u64::from_le_bytes)
             .context(codes::STATE_UNREADABLE, "cannot get a random seed")?;
         private_directory::create(&directory).at_path(&directory)?;
-        let file = SimFile::open(&directory, settings, seed).map_err(unusable)?;
-        Ok(Self {
-            cluster: graph.cluster.name.clone(),
-            directory,
-            file,
-            policy: policy_at(pace),
-        })
+        SimFile::open(&directory, settings, seed).map_err(unusable)?;
+        Self::load(&graph.cluster.name, clouds)
     }
 
     /// Returns the cloud of an existing simulated cluster.
     ///
     /// # Errors
     /// If the simulated cloud cannot be read.
-    pub(crate) fn load(name: &str, clouds: &Path) -> Result<Self, OperatorError> {
+    pub(crate) fn load(name: &str, clouds: &Path) -> Result<Self> {
         let directory = clouds.join(file_name::of(name));
         let pace = pace_in(&directory)?;
         let file = SimFile::open_existing(&directory).map_err(unusable)?;
@@ -272,7 +268,7 @@ impl Clock for SimulatedClock {
 
 impl SimulatedCloud {
     /// Returns the member or slot in `text`, or the Swarm leader for `leader`.
-    fn resolve_address(&self, text: &str) -> Result<Address, OperatorError> {
+    fn resolve_address(&self, text: &str) -> Result<Address> {
         if text != "leader" {
             return Ok(Address::from(text));
         }
@@ -284,13 +280,13 @@ impl SimulatedCloud {
             })
     }
 
-    fn inflict(&self, fault: &CloudFault) -> Result<(), OperatorError> {
+    fn inflict(&self, fault: &CloudFault) -> Result<()> {
         let done = self.file.with(|cloud| {
             let now = cloud.now();
             cloud.inject(fault, now)
         });
         done.map_err(unusable)?.map_err(|error| {
-            OperatorError::new(codes::SIM_REFUSED, error)
+            OperatorError::from_source(codes::SIM_REFUSED, error)
                 .with_help("`kitc simulate status` shows the simulated machines")
         })
     }
@@ -299,11 +295,7 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If the machine does not exist, or its state does not allow this fault.
-    pub fn inject(
-        &self,
-        text: &str,
-        fault: impl FnOnce(Address) -> CloudFault,
-    ) -> Result<Address, OperatorError> {
+    pub fn inject(&self, text: &str, fault: impl FnOnce(Address) -> CloudFault) -> Result<Address> {
         let address = self.resolve_address(text)?;
         self.inflict(&fault(address.clone()))?;
         Ok(address)
@@ -317,7 +309,7 @@ impl SimulatedCloud {
         &self,
         text: &str,
         fault: impl FnOnce(IpAddr) -> CloudFault,
-    ) -> Result<IpAddr, OperatorError> {
+    ) -> Result<IpAddr> {
         let ip = match text.parse() {
             Ok(ip) => ip,
             Err(_) => {
@@ -348,7 +340,7 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn truth(&self, all: bool) -> Result<Vec<String>, OperatorError> {
+    pub fn truth(&self, all: bool) -> Result<Vec<String>> {
         self.file
             .with(|cloud| truth_of(cloud, all))
             .map_err(unusable)
@@ -358,7 +350,7 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn moves(&self) -> Result<kit_graph::Moves, OperatorError> {
+    pub fn moves(&self) -> Result<kit_graph::Moves> {
         let bytes = self.file.with(|cloud| cloud.committed_revision());
         let graph = bytes
             .map_err(unusable)?
@@ -370,7 +362,7 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn addresses(&self) -> Result<std::collections::BTreeSet<Address>, OperatorError> {
+    pub fn addresses(&self) -> Result<std::collections::BTreeSet<Address>> {
         self.file
             .with(|cloud| {
                 let machines = cloud

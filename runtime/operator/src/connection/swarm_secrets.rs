@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use kit_graph::{ClusterKey, Secrets};
 use kit_model::{MachineState, StoreError};
+use kit_provider::AccessError;
 use kit_swarm::ManagerEngine;
 use kit_system::{OperatorError, ResultExt as _, codes};
 
-use super::direct::MemberMachine;
+use super::Endpoints;
 use super::search::inventory_of;
-use super::{Connection, Endpoints};
+use crate::{Connection, Result};
 
 impl Connection {
     /// Returns the cluster's key from its Swarm. None if it is not stored there, or this route does
@@ -17,7 +18,7 @@ impl Connection {
     ///
     /// # Errors
     /// If the Swarm does not answer.
-    pub async fn swarm_key(&self) -> Result<Option<ClusterKey>, OperatorError> {
+    pub async fn swarm_key(&self) -> Result<Option<ClusterKey>> {
         Ok(self
             .ask_a_manager(|manager| async move { manager.key().await })
             .await?
@@ -29,7 +30,7 @@ impl Connection {
     /// # Errors
     /// If the Swarm does not answer, or has another key. Fingerprints that were computed with this
     /// one are then invalid.
-    pub async fn store_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
+    pub async fn store_swarm_key(&self, key: &ClusterKey) -> Result<()> {
         if self
             .ask_a_manager(|manager| async move { manager.store_key(key).await })
             .await?
@@ -50,11 +51,7 @@ impl Connection {
     ///
     /// # Errors
     /// If the Swarm does not answer.
-    pub async fn store_secrets(
-        &self,
-        secrets: &Secrets,
-        needed: &[String],
-    ) -> Result<Vec<String>, OperatorError> {
+    pub async fn store_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>> {
         let missing = self
             .ask_a_manager(|manager| async move { manager.store_secrets(secrets, needed).await })
             .await?;
@@ -66,15 +63,15 @@ impl Connection {
     async fn ask_a_manager<T, Answer: Future<Output = Result<T, StoreError>>>(
         &self,
         ask: impl Fn(Arc<ManagerEngine>) -> Answer,
-    ) -> Result<Option<T>, OperatorError> {
-        let machines = match &self.endpoints {
+    ) -> Result<Option<T>> {
+        match &self.endpoints {
             Endpoints::Simulated(_) | Endpoints::ProviderOnly { .. } => return Ok(None),
             Endpoints::OnManager(manager) | Endpoints::ThroughManager(manager, _) => {
                 let answer = ask(Arc::clone(&manager.engine)).await;
                 return answer.map(Some).with_code(codes::NO_MANAGER_ANSWERS);
             }
-            Endpoints::Direct(machines) => machines,
-        };
+            Endpoints::Direct(_) => {}
+        }
         let cluster = &self.cluster;
         let inventory = inventory_of(&*self.provider, cluster)
             .await
@@ -92,16 +89,12 @@ impl Connection {
             .map(|machine| &machine.ownership.address)
             .filter(|address| address.slot().is_none())
         {
-            let answer = match MemberMachine::new(self, member, Ok(Arc::clone(machines)))
-                .manager()
-                .await
-            {
-                Ok(manager) => ask(Arc::new(manager))
+            let answer = async {
+                ask(self.engine_of(member).await?)
                     .await
-                    .map_err(|error| error.to_string()),
-                Err(error) => Err(error.into()),
+                    .map_err(AccessError::other)
             };
-            match answer {
+            match answer.await {
                 Ok(answer) => return Ok(Some(answer)),
                 Err(why) => errors.push(format!("{member}: {why}")),
             }

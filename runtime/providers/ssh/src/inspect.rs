@@ -225,13 +225,10 @@ fn found_node(node: &Value) -> Option<FoundNode> {
 pub async fn inspect_swarm(login: &SshLogin) -> Result<FoundSwarm, OperatorError> {
     let url = login.url();
     let facts = Facts::of(login).await.map_err(|why| {
-        OperatorError::new(
-            codes::NOT_REACHABLE,
-            format!("cannot log in to {url}: {why}"),
-        )
-        .with_help(format!(
-            "`ssh {url} sudo -n true` must work without a password or a question"
-        ))
+        OperatorError::caused_by(codes::NOT_REACHABLE, format!("cannot log in to {url}"), why)
+            .with_help(format!(
+                "`ssh {url} sudo -n true` must work without a password or a question"
+            ))
     })?;
     if facts.has("file", kit_system::machine::BOOT_DOCUMENT) {
         return Err(

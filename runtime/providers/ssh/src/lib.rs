@@ -1,6 +1,6 @@
 //! Provider for hosts that Kit did not create, and reaches over SSH (`std/ssh`).
 //!
-//! The planner's terms map to a host like this. [`kit_model::Wording`] translates them in messages.
+//! The planner's terms map to a host like this. [`kit_model::Wording`] selects them in messages.
 //!
 //! | planner | host |
 //! | --- | --- |

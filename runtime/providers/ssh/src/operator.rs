@@ -123,7 +123,7 @@ pub async fn release_hosts<E: From<OperatorError>>(
     let mut provider = SshProvider::new(&revision.spec.cluster, targets);
     provider.via = via.map(|login| Via { login, ip: None });
     let failed = |error: HostError| {
-        OperatorError::new(codes::HOST_REFUSED, error)
+        OperatorError::from_source(codes::HOST_REFUSED, error)
             .with_help("correct this, and run the same command again to continue")
     };
     let (hosts, silent) = provider.enrolled_hosts().await.map_err(failed)?;

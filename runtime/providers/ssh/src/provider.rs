@@ -14,7 +14,7 @@ use kit_model::{
     Action, Address, Admission, Attachment, Call, CallError, ClusterClaim, ClusterUid, ContentHash,
     ErrorClass, Generation, HostPlan, HostProblem, Hosts, Inventory, Machine, MachineId,
     MachineRequest, MachineState, Outcome, OwnershipTags, Provider, ProviderError, Spec, StepLog,
-    Token, Volume, VolumeId, VolumeState, Wording,
+    Token, Volume, VolumeId, VolumeState,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::{InvalidLogin, SshLogin};
@@ -641,10 +641,6 @@ fn add_report(
 
 #[async_trait]
 impl Provider for SshProvider {
-    fn wording(&self) -> Wording {
-        Wording::Hosts
-    }
-
     async fn cluster_claim(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         if let Some(list) = self.known_list() {
             return Ok(Some(ClusterClaim { uid: list.uid }));

@@ -186,7 +186,7 @@ pub(super) fn check_determinism(
     ) else {
         return None;
     };
-    let status = decided.plan_status();
+    let status = decided.status();
     let specs: Specs = history.specs.values().cloned().collect();
     let me = ControllerIdentity {
         member: status.member.clone(),

@@ -322,11 +322,8 @@ impl Simulation {
         if matches!(who, TimelineActor::Fault | TimelineActor::Operator) || kind == "leader" {
             self.watch.note_disturbance(self.at);
         }
-        let wording = self.cluster.wording();
         self.timeline
-            .add(self.at, who, kind, Level::Info, address, || {
-                wording.translate(&what())
-            });
+            .add(self.at, who, kind, Level::Info, address, what);
     }
 
     fn schedule(&mut self, at: Timestamp, task: Task) {

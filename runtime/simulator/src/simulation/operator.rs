@@ -207,7 +207,7 @@ impl Simulation {
             arrival += self.random.latency(CALL_LATENCY);
             self.operator.calls += 1;
             self.log(TimelineActor::Operator, "step", Some(&step.address), || {
-                format!("{}: {}", step.action.verb(), step.why)
+                format!("{}: {}", step.action.verb_in(inventory.wording()), step.why)
             });
             let call = operator_call(CallId(self.operator.calls), step.address, step.action);
             self.operator.retries.sent(&call, now, &self.policy);
@@ -236,7 +236,7 @@ impl Simulation {
             .retries
             .answered(call, &outcome, now, &self.policy);
         if let Outcome::Refused(error) = outcome {
-            let verb = call.action.verb();
+            let verb = call.action.verb_in(self.cluster.wording());
             self.log(
                 TimelineActor::Operator,
                 "refused",

@@ -104,7 +104,7 @@ impl Simulation {
             Effect::Report(report) => {
                 let who = TimelineActor::Controller(member.clone());
                 let address = report.address.as_ref();
-                let message = || self.cluster.wording().translate(&report.message);
+                let message = || report.message.clone();
                 self.timeline
                     .add(self.at, who, &report.kind, report.level, address, message);
             }

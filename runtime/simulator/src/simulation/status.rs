@@ -84,7 +84,7 @@ impl Simulation {
             .filter(|(member, _)| leader.as_ref().is_none_or(|it| it == *member));
         let reports = controllers.filter_map(|(_, controller)| {
             let running = controller.running.as_ref()?;
-            let status = running.reconciler.plan_status();
+            let status = running.reconciler.status();
             let plan_age = controller.clocks.now(self.at).wall - status.planned_at?;
             let confirmation_age = plan_age.min(self.at - running.polling.confirmed_at(self.at));
             Some(ControllerReport {

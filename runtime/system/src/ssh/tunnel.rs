@@ -157,14 +157,11 @@ impl SshTunnel {
             .map(|port| format!("-p {port} "))
             .unwrap_or_default();
         let failed = |why: OpenError| {
-            OperatorError::new(
-                codes::NOT_REACHABLE,
-                format!("cannot connect to {to}: {why}"),
-            )
-            .with_help(format!(
-                "check that `ssh {port}{} docker info` works without a password",
-                destination.host
-            ))
+            OperatorError::caused_by(codes::NOT_REACHABLE, format!("cannot connect to {to}"), why)
+                .with_help(format!(
+                    "check that `ssh {port}{} docker info` works without a password",
+                    destination.host
+                ))
         };
         let directory =
             private_directory::temporary().map_err(|error| failed(OpenError::Directory(error)))?;

@@ -1,0 +1,402 @@
+//! Restore of a backup, for a cluster whose managers have all lost their Swarm state. The planner's
+//! module of the same name describes the steps. An interrupted restore can be repeated.
+
+use std::time::Duration;
+
+use kit_model::{Action, Address, Generation, Inventory, Spec, Step, SwarmView, Timestamp};
+use kit_planner::{RESTORE_PAUSE, identify_nodes, machines_outside};
+use kit_provider::Revision;
+use kit_swarm::{Backup, BackupOrigin};
+use kit_system::machine::RESTORED_BACKUP;
+use kit_system::{OperatorError, ResultExt as _, codes};
+use tokio::time::{Instant, sleep};
+
+use super::TRANSFER_TIMEOUT;
+use crate::connection::commands::without_code;
+use crate::driver::Driver;
+use crate::hosts::host_refused;
+use crate::operator::within;
+use crate::{Operator, Progress, Recovery, Result, Route};
+
+/// Timeout for the manager to boot and start the Swarm. It grows with `start_timeout`.
+const TIME_LIMIT: Duration = Duration::from_mins(15);
+
+/// Time in which workers that the backup knows connect again. They usually need 15 s.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Progress of a restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoreStage {
+    /// No manager has a Swarm state.
+    Needed,
+    /// The Swarm runs from a backup, and the cluster is still paused.
+    SwarmStarted,
+}
+
+impl Operator {
+    /// Checks that a backup can be restored. Changes nothing. `spec` has the members that the
+    /// cluster will have.
+    ///
+    /// # Errors
+    /// If the backup is from another cluster, or a manager may still have a Swarm state.
+    pub async fn check_restore(&self, origin: &BackupOrigin, spec: &Spec) -> Result<RestoreStage> {
+        if let Some(hosts) = self.provider().hosts() {
+            let expected = hosts.expect_cluster(spec, &origin.uid).await;
+            expected.map_err(host_refused)?;
+        }
+        let Some(claim) = self.cluster_claim().await? else {
+            return Ok(RestoreStage::Needed);
+        };
+        if claim.uid != origin.uid {
+            let why = format!(
+                "the backup is from another cluster named {}: it has the ID {}, and this one {}",
+                self.cluster(),
+                origin.uid,
+                claim.uid
+            );
+            return Err(OperatorError::new(codes::BAD_BACKUP, why));
+        }
+        if let Some(manager) = self.restored_manager(spec).await {
+            self.check_same_backup(&manager, origin).await?;
+            return Ok(RestoreStage::SwarmStarted);
+        }
+        let mut inventory = self.list(&origin.uid, Some(spec)).await?;
+        if let Some(hosts) = self.provider().hosts() {
+            let new_hosts = hosts.check_hosts(spec).await.map_err(host_refused)?.new;
+            if let Some((member, _)) = new_hosts.iter().find(|(_, host)| host.is_adopted) {
+                let why = format!("the host of {member} is a node of a running Swarm");
+                return Err(OperatorError::new(codes::MANAGERS_RUN, why)
+                    .with_help("`kitc apply FILE` takes that Swarm over"));
+            }
+            // The listing cannot tell a host that was installed again from one that is off.
+            let is_new = |member: &Address| new_hosts.contains_key(member);
+            inventory
+                .volumes
+                .retain(|it| !is_new(&it.ownership.address));
+        }
+        self.check_states_are_lost(origin, spec, &inventory).await?;
+        Ok(RestoreStage::Needed)
+    }
+
+    /// Checks that no manager has a Swarm state. It would be newer than the backup, and could form
+    /// a second Swarm.
+    async fn check_states_are_lost(
+        &self,
+        origin: &BackupOrigin,
+        spec: &Spec,
+        inventory: &Inventory,
+    ) -> Result<()> {
+        if !inventory.complete {
+            let why = "cannot check all managers for a Swarm state: the listing is incomplete";
+            return Err(OperatorError::new(codes::NOT_ALL_SEEN, why));
+        }
+        let formed = inventory.volumes.iter().filter(|volume| volume.formed);
+        for member in formed.map(|volume| &volume.ownership.address) {
+            // The boot of the restored manager checks its own volume. A host that the file no
+            // longer has is stopped when it returns.
+            let is_checked_later = match inventory.live_machines_of(member).next() {
+                None => *member == origin.member,
+                Some(_) => inventory.has_unreachable_host(member) && !spec.contains(member),
+            };
+            if is_checked_later {
+                continue;
+            }
+            let why = match self.read_state(spec, member, &Recovery::default()).await {
+                Ok(Some(state)) if state.has_leader => {
+                    let reached = self.reach_for(Some(spec)).await;
+                    if reached.is_ok_and(|reached| reached.cluster_state.is_none()) {
+                        return Err(self.state_lost());
+                    }
+                    let why = format!("{member} answers, so the cluster does not need a restore");
+                    return Err(OperatorError::new(codes::MANAGERS_RUN, why));
+                }
+                Ok(Some(state)) if state.committed > Some(0) => {
+                    format!("{member} still has a Swarm state, which a restore would discard")
+                }
+                Ok(_) => continue,
+                Err(error) => format!("{member} may still have a Swarm state: {error}"),
+            };
+            return Err(OperatorError::new(codes::RESTORE_REFUSED, why).with_help(
+                "`kitc recover` without a backup uses that state; `kitc explain KIT8057` says how to give it up",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that the Swarm on `manager` was started from this backup, and not from another one.
+    async fn check_same_backup(&self, manager: &Address, origin: &BackupOrigin) -> Result<()> {
+        let taken_at: Option<Timestamp> = self.controller_json(manager, RESTORED_BACKUP).await;
+        let why = match taken_at {
+            Some(taken_at) if taken_at == origin.taken_at && *manager == origin.member => {
+                return Ok(());
+            }
+            Some(_) => format!("the Swarm on {manager} runs from another backup"),
+            None => format!(
+                "the Swarm on {manager} runs from a backup, and Kit cannot read from which one"
+            ),
+        };
+        Err(OperatorError::new(codes::RESTORE_REFUSED, why).with_help(
+            "finish that restore with its own backup; `kitc explain KIT8057` says how to give its state up",
+        ))
+    }
+
+    /// Returns the manager if the Swarm runs from a backup, and its restore is not finished.
+    async fn restored_manager(&self, spec: &Spec) -> Option<Address> {
+        let reached = match self.connect().await {
+            Ok(Some(connected)) => connected.reach_for(Some(spec)).await,
+            _ => self.reach_for(Some(spec)).await,
+        };
+        let reached = reached.ok()?;
+        let paused = reached.cluster_state?.value.paused?;
+        (paused == RESTORE_PAUSE).then_some(reached.via)
+    }
+
+    /// Starts the Swarm from `backup`, on a new machine of its manager. The cluster is then paused
+    /// until [`Self::finish_restore`]. `spec` is that of [`Self::check_restore`].
+    ///
+    /// # Errors
+    /// Those of [`Self::check_restore`]; if the provider refuses, or the Swarm does not start in
+    /// time.
+    pub async fn restore_swarm(
+        &self,
+        backup: &Backup,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        let origin = &backup.origin;
+        // Again, because the answer to the prompt may take long.
+        if self.check_restore(origin, spec).await? == RestoreStage::SwarmStarted {
+            return Ok(());
+        }
+        let revision = Revision::of(&backup.graph)?;
+        self.prepare_restore(origin, &revision, spec, progress)
+            .await?;
+        let inventory = self.list(&origin.uid, Some(spec)).await?;
+        let age = self.now().wall - origin.taken_at;
+        let mut run = RestoreRun {
+            driver: Driver::new(
+                self,
+                &origin.uid,
+                &revision.spec,
+                spec.time_for_starts(TIME_LIMIT),
+                progress,
+            ),
+            member: &origin.member,
+            generation: kit_planner::restore_generation(origin.epoch, age, &inventory),
+            archive: Some(backup.to_archive().with_code(codes::BAD_BACKUP)?),
+        };
+        while let Some(waits_for) = run.round().await? {
+            if !run.driver.wait_for(&waits_for).await {
+                let why = format!("the Swarm did not start in time; waiting for {waits_for}");
+                return Err(
+                    OperatorError::new(codes::NOT_CONVERGED, why).with_help(format!(
+                        "`kitc logs {}` shows its boot; run the same command again to start over",
+                        origin.member
+                    )),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets up the hosts, or claims the cluster's name again, with the ID of the backup.
+    async fn prepare_restore(
+        &self,
+        origin: &BackupOrigin,
+        revision: &Revision,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        let bootstrap = self.connection.bootstrap();
+        if let Some(bootstrap) = bootstrap {
+            let step = |line: &str| progress.step(line);
+            bootstrap.prepare(revision, &step).await?;
+        }
+        if let Some(hosts) = self.provider().hosts() {
+            self.prepare_hosts(spec, progress).await?;
+            let removed = hosts.removed_hosts();
+            let inventory = self.list(&origin.uid, None).await?;
+            let lost = Vec::from_iter(removed.into_iter().filter(|it| inventory.has_joined(it)));
+            return hosts.fence_managers(&lost).await.map_err(host_refused);
+        }
+        let claim = self
+            .provider()
+            .claim_cluster(self.cluster(), origin.uid.clone());
+        self.call_provider(claim).await?;
+        match bootstrap {
+            Some(bootstrap) => bootstrap.finish_claim(revision).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Ends the pause of a restore. Returns the members and slots that now join as new nodes,
+    /// because the Swarm of the backup does not know their machines.
+    ///
+    /// # Errors
+    /// If no manager answers, or the controller would remove machines that the committed revision
+    /// does not have. The cluster then stays paused.
+    pub async fn finish_restore(
+        &self,
+        origin: &BackupOrigin,
+        progress: &dyn Progress,
+    ) -> Result<Vec<Address>> {
+        let spec = self.committed_spec(None).await?;
+        let begun = Instant::now();
+        let (inventory, swarm) = loop {
+            let (inventory, swarm) = self.machines_and_nodes(origin, &spec).await?;
+            let mut outside = machines_outside(&spec, &inventory, &swarm).into_iter();
+            let worker = outside.find(|it| !spec.managers().contains(&it.ownership.address));
+            match worker.filter(|_| begun.elapsed() < RECONNECT_TIMEOUT) {
+                Some(worker) => {
+                    progress.waits_for(&format!("{} to connect again", worker.ownership.address));
+                }
+                None => break (inventory, swarm),
+            }
+            sleep(self.connection.poll_interval()).await;
+        };
+        self.check_no_later_members(&spec.at_maximum(), &inventory)?;
+        let (paused, now) = (origin.paused.as_deref(), self.now().wall);
+        self.change_state(Some(&spec), None, &|state| {
+            Ok(kit_planner::finish_restore(
+                state, &spec, &inventory, &swarm, paused, now,
+            ))
+        })
+        .await?;
+        let outside = machines_outside(&spec, &inventory, &swarm).into_iter();
+        Ok(outside.map(|it| it.ownership.address.clone()).collect())
+    }
+
+    async fn machines_and_nodes(
+        &self,
+        origin: &BackupOrigin,
+        spec: &Spec,
+    ) -> Result<(Inventory, SwarmView)> {
+        let inventory = self.list(&origin.uid, Some(spec)).await?;
+        if !inventory.complete {
+            let why = "the provider's listing is incomplete; run the same command again";
+            return Err(OperatorError::new(codes::NOT_ALL_SEEN, why));
+        }
+        let nodes = self.reach_for(Some(spec)).await?.engine.nodes().await;
+        let swarm = identify_nodes(&nodes.with_code(codes::NO_MANAGER_ANSWERS)?, &inventory);
+        Ok((inventory, swarm))
+    }
+
+    /// Checks that `spec` has each running machine. An old revision must not remove any.
+    fn check_no_later_members(&self, spec: &Spec, inventory: &Inventory) -> Result<()> {
+        let addresses = inventory.live_machines().map(|it| &it.ownership.address);
+        let later = Vec::from_iter(
+            addresses
+                .filter(|it| !spec.contains(it))
+                .map(Address::as_str),
+        );
+        if later.is_empty() {
+            return Ok(());
+        }
+        let why = format!(
+            "the Swarm is restored, but {} stays paused: its revision does not have {}, which Kit would remove",
+            self.cluster(),
+            later.join(", ")
+        );
+        Err(OperatorError::new(codes::RESTORE_REFUSED, why)
+            .with_help("run the same command again with a cluster file that has them"))
+    }
+}
+
+/// State of [`Operator::restore_swarm`] between its rounds.
+struct RestoreRun<'a> {
+    /// It has the revision of the backup.
+    driver: Driver<'a>,
+    /// The manager of the backup.
+    member: &'a Address,
+    generation: Generation,
+    /// None once the manager has it.
+    archive: Option<Vec<u8>>,
+}
+
+impl RestoreRun<'_> {
+    /// Takes the next step. Returns what the restore waits for, or none if the Swarm runs.
+    async fn round(&mut self) -> Result<Option<String>> {
+        let driver = &mut self.driver;
+        let mut inventory = match driver.list().await {
+            Ok(inventory) => inventory,
+            Err(error) => return Ok(Some(error.in_one_line())),
+        };
+        let manager = (&driver.spec.members[self.member], self.generation);
+        let plan = kit_planner::restore_manager(
+            driver.spec,
+            driver.uid,
+            manager,
+            &inventory,
+            &mut driver.retries,
+            driver.operator.now(),
+        );
+        driver.send_all(&plan.steps).await?;
+        let step = plan.steps.first().map(|step| driver.describe(step));
+        if let Some(pending) = step.or(driver.first_condition(&plan)) {
+            return Ok(Some(pending));
+        }
+        // The boots of the other managers fail, because they have no state.
+        inventory
+            .machines
+            .retain(|machine| machine.ownership.generation == self.generation);
+        if let Some(problem) = driver.watch_boots(&inventory).await? {
+            return Ok(Some(problem));
+        }
+        if let Some(problem) = driver.supply_managers(&inventory).await {
+            return Ok(Some(problem));
+        }
+        self.start_swarm(&inventory).await
+    }
+
+    /// Sends the backup to the running machine, and waits for its Swarm.
+    async fn start_swarm(&mut self, inventory: &Inventory) -> Result<Option<String>> {
+        let (operator, member) = (self.driver.operator, self.member);
+        if let Some(archive) = &self.archive {
+            let sent = operator
+                .connection
+                .pipe_kitc(member, &["boot", "--restore"], archive);
+            if let Err(error) = within(TRANSFER_TIMEOUT, sent).await {
+                if let Ok(Some(state)) = operator
+                    .read_state(self.driver.spec, member, &Recovery::default())
+                    .await
+                    && state.committed > Some(0)
+                {
+                    let why = format!(
+                        "the volume of {member} has a Swarm state, so its new machine uses that"
+                    );
+                    return Err(OperatorError::new(codes::RESTORE_REFUSED, why)
+                        .with_help("`kitc recover` without a backup continues"));
+                }
+                let why = without_code(&error);
+                return Ok(Some(format!("{member} to accept the backup: {why}")));
+            }
+            self.archive = None;
+            self.driver
+                .progress
+                .step(&format!("{member}: start the Swarm from the backup"));
+        }
+        // A paused controller does not tag it.
+        if let Some(volume) = inventory.volume_of(member).filter(|it| !it.formed) {
+            let step = Step {
+                address: member.clone(),
+                action: Action::MarkFormed {
+                    volume: volume.id.clone(),
+                },
+                why: "it has the backup".to_owned(),
+            };
+            self.driver.send_all(&[step]).await?;
+            return Ok(Some(format!("the tag of the volume of {member}")));
+        }
+        if operator.restored_manager(self.driver.spec).await.is_some() {
+            return Ok(None);
+        }
+        let mut waits_for = format!("{member} to start the Swarm");
+        // In a cloud, `watch_boots` reads the console.
+        if operator.route() != Route::ProviderOnly
+            && let Ok(Some(why)) = operator.last_boot_error(member).await
+        {
+            waits_for += &format!(": {why}");
+        }
+        Ok(Some(waits_for))
+    }
+}

@@ -1,0 +1,162 @@
+//! Commands of `kitc` on other machines, and its installation there.
+
+use std::fmt::Display;
+use std::path::Path;
+use std::process::Stdio;
+
+use kit_model::Address;
+use kit_provider::AccessError;
+use kit_system::OperatorError;
+use kit_system::machine::ENGINE_STATE;
+use kit_system::machine_program::Architecture;
+use kit_system::own_program::KITC;
+use kit_system::ssh::SshLogin;
+
+use super::Endpoints;
+use super::logins::Logins;
+use super::search::{NOT_CONNECTED, inventory_of};
+use crate::{Connection, Result};
+
+const TAKE_BACKUP: [&str; 2] = ["boot", "--backup"];
+
+impl Connection {
+    /// Returns the archive of a new backup from the manager `member`. It is not encrypted.
+    pub(crate) async fn backup_archive(&self, member: &Address) -> Result<Vec<u8>, AccessError> {
+        match &self.endpoints {
+            Endpoints::OnManager(manager) => {
+                let (directory, now) = (Path::new(ENGINE_STATE), self.clock_now().wall);
+                let backup = manager.engine.take_backup(member, directory, now).await;
+                backup
+                    .and_then(|backup| backup.to_archive())
+                    .map_err(AccessError::other)
+            }
+            Endpoints::ThroughManager(_, tunnel) => Ok(tunnel.pipe_kitc(&TAKE_BACKUP).await?),
+            _ => self.pipe_kitc(member, &TAKE_BACKUP, &[]).await,
+        }
+    }
+
+    /// Runs `kitc` as root with a standard input, on a machine that need not be in the Swarm.
+    pub(crate) async fn pipe_kitc(
+        &self,
+        member: &Address,
+        arguments: &[&str],
+        input: &[u8],
+    ) -> Result<Vec<u8>, AccessError> {
+        if let Endpoints::Direct(machines) = &self.endpoints {
+            return machines.pipe_kitc(member, arguments, input).await;
+        }
+        let line = format!("{KITC} {}", arguments.join(" "));
+        Ok(self
+            .find_login(member)
+            .await?
+            .pipe_as_root(&line, input)
+            .await?)
+    }
+
+    /// Finds a login to the running machine of `member` through the provider.
+    async fn find_login(&self, member: &Address) -> Result<SshLogin, AccessError> {
+        let inventory = inventory_of(&*self.provider, &self.cluster).await?;
+        let machine = inventory.running_machine_of(member).ok_or(NOT_CONNECTED)?;
+        Logins::of(self).working(&inventory, machine).await
+    }
+
+    /// Runs `kitc` with these arguments as root on the machine of `member`, and returns its output.
+    ///
+    /// # Errors
+    /// If this route does not lead there, or `kitc` fails.
+    pub async fn run_kitc(
+        &self,
+        member: &Address,
+        arguments: &[&str],
+    ) -> Result<Vec<u8>, AccessError> {
+        match &self.endpoints {
+            Endpoints::Simulated(_) => {
+                Err("kitc cannot run commands on the machines of this cluster from here".into())
+            }
+            Endpoints::OnManager(_) => Err("a manager cannot run commands on the others".into()),
+            Endpoints::ThroughManager(manager, tunnel) => {
+                let ip = manager
+                    .ip_of(member)
+                    .ok_or_else(|| format!("{member} is not a manager"))?;
+                Ok(tunnel.run_kitc(ip, arguments).await?)
+            }
+            Endpoints::Direct(machines) => machines.run_kitc(member, arguments).await,
+            Endpoints::ProviderOnly { .. } => {
+                let line = format!("{KITC} {}", arguments.join(" "));
+                Ok(self
+                    .find_login(member)
+                    .await?
+                    .run_as_root(&line, Stdio::null())
+                    .await?)
+            }
+        }
+    }
+
+    /// Asks the machine of `member` for its architecture, on the route of [`Self::install_kitc`].
+    ///
+    /// # Errors
+    /// If this route does not lead there.
+    pub async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError> {
+        match &self.endpoints {
+            Endpoints::ThroughManager(manager, tunnel) => {
+                let other = manager
+                    .ip_of(member)
+                    .filter(|_| self.manager() != Some(member));
+                Ok(tunnel.architecture(other).await?)
+            }
+            Endpoints::Direct(machines) => machines.architecture(member).await,
+            _ => Err(self.cannot_install()),
+        }
+    }
+
+    /// Installs the `kitc` at `program`, with this SHA-256, on the machine of `member`, and waits
+    /// until its controller runs it.
+    ///
+    /// # Errors
+    /// If this route does not lead there, or the new version does not run.
+    pub async fn install_kitc(
+        &self,
+        member: &Address,
+        program: &Path,
+        sha256: &str,
+    ) -> Result<(), AccessError> {
+        match &self.endpoints {
+            Endpoints::ThroughManager(manager, tunnel) => {
+                let other = manager
+                    .ip_of(member)
+                    .filter(|_| self.manager() != Some(member));
+                Ok(tunnel.install_kitc(other, program, sha256).await?)
+            }
+            Endpoints::Direct(machines) => machines.install_kitc(member, program, sha256).await,
+            _ => Err(self.cannot_install()),
+        }
+    }
+
+    /// Returns the reason why this route installs nothing.
+    fn cannot_install(&self) -> AccessError {
+        AccessError::from(match &self.endpoints {
+            Endpoints::Simulated(_) => {
+                "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
+            }
+            Endpoints::OnManager(_) => {
+                "a manager cannot reach the others: run this on your own computer"
+            }
+            _ => "this computer cannot log in to a manager; `kitc status` shows why",
+        })
+    }
+}
+
+/// Returns the error of `kitc` on another machine without its code.
+pub(crate) fn without_code(error: &AccessError) -> String {
+    let text = error.to_string();
+    text.split_once("]: ").map_or(&*text, |it| it.1).to_owned()
+}
+
+/// Returns the error `WHAT: ERROR` for a failure of `kitc` on another machine.
+pub(crate) fn remote_failure(
+    code: &'static str,
+    what: impl Display,
+    error: AccessError,
+) -> OperatorError {
+    OperatorError::new(code, format!("{what}: {}", without_code(&error))).with_source(error)
+}

@@ -1,0 +1,252 @@
+//! SSH logins to the machines of a cloud, found through its provider.
+//!
+//! The provider has the addresses, and its console output or its listing has the user and the host
+//! key. A login accepts only the key of its machine: clusters share private addresses, so the
+//! user's `known_hosts` may have the keys of several for one address.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use kit_model::{Address, Inventory, Machine, MachineLogin, MachineState, Provider, ProviderError};
+use kit_provider::AccessError;
+use kit_system::console::ConsoleLog;
+use kit_system::process::ProcessError;
+use kit_system::ssh::{InvalidLogin, PinnedKey, SshLogin, SshSettings, working_login};
+use kit_system::{PathError, atomic_file, file_name, private_directory};
+use thiserror::Error;
+
+use crate::{Connection, Operator, Result};
+
+/// Directory of a cluster with a `known_hosts` file for each machine. It outlasts the console
+/// output, of which EC2 keeps 64 KiB.
+const HOST_KEYS: &str = "host-keys";
+
+/// A host that no configuration of ssh names. Its settings are the user's defaults.
+const UNCONFIGURED_HOST: &str = "unconfigured.invalid";
+
+/// Reason why a machine has no login.
+#[derive(Debug, Error)]
+pub(crate) enum LoginError {
+    #[error("cannot read its console output: {0}")]
+    Console(#[from] ProviderError),
+    #[error("its console output has no host key; add `--via ssh://USER@MANAGER`")]
+    NoHostKey,
+    #[error("its labels have no host key; add `--via ssh://USER@MANAGER`")]
+    NotListed,
+    /// `ssh -G` failed, with this message.
+    #[error("cannot read the configuration of ssh: {0}")]
+    Configuration(ProcessError),
+    #[error("cannot store its host key in {0}")]
+    Store(#[from] PathError),
+    #[error(transparent)]
+    Invalid(#[from] InvalidLogin),
+}
+
+/// One way to a manager.
+#[derive(Debug, Clone)]
+pub(crate) struct ManagerLogin {
+    pub(crate) address: Address,
+    pub(crate) ip: IpAddr,
+    pub(crate) login: SshLogin,
+}
+
+/// Finds the logins to the machines of one cluster.
+#[derive(Clone)]
+pub(crate) struct Logins {
+    provider: Arc<dyn Provider>,
+    directory: PathBuf,
+}
+
+impl Logins {
+    pub(crate) fn of(connection: &Connection) -> Self {
+        Self {
+            provider: Arc::clone(connection.provider()),
+            directory: connection.directory().join(HOST_KEYS),
+        }
+    }
+
+    /// Returns the logins to a machine, the best first: its instance ID or private address if the
+    /// user's configuration of ssh has a proxy for that, such as Session Manager or a jump host;
+    /// its public address; its private address, as through a VPN.
+    pub(crate) async fn all(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<Vec<SshLogin>, LoginError> {
+        let details = inventory.details.get(machine.id.as_str());
+        let listed = details.and_then(|details| details.login.as_ref());
+        let (pinned, default_user) = self.pin_key(machine, listed).await?;
+        let public_ip = details.and_then(|details| details.public_ip);
+        let defaults = SshSettings::of(UNCONFIGURED_HOST)
+            .await
+            .map_err(LoginError::Configuration)?;
+        let ips = [public_ip, machine.ip]
+            .into_iter()
+            .flatten()
+            .map(|ip| (ip.to_string(), true));
+        let mut logins = Vec::new();
+        for (host, is_address) in std::iter::once((machine.id.to_string(), false)).chain(ips) {
+            let settings = SshSettings::of(&host)
+                .await
+                .map_err(LoginError::Configuration)?;
+            let is_own = |name: &str| {
+                settings.get(name).is_some() && settings.get(name) != defaults.get(name)
+            };
+            let has_proxy = is_own("proxycommand") || is_own("proxyjump");
+            if has_proxy || is_address {
+                let user = default_user.as_deref().filter(|_| !is_own("user"));
+                logins.push((
+                    has_proxy,
+                    SshLogin::direct(&host, user, None)?.with_pinned_key(pinned.clone()),
+                ));
+            }
+        }
+        logins.sort_by_key(|(has_proxy, _)| !has_proxy);
+        Ok(logins.into_iter().map(|(_, login)| login).collect())
+    }
+
+    /// Returns the first login to a machine that works.
+    pub(crate) async fn working(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<SshLogin, AccessError> {
+        let logins = self.all(inventory, machine).await;
+        Ok(working_login(logins.map_err(AccessError::other)?).await?)
+    }
+
+    /// Returns the logins to all running managers, with the best login of each before the others,
+    /// and the errors of managers without one.
+    pub(crate) async fn of_managers(
+        &self,
+        inventory: Inventory,
+    ) -> (Vec<ManagerLogin>, BTreeMap<Address, String>) {
+        let machines = running_managers(&inventory);
+        let logins = join_all(machines.iter().map(|machine| self.all(&inventory, machine))).await;
+        let (mut ranked, mut errors) = (BTreeMap::new(), BTreeMap::new());
+        for (order, (machine, logins)) in machines.iter().zip(logins).enumerate() {
+            let address = machine.ownership.address.clone();
+            match (logins, machine.ip) {
+                (Ok(logins), Some(ip)) => {
+                    for (rank, login) in logins.into_iter().enumerate() {
+                        ranked.insert(
+                            (rank, order),
+                            ManagerLogin {
+                                address: address.clone(),
+                                ip,
+                                login,
+                            },
+                        );
+                    }
+                }
+                (Ok(_), None) => {}
+                (Err(error), _) => drop(errors.insert(address, error.to_string())),
+            }
+        }
+        (ranked.into_values().collect(), errors)
+    }
+
+    /// Stores the `listed` host key of a machine, or that from its console output, with the default
+    /// user as its comment. Returns the file and that user. Without a key, the stored one stays.
+    async fn pin_key(
+        &self,
+        machine: &Machine,
+        listed: Option<&MachineLogin>,
+    ) -> Result<(PinnedKey, Option<String>), LoginError> {
+        let alias = machine.id.to_string();
+        let path = self.directory.join(file_name::of(&alias));
+        let not_stored = PathError::at(&path);
+        let mut entry = fs::read_to_string(&path).ok();
+        let stored_user = entry
+            .as_deref()
+            .and_then(|entry| entry.split_whitespace().nth(3))
+            .map(str::to_owned);
+        let console = match (listed, self.provider.console()) {
+            (Some(login), _) => ConsoleLog::from_login(login),
+            (None, None) => return Err(LoginError::NotListed),
+            (None, Some(console)) => match console.output(&machine.id).await {
+                Err(_) if entry.is_some() => ConsoleLog::default(),
+                output => ConsoleLog::parse(&output?),
+            },
+        };
+        let user = console.user.or(stored_user);
+        if let Some(key) = console.host_key {
+            let current = format!("{alias} {key} {}\n", user.as_deref().unwrap_or_default());
+            if entry.replace(current.clone()).as_ref() != Some(&current) {
+                private_directory::create(&self.directory).map_err(not_stored)?;
+                atomic_file::replace(&path, current.as_bytes()).map_err(not_stored)?;
+            }
+        }
+        entry.ok_or(LoginError::NoHostKey)?;
+        Ok((
+            PinnedKey {
+                alias,
+                file: std::path::absolute(&path).map_err(not_stored)?,
+            },
+            user,
+        ))
+    }
+}
+
+/// Returns the running machines of managers that have joined the Swarm, the oldest first: a new one
+/// may still boot.
+fn running_managers(inventory: &Inventory) -> Vec<&Machine> {
+    let is_manager = |machine: &&Machine| inventory.has_joined(&machine.ownership.address);
+    let running = inventory
+        .machines
+        .iter()
+        .filter(|machine| machine.state == MachineState::Running);
+    let mut managers: Vec<&Machine> = running.filter(is_manager).collect();
+    managers.sort_by_key(|machine| {
+        inventory
+            .details
+            .get(machine.id.as_str())
+            .and_then(|it| it.created_at)
+    });
+    managers
+}
+
+impl Operator {
+    /// Returns the login to a machine of a cloud, by the same kind of address as that of the
+    /// manager in use. None if the provider does not show its host key.
+    pub async fn login_to(&self, inventory: &Inventory, machine: &Machine) -> Option<SshLogin> {
+        let mut logins = Logins::of(&self.connection)
+            .all(inventory, machine)
+            .await
+            .ok()?;
+        let Some(manager) = self.connection.found_login() else {
+            // If none works, ssh shows the error of the best one, or asks for a passphrase.
+            return working_login(logins.clone())
+                .await
+                .ok()
+                .or_else(|| logins.into_iter().next());
+        };
+        // None for an instance ID.
+        let is_private = |login: &SshLogin| {
+            let ip = login.host().parse().ok()?;
+            Some(
+                inventory
+                    .machines
+                    .iter()
+                    .any(|machine| machine.ip == Some(ip)),
+            )
+        };
+        if let Some(index) = logins
+            .iter()
+            .position(|login| is_private(login) == is_private(&manager))
+        {
+            return Some(logins.swap_remove(index));
+        }
+        manager.add_to_known_hosts().await;
+        Some(
+            logins
+                .into_iter()
+                .find(|login| is_private(login) == Some(true))?
+                .through(&manager),
+        )
+    }
+}

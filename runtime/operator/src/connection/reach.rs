@@ -1,0 +1,225 @@
+//! Search for a manager through which the cluster state can be read.
+
+use std::sync::Arc;
+
+use kit_model::{
+    Address, ClusterState, ClusterUid, HostState, Inventory, LeaderDetector, Leadership, Spec,
+    StateStore, StoreError, SwarmControl, Versioned,
+};
+use kit_provider::AccessError;
+use kit_swarm::{Engine, ManagerEngine};
+use kit_system::{OperatorError, codes};
+use tokio::time::timeout;
+
+use super::Endpoints;
+use super::search::NOT_CONNECTED;
+use crate::{Connection, Operator, Result, Route};
+
+/// A manager that answered.
+#[derive(Clone)]
+pub(crate) struct Reached {
+    /// The manager.
+    pub(crate) via: Address,
+    /// The Swarm leader, as it reports.
+    pub(crate) leader: Option<Address>,
+    pub(crate) cluster_state: Option<Versioned<ClusterState>>,
+    pub(crate) engine: Arc<dyn ManagerApi>,
+}
+
+/// Docker Engine of a real or a simulated manager.
+pub(crate) trait ManagerApi: LeaderDetector + SwarmControl + StateStore {}
+
+impl<T: LeaderDetector + SwarmControl + StateStore> ManagerApi for T {}
+
+impl Connection {
+    /// Connects to the Docker Engine of `member`.
+    async fn api_of(&self, member: &Address) -> Result<Arc<dyn ManagerApi>, AccessError> {
+        match &self.endpoints {
+            Endpoints::Simulated(cloud) => Ok(Arc::new(cloud.file.on_member(member.clone()))),
+            _ => Ok(self.engine_of(member).await?),
+        }
+    }
+
+    /// The same for a real machine.
+    pub(super) async fn engine_of(
+        &self,
+        member: &Address,
+    ) -> Result<Arc<ManagerEngine>, AccessError> {
+        match &self.endpoints {
+            Endpoints::OnManager(manager) | Endpoints::ThroughManager(manager, _)
+                if self.manager() == Some(member) =>
+            {
+                Ok(Arc::clone(&manager.engine))
+            }
+            Endpoints::Direct(machines) => {
+                // The name may belong to a new cluster by now.
+                let claim = self.provider.cluster_claim(&self.cluster).await?;
+                let claim =
+                    claim.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?;
+                let engine = Engine::at(machines.engine_socket(member).await?)
+                    .with_connect_time(machines.connect_time());
+                ManagerEngine::without_service(engine, claim.uid)
+                    .map(Arc::new)
+                    .map_err(AccessError::other)
+            }
+            Endpoints::ProviderOnly { errors, .. } => Err(errors
+                .lock()
+                .get(member)
+                .map_or(NOT_CONNECTED, String::as_str)
+                .into()),
+            _ => Err("not reachable from this machine".into()),
+        }
+    }
+
+    /// Checks that the machine of `member` runs, if this route shows that.
+    async fn check_running(&self, member: &Address) -> Result<(), AccessError> {
+        let state = match &self.endpoints {
+            Endpoints::Simulated(cloud) => cloud.context_of(member).host.state().await,
+            Endpoints::Direct(machines) => machines.state(member).await,
+            _ => return Ok(()),
+        };
+        match state {
+            HostState::Running(_) => Ok(()),
+            HostState::Frozen => Err("does not answer".into()),
+            HostState::Down(why) => Err(why.into()),
+        }
+    }
+}
+
+/// Returns the members that may be managers: those of the managers' group, and all machines of
+/// members.
+pub(crate) fn candidates(spec: Option<&Spec>, inventory: Option<&Inventory>) -> Vec<Address> {
+    let mut found = spec.map(Spec::managers).unwrap_or_default().to_vec();
+    for machine in inventory.into_iter().flat_map(Inventory::live_machines) {
+        let address = &machine.ownership.address;
+        // Slots are workers, which do not have the cluster state.
+        if address.slot().is_none() && !found.contains(address) {
+            found.push(address.clone());
+        }
+    }
+    found
+}
+
+impl Operator {
+    /// Finds a manager through which the cluster state can be read. Prefers the Swarm leader: a
+    /// follower that lost its connection may return an old state.
+    ///
+    /// # Errors
+    /// If none answers; with the error of each.
+    pub(crate) async fn reach(&self, candidates: &[Address]) -> Result<Reached> {
+        let only = self.connection.manager().map(std::slice::from_ref);
+        let candidates = only.unwrap_or(candidates);
+        let mut errors = Vec::new();
+        let mut following = None;
+        for via in candidates {
+            match self.ask(via).await {
+                Ok(reached) if reached.leader.as_ref() == Some(via) => return Ok(reached),
+                Ok(reached) => {
+                    following.get_or_insert(reached);
+                }
+                Err(why) => errors.push(format!("{via}: {why}")),
+            }
+        }
+        following.ok_or_else(|| {
+            let message = if errors.is_empty() {
+                format!("cluster {} has no manager yet", self.cluster())
+            } else {
+                format!("no manager of {} answers", self.cluster())
+            };
+            OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(errors).with_help(
+                "`kitc status` shows which machines run; if the Swarm just lost its leader, try again in 20 s",
+            )
+        })
+    }
+
+    /// Like [`Self::reach`]. If none of `candidates` answers, tries the other machines with the
+    /// volume of a manager: the file may have renamed or replaced all managers.
+    pub(crate) async fn reach_any_manager(&self, candidates: &[Address]) -> Result<Reached> {
+        let error = match self.reach(candidates).await {
+            Err(error)
+                if self.connection.manager().is_none() && self.route() != Route::ProviderOnly =>
+            {
+                error
+            }
+            result => return result,
+        };
+        let Some(inventory) = self.try_list(None).await else {
+            return Err(error);
+        };
+        let mut others = self::candidates(None, Some(&inventory));
+        others.retain(|member| !candidates.contains(member) && inventory.has_joined(member));
+        self.reach(&others).await.map_err(|_| error)
+    }
+
+    async fn ask(&self, via: &Address) -> Result<Reached, AccessError> {
+        let time_limit = self.time_limit();
+        let answer = async {
+            self.connection.check_running(via).await?;
+            let engine = self.connection.api_of(via).await?;
+            let leader = match engine.observe().await {
+                Leadership::Leader => Some(via.clone()),
+                Leadership::Follower(leader) => leader,
+                other => return Err(other.why_no_leader().unwrap_or_default().into()),
+            };
+            let cluster_state = engine.cluster_state().await.map_err(|error| match error {
+                StoreError::Unavailable(why) => AccessError::Unavailable(why),
+                other => AccessError::other(other),
+            })?;
+            Ok(Reached {
+                via: via.clone(),
+                leader,
+                cluster_state,
+                engine,
+            })
+        };
+        timeout(time_limit, answer)
+            .await
+            .map_err(|_| format!("no answer within {} s", time_limit.as_secs()))?
+    }
+
+    /// Returns the leadership that the Docker Engine of `member` reports.
+    pub async fn leadership_at(&self, member: &Address) -> Leadership {
+        let answer =
+            async { Ok::<_, AccessError>(self.connection.api_of(member).await?.observe().await) };
+        self.in_time(answer)
+            .await
+            .unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
+    }
+
+    /// Finds a manager that answers. The managers come from `spec`, or else from the provider.
+    ///
+    /// # Errors
+    /// If none answers.
+    pub(crate) async fn reach_for(&self, spec: Option<&Spec>) -> Result<Reached> {
+        let members = match spec {
+            Some(spec) => candidates(Some(spec), None),
+            None if self.connection.manager().is_some() => Vec::new(),
+            None => {
+                let uid = self.existing_uid().await?;
+                let inventory = self.list(&uid, None).await?;
+                self.candidates(&uid, None, Some(&inventory)).await
+            }
+        };
+        match self.reach_any_manager(&members).await {
+            Ok(reached) => Ok(reached),
+            // A destroyed cluster has no manager.
+            Err(error) => Err(self.if_destroyed(spec).await.unwrap_or(error)),
+        }
+    }
+
+    /// Returns the members that may be managers. Without `spec` and machines, those of the last
+    /// committed revision that this machine knows.
+    pub(crate) async fn candidates(
+        &self,
+        uid: &ClusterUid,
+        spec: Option<&Spec>,
+        inventory: Option<&Inventory>,
+    ) -> Vec<Address> {
+        let listed = candidates(spec, inventory);
+        if !listed.is_empty() || spec.is_some() {
+            return listed;
+        }
+        let cached = self.cached(uid).await;
+        candidates(cached.as_ref().map(|(_, spec)| &**spec), None)
+    }
+}

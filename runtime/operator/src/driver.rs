@@ -1,0 +1,208 @@
+//! Requests that the operator's process sends itself, because no controller can. A creation, a
+//! recovery, a restore and a destruction each list, plan, send and wait through one [`Driver`].
+
+pub(crate) mod boots;
+pub(crate) mod launches;
+mod poller;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use kit_controller::{describe_failure, logged};
+use kit_model::{
+    Action, Address, Authority, BootInstant, Call, CallError, CallId, ClusterUid, ErrorClass,
+    Inventory, Outcome, Plan, Spec, Step,
+};
+use kit_planner::{LeaseGuard, RetryTracker};
+use kit_swarm::failpoints::{Point, fail_point};
+use kit_system::{OperatorError, codes};
+use tokio::time::timeout;
+
+use self::boots::BootWatch;
+use self::poller::Poller;
+use crate::connection::reach::Reached;
+use crate::status::conditions::about_address;
+use crate::{Operator, Progress, Result};
+
+/// Number of the next call of this process.
+static NEXT_CALL: AtomicU64 = AtomicU64::new(1);
+
+impl Operator {
+    /// Returns a request with the operator's authority.
+    fn call(&self, address: &Address, action: Action) -> Call {
+        Call {
+            id: CallId(NEXT_CALL.fetch_add(1, Ordering::Relaxed)),
+            address: address.clone(),
+            authority: Authority::Operator,
+            not_after: self.now().boot + self.connection.policy().lease_duration,
+            action,
+        }
+    }
+
+    /// Sends a request to the Swarm. Returns its failure, if any.
+    pub(crate) async fn send_to_swarm(
+        &self,
+        reached: &Reached,
+        address: &Address,
+        action: Action,
+    ) -> Option<String> {
+        let call = self.call(address, action);
+        match timeout(self.time_limit(), reached.engine.send(&call, &|| Ok(()))).await {
+            Ok(outcome) => describe_failure(&outcome),
+            Err(_) => Some("the change is not confirmed".to_owned()),
+        }
+    }
+}
+
+/// State of a command between its rounds.
+pub(crate) struct Driver<'a> {
+    pub(crate) operator: &'a Operator,
+    pub(crate) uid: &'a ClusterUid,
+    pub(crate) spec: &'a Spec,
+    pub(crate) progress: &'a dyn Progress,
+    pub(crate) poller: Poller<'a>,
+    pub(crate) retries: RetryTracker,
+    /// Steps that the provider has accepted.
+    pub(crate) done: Vec<Step>,
+    pub(crate) boots: BootWatch,
+    /// First listing without a machine, by manager.
+    first_absent: BTreeMap<Address, BootInstant>,
+}
+
+impl<'a> Driver<'a> {
+    pub(crate) fn new(
+        operator: &'a Operator,
+        uid: &'a ClusterUid,
+        spec: &'a Spec,
+        time_limit: Duration,
+        progress: &'a dyn Progress,
+    ) -> Self {
+        Self {
+            operator,
+            uid,
+            spec,
+            progress,
+            poller: operator.poller(time_limit),
+            retries: RetryTracker::default(),
+            done: Vec::new(),
+            boots: BootWatch::default(),
+            first_absent: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) async fn list(&self) -> Result<Inventory> {
+        self.operator.list(self.uid, Some(self.spec)).await
+    }
+
+    /// Reports what the command waits for, and pauses. Returns false if the time is over.
+    pub(crate) async fn wait_for(&mut self, what: &str) -> bool {
+        self.progress.waits_for(what);
+        self.poller.wait().await
+    }
+
+    /// Returns `ADDRESS: VERB`.
+    pub(crate) fn describe(&self, step: &Step) -> String {
+        format!(
+            "{}: {}",
+            step.address,
+            step.action.verb_in(self.operator.wording())
+        )
+    }
+
+    /// Returns the first condition of a plan, with its address.
+    pub(crate) fn first_condition(&self, plan: &Plan) -> Option<String> {
+        let blocked = plan.blocked.first()?;
+        Some(about_address(
+            blocked.address.as_ref(),
+            &blocked.reason.message_in(self.operator.wording()),
+        ))
+    }
+
+    /// Sends one step once, and reports it. None if the same step was sent shortly before: the next
+    /// listing shows its result.
+    pub(crate) async fn send(&mut self, step: &Step) -> Option<Outcome> {
+        let operator = self.operator;
+        let (now, policy) = (operator.now(), operator.connection.policy());
+        self.retries
+            .may_send(&step.address, &step.action, now)
+            .ok()?;
+        let request = self.describe(step);
+        self.progress.step(&format!("{request} ({})", step.why));
+        let call = operator.call(&step.address, step.action.clone());
+        let lease_guard = LeaseGuard::operator();
+        let admission = || {
+            lease_guard
+                .admit(&call, &policy, operator.now())
+                .map_err(|refusal| refusal.to_string())?;
+            fail_point(Point::OperatorCallAdmitted, call.action.verb());
+            Ok(())
+        };
+        self.retries.sent(&call, now, &policy);
+        let send = async {
+            timeout(
+                operator.time_limit(),
+                operator.provider().send(self.uid, &call, &admission),
+            )
+            .await
+            .unwrap_or_else(|_| Outcome::Unknown("the provider did not answer in time".to_owned()))
+        };
+        let outcome = logged(&call, send).await;
+        fail_point(Point::OperatorCallAnswered, call.action.verb());
+        self.retries
+            .answered(&call, &outcome, operator.now(), &policy);
+        match describe_failure(&outcome) {
+            Some(failure) => self.progress.step(&format!("{request}: {failure}")),
+            None => self.done.push(step.clone()),
+        }
+        Some(outcome)
+    }
+
+    /// Sends steps in order, and fails at the first one that can never succeed.
+    pub(crate) async fn send_all(&mut self, steps: &[Step]) -> Result<()> {
+        for step in steps {
+            if let Some(Outcome::Refused(error)) = self.send(step).await
+                && error.class == ErrorClass::Fatal
+            {
+                return Err(self.refusal(step, &error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Converts a refused step to the error of the command.
+    pub(crate) fn refusal(&self, step: &Step, error: &CallError) -> OperatorError {
+        let what = format!(
+            "{}: cannot {}",
+            step.address,
+            step.action.verb_in(self.operator.wording())
+        );
+        OperatorError::caused_by(codes::PROVIDER_SILENT, what, error.clone())
+    }
+
+    /// Returns for how long listings must lack a machine to prove that it is gone.
+    pub(crate) fn absence_interval(&self, inventory: &Inventory) -> Duration {
+        if inventory.strong {
+            Duration::ZERO
+        } else {
+            self.operator.connection.policy().absence_interval
+        }
+    }
+
+    /// Returns the managers whose machines are missing from this listing and from an earlier one.
+    pub(crate) fn confirmed_absent(&mut self, inventory: &Inventory) -> BTreeSet<Address> {
+        let (now, interval) = (self.operator.now(), self.absence_interval(inventory));
+        let mut absent = BTreeSet::new();
+        // An incomplete listing proves no absence.
+        for address in self.spec.managers().iter().filter(|_| inventory.complete) {
+            if inventory.live_machines_of(address).next().is_some() {
+                self.first_absent.remove(address);
+            } else if now.since(*self.first_absent.entry(address.clone()).or_insert(now.boot))
+                >= interval
+            {
+                absent.insert(address.clone());
+            }
+        }
+        absent
+    }
+}

@@ -1,0 +1,263 @@
+//! Boots of the managers that an operator creates in a cloud. No leader hears from these machines,
+//! so the operator reads their console output or asks them over SSH, and sends `kitc` to those that
+//! cannot download it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kit_model::{Address, Inventory, Machine, MachineId, MachineState};
+use kit_provider::AccessError;
+use kit_provider::user_data::{WAITS_FOR_PROGRAM, WRITE_SECRETS};
+use kit_system::console::{BootState, ConsoleLog};
+use kit_system::machine_program::MachineProgram;
+use kit_system::own_program::KITC;
+use kit_system::{OperatorError, codes};
+use tokio::time::Instant;
+
+use super::Driver;
+use super::launches::SeenTerminations;
+use crate::connection::logins::Logins;
+use crate::{Operator, Result};
+
+/// Time for which a problem must last before the command ends. A machine repeats a failed boot
+/// after 15 s, so one failure of a package mirror ends nothing.
+const PATIENCE: Duration = Duration::from_secs(25);
+
+/// The same for a console output that cannot be read. A machine that can download `kitc` boots in
+/// this time without the operator.
+const BLIND_PATIENCE: Duration = Duration::from_secs(300);
+
+/// Help after a login to a new machine has failed.
+pub(crate) const LOGIN_HELP: &str = "a machine needs a minute to start. ssh needs the private key of one of its SSH keys, and port 22 must be open for this computer's address";
+
+/// Observations of booting machines.
+#[derive(Debug, Default)]
+pub(crate) struct BootWatch {
+    /// First observation of a problem.
+    problem_since: BTreeMap<MachineId, Instant>,
+    /// Machines that got `kitc`. Their console output may lag.
+    supplied: BTreeSet<MachineId>,
+    /// First managers that got the secrets of the cluster over SSH.
+    with_secrets: BTreeSet<MachineId>,
+    /// Machines whose last login has failed.
+    unreachable: BTreeSet<MachineId>,
+    /// Machines whose boot has ended.
+    booted: BTreeSet<MachineId>,
+    /// Members whose machine runs `kitc`, as far as the operator can know.
+    started: BTreeSet<Address>,
+    terminations: SeenTerminations,
+}
+
+impl BootWatch {
+    /// True if the last login to a machine has failed.
+    pub(crate) fn has_failed_login(&self) -> bool {
+        !self.unreachable.is_empty()
+    }
+
+    /// True if the machine of `member` no longer needs the operator.
+    pub(crate) fn has_started(&self, member: &Address) -> bool {
+        self.started.contains(member)
+    }
+}
+
+impl Driver<'_> {
+    /// Reads the console output of the running managers, and sends `kitc` to those that wait for
+    /// it. Returns the problem of one.
+    ///
+    /// # Errors
+    /// If a problem has lasted for [`PATIENCE`], and those of [`Operator::check_launches`].
+    pub(crate) async fn watch_boots(&mut self, inventory: &Inventory) -> Result<Option<String>> {
+        self.operator
+            .check_launches(inventory, &mut self.boots.terminations, self.progress)?;
+        let members = self.spec.managers().iter();
+        let machines = members.flat_map(|address| inventory.machines_of(address));
+        let mut first_problem = None;
+        for machine in machines.filter(|machine| machine.state == MachineState::Running) {
+            let Err(problem) = self.watch_boot(inventory, machine).await else {
+                continue;
+            };
+            let patience = if problem.code == codes::PROVIDER_SILENT {
+                BLIND_PATIENCE
+            } else {
+                PATIENCE
+            };
+            if self
+                .boots
+                .problem_since
+                .entry(machine.id.clone())
+                .or_insert_with(Instant::now)
+                .elapsed()
+                >= patience
+            {
+                return Err(problem);
+            }
+            first_problem.get_or_insert(problem.in_one_line());
+        }
+        Ok(first_problem)
+    }
+
+    async fn watch_boot(&mut self, inventory: &Inventory, machine: &Machine) -> Result<()> {
+        let (id, address) = (&machine.id, &machine.ownership.address);
+        if self.boots.booted.contains(id) {
+            return Ok(());
+        }
+        let log = self.read_boot(inventory, machine).await?;
+        if !matches!(log.state, BootState::Unknown | BootState::WaitingForProgram) {
+            self.boots.started.insert(address.clone());
+        }
+        match log.state {
+            BootState::WaitingForProgram if !self.boots.supplied.contains(id) => {
+                self.send_program(inventory, machine).await.map_err(|why| {
+                    OperatorError::caused_by(codes::NOT_REACHABLE, format!("cannot send kitc to {address}"), why).with_help(
+                        "ssh needs the private key for the machine, and port 22 must be open for this computer's address. Correct \
+                         that and run the same command again, or add `kitc = { url, sha256 }` to the machine",
+                    )
+                })?;
+                self.progress
+                    .step(&format!("{address}: sent kitc over SSH"));
+                self.boots.supplied.insert(id.clone());
+                self.boots.problem_since.remove(id);
+            }
+            BootState::Failed => {
+                let error = OperatorError::new(
+                    codes::NOT_FORMED,
+                    format!("{address} cannot boot on machine {id}"),
+                );
+                let setup_for = self
+                    .spec
+                    .machine_of(address)
+                    .and_then(|it| it.properties.get("setup_for")?.as_str());
+                let next = match setup_for {
+                    Some("new") => "run `kitc destroy`, which keeps the volumes, and `kitc apply`",
+                    _ => "run `kitc apply` again: it replaces the machine",
+                };
+                let help = format!(
+                    "`kitc logs {address}` shows more. If the file is wrong, correct it and {next}"
+                );
+                return Err(error.with_causes(log.messages).with_help(help));
+            }
+            BootState::Booted => drop(self.boots.booted.insert(id.clone())),
+            BootState::Unknown | BootState::WaitingForProgram | BootState::Booting => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the state of a machine's boot. It is unknown after an error that may end by itself.
+    async fn read_boot(&mut self, inventory: &Inventory, machine: &Machine) -> Result<ConsoleLog> {
+        let (id, address) = (&machine.id, &machine.ownership.address);
+        if let Some(console) = self.operator.provider().console() {
+            return match self.operator.within_time_limit(console.output(id)).await {
+                Ok(output) => Ok(ConsoleLog::parse(&output)),
+                Err(error) if error.is_permanent => Err(self
+                    .operator
+                    .provider_error(&error)
+                    .about(format!("cannot watch the boot of {address}: {error}"))),
+                Err(_) => Ok(ConsoleLog::default()),
+            };
+        }
+        let details = inventory.details.get(id.as_str());
+        if details.is_none_or(|details| details.login.is_none()) {
+            return Ok(ConsoleLog::default());
+        }
+        match self.read_boot_over_ssh(inventory, machine).await {
+            Ok(log) => {
+                if self.boots.unreachable.remove(id) {
+                    self.boots.problem_since.remove(id);
+                }
+                Ok(log)
+            }
+            Err(why) => {
+                self.boots.unreachable.insert(id.clone());
+                // One manager that hangs must not end the recovery of the others.
+                if inventory.has_joined(address) {
+                    self.boots.problem_since.remove(id);
+                }
+                let what = format!("cannot log in to {address} yet");
+                Err(OperatorError::caused_by(codes::PROVIDER_SILENT, what, why)
+                    .with_help(LOGIN_HELP))
+            }
+        }
+    }
+
+    /// Asks a machine for the state of its boot, and sends the first manager its secrets.
+    async fn read_boot_over_ssh(
+        &mut self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<ConsoleLog, AccessError> {
+        let login = Logins::of(&self.operator.connection)
+            .working(inventory, machine)
+            .await?;
+        let script = format!(
+            "[ -e /var/lib/kit/boot.json ] || exit 0; if {WAITS_FOR_PROGRAM}; then echo waits; else {KITC} boot --last-error; fi; true"
+        );
+        let output = login.pipe_as_root("sh", script.as_bytes()).await?;
+        let output = String::from_utf8_lossy(&output);
+        // A login shell may print lines before it.
+        let answer = output.lines().last().unwrap_or_default();
+        let (state, messages) = match serde_json::from_str::<Option<String>>(answer) {
+            Ok(Some(error)) => (
+                BootState::Failed,
+                vec![error.replace(char::is_control, " ")],
+            ),
+            Ok(None) => (BootState::Booting, Vec::new()),
+            Err(_) if answer == "waits" => (BootState::WaitingForProgram, Vec::new()),
+            Err(_) => return Ok(ConsoleLog::default()),
+        };
+        let is_first = self
+            .spec
+            .seed()
+            .is_some_and(|it| it.address == machine.ownership.address);
+        if is_first
+            && !kit_planner::is_formed(inventory)
+            && !self.boots.with_secrets.contains(&machine.id)
+            && let Some(secrets) = self
+                .operator
+                .connection
+                .bootstrap()
+                .and_then(|it| it.first_secrets())
+        {
+            let line = format!("sh -c '{WRITE_SECRETS}'");
+            login.pipe_as_root(&line, &secrets.to_json()).await?;
+            self.boots.with_secrets.insert(machine.id.clone());
+        }
+        Ok(ConsoleLog {
+            state,
+            messages,
+            ..ConsoleLog::default()
+        })
+    }
+
+    async fn send_program(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<(), AccessError> {
+        let login = Logins::of(&self.operator.connection)
+            .working(inventory, machine)
+            .await?;
+        let program = MachineProgram::find(&login.architecture().await?)?;
+        let path = program.path()?;
+        Ok(login.install_kitc(&path, program.sha256(), false).await?)
+    }
+
+    /// Sends the running managers what they wait for, if the provider runs commands on them.
+    /// Returns what one of them still lacks.
+    pub(crate) async fn supply_managers(&mut self, inventory: &Inventory) -> Option<String> {
+        let bootstrap = self.operator.connection.bootstrap()?;
+        bootstrap
+            .supply_managers(self.spec, inventory, &|line| self.progress.step(line))
+            .await
+    }
+}
+
+impl Operator {
+    /// Asks the machine of `member` for the error of its last boot.
+    pub(crate) async fn last_boot_error(
+        &self,
+        member: &Address,
+    ) -> Result<Option<String>, AccessError> {
+        let answer = self.connection.run_kitc(member, &["boot", "--last-error"]);
+        serde_json::from_slice(&self.in_time(answer).await?).map_err(AccessError::other)
+    }
+}

@@ -1,0 +1,52 @@
+//! Pauses between the checks of a command that waits.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::{Connection, Operator};
+
+/// Deadline and pace of a loop.
+pub(crate) struct Poller<'a> {
+    connection: &'a Connection,
+    pub(crate) deadline: Instant,
+    round_begun: Instant,
+}
+
+impl Operator {
+    /// Starts a wait of at most `time_limit`.
+    pub(crate) fn poller(&self, time_limit: Duration) -> Poller<'_> {
+        let round_begun = Instant::now();
+        Poller {
+            connection: &self.connection,
+            deadline: round_begun + time_limit,
+            round_begun,
+        }
+    }
+}
+
+impl Poller<'_> {
+    pub(crate) fn is_over(&self) -> bool {
+        Instant::now() >= self.deadline
+    }
+
+    /// Waits until the provider may be listed again. Returns false at once if the time is over.
+    pub(crate) async fn wait(&mut self) -> bool {
+        self.pause(self.connection.poll_interval()).await
+    }
+
+    /// Like [`Self::wait`], but for `interval`, or longer if the round has burdened the managers.
+    pub(crate) async fn rest(&mut self, interval: Duration) -> bool {
+        self.pause(interval.max(self.connection.rest_after(self.round_begun.elapsed())))
+            .await
+    }
+
+    async fn pause(&mut self, duration: Duration) -> bool {
+        if self.is_over() {
+            return false;
+        }
+        sleep(duration).await;
+        self.round_begun = Instant::now();
+        true
+    }
+}

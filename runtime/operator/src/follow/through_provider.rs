@@ -1,0 +1,191 @@
+//! Progress of a cluster as its provider shows it, without access to the Swarm. The tag of a
+//! manager's volume shows that its node joined: the Swarm leader writes it once the node is ready.
+
+use std::time::Duration;
+
+use kit_model::{Address, GroupSpec, Inventory, MachineState, Spec, Volume};
+use kit_provider::Revision;
+use kit_system::{OperatorError, codes};
+
+use super::{not_up_to_date, targets_of};
+use crate::recovery::automatic::Lost;
+use crate::{Operator, Progress, Result};
+
+/// Interval between checks. The managers share the account's request limits.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+impl Operator {
+    /// Returns true if the Swarm was initialized, by the tags of the volumes.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn is_formed(&self) -> Result<bool> {
+        let Some(claim) = self.cluster_claim().await? else {
+            return Ok(false);
+        };
+        Ok(kit_planner::is_formed(&self.list(&claim.uid, None).await?))
+    }
+
+    /// Returns the error of a command that needs the committed revision, when only the provider can
+    /// be reached.
+    pub async fn needs_a_manager(&self, spec: &Spec) -> OperatorError {
+        let cluster = self.cluster();
+        let why = format!(
+            "cannot compare the file with cluster {cluster}: only its managers know the committed revision"
+        );
+        let causes = self
+            .reach_for(Some(spec))
+            .await
+            .err()
+            .map(|error| error.causes)
+            .unwrap_or_default();
+        OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
+            "nothing was committed. If ssh times out, open port 22 for this computer's address in the provider's console. If the managers are down, \
+             `kitc recover` starts them. `kitc explain KIT8030` says what else a login needs",
+        )
+    }
+
+    /// Waits until all resources and machines exist, and the managers have joined the Swarm.
+    ///
+    /// # Errors
+    /// If it takes longer than `time_limit`, a machine has another revision, or the managers only
+    /// know a part of this one.
+    pub async fn wait_through_provider(
+        &self,
+        revision: &Revision,
+        time_limit: Duration,
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        if self.check_managers_have_revision(revision).await.is_err() {
+            self.follow_through_provider(
+                &self.initial_revision(revision)?.spec,
+                time_limit,
+                progress,
+            )
+            .await?;
+            self.check_managers_have_revision(revision).await?;
+        }
+        self.follow_through_provider(&revision.spec, time_limit, progress)
+            .await
+    }
+
+    /// Checks that the managers know all of `revision`, as far as the provider shows that.
+    ///
+    /// # Errors
+    /// If the first manager only got a part of it, and another group has no machine yet: then the
+    /// rest was not committed.
+    pub async fn check_managers_have_revision(&self, revision: &Revision) -> Result<()> {
+        if self
+            .initial_revision(revision)
+            .is_ok_and(|initial_revision| initial_revision.spec.revision == revision.spec.revision)
+        {
+            return Ok(());
+        }
+        let uid = self.existing_uid().await?;
+        let inventory = self.list(&uid, Some(&revision.spec)).await?;
+        let mut groups = revision
+            .spec
+            .groups
+            .values()
+            .filter(|group| group.count > 0);
+        if groups.all(|group| {
+            inventory
+                .machines
+                .iter()
+                .any(|machine| machine.ownership.address.group() == group.name)
+        }) {
+            return Ok(());
+        }
+        let why = format!(
+            "{} has only its managers so far: the whole configuration does not fit into the user data of the first machine",
+            self.cluster()
+        );
+        Err(OperatorError::new(codes::BEGUN_IN_PART, why).with_help(
+            "to create the other groups, run the same command again on a computer that can log in to a manager",
+        ))
+    }
+
+    async fn follow_through_provider(
+        &self,
+        spec: &Spec,
+        time_limit: Duration,
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        let mut poller = self.poller(time_limit);
+        let total = targets_of(spec);
+        let mut lost = Lost::default();
+        loop {
+            let uid = self.existing_uid().await?;
+            let waits = match self.list(&uid, Some(spec)).await {
+                Ok(inventory) => {
+                    let missing_parts = missing_parts(spec, &inventory)?;
+                    let Some((address, why)) = missing_parts.first() else {
+                        progress.waiting(total, total, "done");
+                        return Ok(());
+                    };
+                    let text = format!("{address}: {why}");
+                    progress.waiting(total.saturating_sub(missing_parts.len()), total, &text);
+                    self.recover_if_lost(spec, &mut lost, progress).await;
+                    text
+                }
+
+                Err(error) => {
+                    progress.waits_for(&error.in_one_line());
+                    error.in_one_line()
+                }
+            };
+            if !poller
+                .rest(POLL_INTERVAL.max(self.connection.poll_interval()))
+                .await
+            {
+                return Err(not_up_to_date(time_limit, &waits, "managers"));
+            }
+        }
+    }
+}
+
+/// Returns everything that is missing or not ready. Fails for a machine from another revision.
+fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, String)>> {
+    let mut missing_parts = Vec::new();
+    for resource in &spec.resources {
+        if !inventory
+            .resource(&resource.address)
+            .is_some_and(|live| live.ready)
+        {
+            missing_parts.push((resource.address.clone(), "not created yet".to_owned()));
+        }
+    }
+    for address in spec.groups.values().flat_map(GroupSpec::addresses) {
+        let of_another_revision = || {
+            let why = format!("the machine of {address} was created from another revision");
+            let help = "run the same command again on a computer that can log in to a manager";
+            Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(help))
+        };
+        let holder = inventory.volume_of(&address).and_then(Volume::holder);
+        let why = match Vec::from_iter(inventory.live_machines_of(&address))[..] {
+            [] => "no machine yet".to_owned(),
+            [machine] if spec.content_of(&address) != Some(&machine.ownership.content) => {
+                return of_another_revision();
+            }
+            [machine] if machine.state != MachineState::Running => {
+                kit_planner::describe_machine(machine, inventory.wording())
+            }
+            [_] if !spec.has_volume(&address) => continue,
+            [machine]
+                if !holder
+                    .is_some_and(|holder| holder.attached && holder.machine == machine.id) =>
+            {
+                "volume is not attached yet".to_owned()
+            }
+            // Only a manager's volume has the tag.
+            [_] if spec.managers().contains(&address) && !inventory.has_joined(&address) => {
+                "no controller has confirmed its node yet".to_owned()
+            }
+            [_] => continue,
+            [_, _] if address.slot().is_some() => return of_another_revision(),
+            ref several => format!("{} machines are running", several.len()),
+        };
+        missing_parts.push((address, why));
+    }
+    Ok(missing_parts)
+}

@@ -1,0 +1,308 @@
+//! Creation of a cluster.
+//!
+//! The operator creates the cluster's claim, the declared resources, the managers' volumes and the
+//! first manager. Once that has initialized the Swarm, the controllers create everything else.
+
+use std::fs;
+use std::time::Duration;
+
+use kit_controller::describe_failure;
+use kit_model::{
+    Action, Address, ClusterClaim, ClusterUid, Condition, ErrorClass, Generation, Inventory,
+    Outcome, Plan, RevisionId, Spec, Step, Token,
+};
+use kit_provider::Revision;
+use kit_provider::user_data::UserDataError;
+use kit_system::random::random_uid;
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory};
+use tokio::time::Instant;
+
+use crate::driver::Driver;
+use crate::driver::boots::LOGIN_HELP;
+use crate::follow::targets_of;
+use crate::hosts::describe_host_problem;
+use crate::operator::within;
+use crate::{Operator, Progress, Result, Route};
+
+/// Interval at which the first manager is asked for the error of its boot.
+const BOOT_CHECK_EVERY: Duration = Duration::from_secs(10);
+
+/// Result of the creation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Bootstrapped {
+    /// True if this process created the first manager, which then initialized the Swarm with the
+    /// given revision.
+    pub created_first_manager: bool,
+}
+
+impl Operator {
+    /// Claims the cluster's name, or returns the existing claim.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn claim(&self) -> Result<ClusterClaim> {
+        if let Some(cluster_claim) = self.cluster_claim().await? {
+            return Ok(cluster_claim);
+        }
+        let uid = random_uid().context(
+            codes::STATE_UNREADABLE,
+            "cannot read a random ID from the kernel",
+        )?;
+        self.call_provider(self.provider().claim_cluster(self.cluster(), uid))
+            .await
+    }
+
+    /// Creates the cluster until its first manager has initialized the Swarm. May be interrupted
+    /// and repeated, also by several operators at once.
+    ///
+    /// # Errors
+    /// If the provider refuses permanently, or the Swarm is not initialized within `timeout`.
+    pub async fn bootstrap(
+        &self,
+        revision: &Revision,
+        timeout: Duration,
+        progress: &dyn Progress,
+    ) -> Result<Bootstrapped> {
+        let revision = &self.initial_revision(revision)?;
+        if let Some(bootstrap) = self.connection.bootstrap() {
+            bootstrap
+                .prepare(revision, &|line| progress.step(line))
+                .await?;
+        }
+        self.prepare_hosts(&revision.spec, progress).await?;
+        let (uid, spec) = (self.claim().await?.uid, &*revision.spec);
+        let mut driver = Driver::new(self, &uid, spec, timeout, progress);
+        let total = targets_of(spec);
+        let mut waits_for = String::new();
+        let (mut is_prepared, mut created_first_manager) = (false, false);
+        let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
+        loop {
+            match driver.list().await {
+                // Checked before each request: once the Swarm is initialized, the operator creates
+                // nothing more.
+                Ok(inventory) if kit_planner::is_formed(&inventory) => {
+                    if is_prepared {
+                        self.forget_first_secrets(&uid, spec).await;
+                    }
+                    return Ok(Bootstrapped {
+                        created_first_manager,
+                    });
+                }
+                Ok(inventory) => {
+                    if let (false, Some(seed)) = (is_prepared, spec.seed()) {
+                        self.prepare_first_manager(&seed.address, revision).await?;
+                        is_prepared = true;
+                    }
+                    let plan = driver.plan_bootstrap(&inventory);
+                    if let Some((step, result)) = driver.send_first(&plan).await? {
+                        created_first_manager |= matches!(step.action, Action::CreateMachine(_));
+                        waits_for = result;
+                        // The next step follows at once. The same one is repeated only after a
+                        // pause, because listings may lag.
+                        if !driver.poller.is_over() {
+                            continue;
+                        }
+                    } else if plan.steps.is_empty() {
+                        if self.route() == Route::ProviderOnly {
+                            boot_error = driver.watch_boots(&inventory).await?;
+                        } else if let Some(problem) = driver.supply_managers(&inventory).await {
+                            boot_error = Some(problem);
+                        } else if Instant::now() >= next_boot_check && !self.has_hosts() {
+                            boot_error = self.first_manager_error(spec, &plan).await;
+                            next_boot_check = Instant::now() + BOOT_CHECK_EVERY;
+                        }
+                        let of_host = plan.blocked.first().and_then(|blocked| {
+                            describe_host_problem(&inventory, blocked.address.as_ref()?)
+                        });
+                        waits_for = boot_error
+                            .clone()
+                            .or(of_host)
+                            .or(driver.first_condition(&plan))
+                            .unwrap_or(waits_for);
+                    }
+                    // Members count once they are ready, which is later.
+                    let done = inventory.resources.iter().filter(|live| live.ready).count();
+                    progress.waiting(done.min(total), total, &waits_for);
+                }
+                Err(error) => waits_for = error.in_one_line(),
+            }
+            if !driver.poller.wait().await {
+                break;
+            }
+        }
+        let help = if boot_error.is_some() && driver.boots.has_failed_login() {
+            LOGIN_HELP
+        } else if self.route() == Route::ProviderOnly {
+            "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
+        } else {
+            "run the same command again to continue"
+        };
+        let why = format!(
+            "the Swarm of {} was not initialized within {} s (--timeout); waiting for {waits_for}",
+            self.cluster(),
+            timeout.as_secs()
+        );
+        Err(OperatorError::new(codes::NOT_FORMED, why).with_help(help))
+    }
+
+    /// Deletes the secrets that the provider stored for the first manager.
+    async fn forget_first_secrets(&self, uid: &ClusterUid, spec: &Spec) {
+        if let Some(store) = self
+            .provider()
+            .secret_store()
+            .filter(|_| !spec.fingerprints.is_empty())
+        {
+            // The first manager usually deleted them already. After an error, they are
+            // deleted with the cluster.
+            let _ = store.forget_secrets(uid).await;
+        }
+    }
+
+    /// Returns the revision to create the cluster with: `revision`, or the part of it that fits
+    /// into the request for the first machine.
+    pub(crate) fn initial_revision(&self, revision: &Revision) -> Result<Revision> {
+        let Err(too_large) = self.check_size(revision) else {
+            return Ok(revision.clone());
+        };
+        let managers = revision.managers_only()?;
+        let Err(why) = self.check_size(&managers) else {
+            return Ok(managers);
+        };
+        let has_other_groups = managers.spec.revision != revision.spec.revision;
+        let why = if has_other_groups {
+            format!("{why}, even with only the group of managers")
+        } else {
+            too_large.to_string()
+        };
+        Err(kit_provider::invalid_settings(
+            &revision.spec.provider.kind,
+            why,
+        ))
+    }
+
+    fn check_size(&self, revision: &Revision) -> Result<(), UserDataError> {
+        // As long as a real ID, and with more different characters, so that it compresses worse.
+        let uid = ClusterUid::from("7dzf3k52-w86b-49xq-b3h5-0cpf8nv2ay17");
+        let seed = revision.spec.seed().and_then(|seed| {
+            let token = Token::of_generation(&uid, &seed.address, Generation(0));
+            kit_planner::machine_request(&uid, &revision.spec, &seed.address, Generation(0), token)
+        });
+        seed.zip(self.connection.bootstrap())
+            .map_or(Ok(()), |(seed, bootstrap)| {
+                bootstrap.check_size(&seed, &revision.bytes)
+            })
+    }
+
+    /// Prepares what the first manager needs to initialize the Swarm with `revision`.
+    async fn prepare_first_manager(&self, seed: &Address, revision: &Revision) -> Result<()> {
+        match (self.connection.bootstrap(), self.route()) {
+            (Some(bootstrap), route) => {
+                bootstrap.finish_claim(revision).await?;
+                if route == Route::ProviderOnly {
+                    self.note_first_revision(&revision.spec.revision);
+                }
+                Ok(())
+            }
+            (None, Route::Simulated) => self.connection.cache_first_revision(seed, revision).await,
+            (None, _) => {
+                let cluster = self.cluster();
+                let why = format!(
+                    "cannot create {seed} as the first manager: cluster {cluster} already has managers"
+                );
+                Err(OperatorError::new(codes::CANNOT_APPLY, why))
+            }
+        }
+    }
+
+    /// Asks the running machine of the first manager for the error of its boot, which it has no
+    /// leader to report to, or else for that of its controller.
+    async fn first_manager_error(&self, spec: &Spec, plan: &Plan) -> Option<String> {
+        let joining = plan
+            .blocked
+            .iter()
+            .find(|blocked| matches!(blocked.reason, Condition::Joining { .. }))?;
+        let address = joining.address.as_ref()?;
+        match within(BOOT_CHECK_EVERY, self.last_boot_error(address))
+            .await
+            .ok()?
+        {
+            Some(why) => Some(format!("{address}: {}", Condition::BootFailed { why })),
+            None => self.view(Some(spec)).await.ok()?.leader_listing_error(),
+        }
+    }
+
+    /// Returns the error of an operator that found no cluster to change, when another one created
+    /// it first, as `revision`.
+    #[must_use]
+    pub fn formed_by_another(&self, revision: &RevisionId) -> OperatorError {
+        let why = format!(
+            "another process created {} first, as revision {}",
+            self.cluster(),
+            revision.short()
+        );
+        OperatorError::new(codes::BASE_MOVED, why)
+            .with_help("run the same command again: it shows the changes and commits them")
+    }
+
+    /// Records that this computer gives `revision` to the first manager. After an error, a later
+    /// `kitc apply` must be repeated once.
+    fn note_first_revision(&self, revision: &RevisionId) {
+        let directory = self.connection.directory();
+        let (path, line) = (directory.join(FIRST_REVISIONS), format!("{revision}\n"));
+        let _ = private_directory::create(directory)
+            .and_then(|()| atomic_file::append(&path, line.as_bytes()));
+    }
+
+    /// True if this computer has given `revision` to the first manager in a cloud, perhaps before
+    /// the operator corrected the file.
+    #[must_use]
+    pub fn has_sent_first(&self, revision: &RevisionId) -> bool {
+        let sent = fs::read_to_string(self.connection.directory().join(FIRST_REVISIONS))
+            .unwrap_or_default();
+        sent.lines().any(|line| line == revision.as_str())
+    }
+}
+
+impl Driver<'_> {
+    fn plan_bootstrap(&mut self, inventory: &Inventory) -> Plan {
+        let Self { spec, uid, .. } = *self;
+        let mut plan =
+            kit_planner::bootstrap(spec, uid, inventory, &mut self.retries, self.operator.now());
+        // The operator may have corrected the file since an earlier attempt, such as the addresses
+        // in a firewall.
+        let changes = kit_planner::update_resources(spec, spec, uid, inventory).steps;
+        let is_change =
+            |step: &Step| matches!(step.action, Action::CreateResource { changes: true, .. });
+        plan.steps
+            .splice(..0, changes.into_iter().filter(is_change));
+        plan
+    }
+
+    /// Sends the first step that was not sent shortly before. Returns it with its description.
+    async fn send_first<'p>(&mut self, plan: &'p Plan) -> Result<Option<(&'p Step, String)>> {
+        for step in &plan.steps {
+            let Some(outcome) = self.send(step).await else {
+                continue;
+            };
+            if let Outcome::Refused(error) = &outcome
+                && (matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
+                    || self.operator.provider().remedy(&error.code).is_some())
+            {
+                return Err(self
+                    .operator
+                    .with_remedy(self.refusal(step, error), &error.code));
+            }
+            let mut result = self.describe(step);
+            if let Some(failure) = describe_failure(&outcome) {
+                result += &format!(": {failure}");
+                self.poller.wait().await;
+            }
+            return Ok(Some((step, result)));
+        }
+        Ok(None)
+    }
+}
+
+/// File in a cluster's directory with the revisions that this computer has given to a first
+/// manager, one a line.
+const FIRST_REVISIONS: &str = "first-revisions";

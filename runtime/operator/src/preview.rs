@@ -1,0 +1,558 @@
+//! Preview of a commit: all changes, and the first steps that the leader's controller would take
+//! now. Changes nothing.
+
+pub(crate) mod changes;
+pub(crate) mod comparison;
+pub(crate) mod review;
+pub(crate) mod values;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use itertools::Itertools as _;
+use kit_graph::Moves;
+use kit_model::{
+    Address, ClusterClaim, ClusterState, ClusterUid, Condition, ControllerIdentity, Generation,
+    Inventory, MonthlyCost, Now, Plan, RevisionId, Spec, SwarmView, Token, Wording,
+};
+use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker};
+use kit_provider::Revision;
+use kit_system::{OperatorError, ResultExt as _, codes};
+use serde::Serialize;
+
+use self::changes::{ChangeKind, PlannedChange, changes};
+use self::review::Review;
+use self::values::{ChangedValue, changed_values};
+use crate::state::commit::refused;
+use crate::status::conditions::grouped;
+use crate::{ClusterView, ConditionGroup, ConditionReport, Operator, Result, Route};
+
+/// Result of a dry run.
+#[derive(Debug, Clone, Serialize)]
+pub struct DryRun {
+    /// The cluster's name.
+    pub cluster: String,
+    /// True once the Swarm was initialized.
+    pub formed: bool,
+    /// True if the cluster was destroyed, and would start again on the volumes that were kept.
+    pub restarts: bool,
+    /// The committed revision. A commit of this plan fails if it has changed.
+    pub base: Option<RevisionId>,
+    /// The planned revision.
+    pub revision: RevisionId,
+    /// Why the cluster is paused. The planned steps then begin after `kitc resume`.
+    pub paused: Option<String>,
+    /// Changed values, including parameters that were set before and are no longer set.
+    pub values: Vec<ChangedValue>,
+    /// New addresses. They change no machine.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
+    /// Declarations that would keep what the plan deletes and creates under another address.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_moves: Vec<Move>,
+    /// Current addresses, also of what the plan deletes.
+    #[serde(skip)]
+    addresses: Moves,
+    /// All changes, in order of address.
+    pub changes: Vec<PlannedChange>,
+    /// First steps.
+    pub steps: Vec<PlannedStep>,
+    /// Why changes are pending.
+    pub conditions: Vec<ConditionReport>,
+    /// Effects on the quorum, the services and their data.
+    #[serde(flatten)]
+    pub review: Review,
+    /// Cost of the declared machines, volumes and resources, if the provider has prices.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub monthly_cost: Option<CostForecast>,
+    /// Warnings that require no action.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Why the commit would be refused.
+    pub refused: Option<Refusal>,
+}
+
+/// Monthly cost before and after a commit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct CostForecast {
+    /// Cost of the committed revision. None for a cluster that does not run.
+    pub before: Option<MonthlyCost>,
+    /// Cost of the planned revision.
+    pub after: MonthlyCost,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PlannedStep {
+    /// Member, slot or resource.
+    pub address: Address,
+    pub action: String,
+    pub why: String,
+}
+
+/// Why a commit of the planned revision would be refused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Refusal {
+    /// Error code (`kitc explain`).
+    pub code: &'static str,
+    pub why: String,
+    /// The suggested fix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub help: Option<String>,
+}
+
+impl From<OperatorError> for Refusal {
+    fn from(error: OperatorError) -> Self {
+        Self {
+            code: error.code,
+            why: error.message,
+            help: error.help,
+        }
+    }
+}
+
+/// Returns a warning for each load balancer that `new` removes. Its cost is not in that of `new`.
+fn costs_that_stay(committed: &Spec, new: &Spec) -> Vec<String> {
+    let resources = committed.resources.iter();
+    let removed =
+        resources.filter(|it| it.is_load_balancer() && new.resource(&it.address).is_none());
+    let remedy = "until you delete it at the provider, or destroy the cluster";
+    Vec::from_iter(removed.map(|it| {
+        format!(
+            "{} stays, and costs money in addition, {remedy}",
+            it.address
+        )
+    }))
+}
+
+impl DryRun {
+    /// Returns the changes from `committed` to `new`, without steps.
+    pub(crate) fn new(
+        new: &Spec,
+        committed: Option<(&ClusterState, &Spec)>,
+        inventory: &Inventory,
+    ) -> Self {
+        let (state, committed) = committed.unzip();
+        Self {
+            cluster: new.cluster.clone(),
+            formed: state.is_some(),
+            restarts: false,
+            base: state.map(|state| state.revision.clone()),
+            revision: new.revision.clone(),
+            paused: None,
+            values: Vec::new(),
+            addresses: kit_planner::addresses_in_plan(committed.unwrap_or(new), new),
+            moves: committed.map_or_else(Vec::new, |old| kit_planner::moves_between(old, new)),
+            missing_moves: committed
+                .map_or_else(Vec::new, |old| kit_planner::missing_moves(old, new)),
+            changes: changes(new, committed, inventory, state),
+            steps: Vec::new(),
+            conditions: Vec::new(),
+            review: Review::default(),
+            monthly_cost: None,
+            warnings: Vec::new(),
+            refused: None,
+        }
+    }
+
+    /// Adds the steps and conditions of the planner.
+    fn with_plan(mut self, plan: Plan, wording: Wording) -> Self {
+        self.steps
+            .extend(plan.steps.into_iter().map(|step| PlannedStep {
+                address: step.address,
+                action: step.action.verb_in(wording).to_owned(),
+                why: step.why,
+            }));
+        self.conditions.extend(plan.blocked.iter().map(|blocked| {
+            ConditionReport::new(blocked.address.as_ref(), &blocked.reason, wording)
+        }));
+        self
+    }
+
+    /// Refuses the commit. If `moved` lines are missing, they are the remedy.
+    pub(crate) fn refuse(&mut self, mut error: OperatorError) {
+        if !self.missing_moves.is_empty() {
+            error = error.with_help("add the `moved` lines above to the file");
+        }
+        self.refused = Some(error.into());
+    }
+
+    /// Plans the creation of a cluster, before any request was sent.
+    fn of_creation(new: &Spec, claim: Option<&ClusterClaim>, inventory: &Inventory) -> Self {
+        // Without a claim, the plan does not depend on the cluster's ID.
+        let uid = claim.map_or("unclaimed".into(), |claim| claim.uid.clone());
+        let plan = kit_planner::bootstrap(
+            new,
+            &uid,
+            inventory,
+            &mut RetryTracker::default(),
+            Now::default(),
+        );
+        Self::new(new, None, inventory).with_plan(plan, inventory.wording())
+    }
+
+    /// Returns the plan for a cluster that does not exist yet.
+    #[must_use]
+    pub fn of_nothing(new: &Revision) -> Self {
+        let nothing = Inventory {
+            complete: true,
+            ..Inventory::default()
+        };
+        Self::of_creation(&new.spec, None, &nothing).at_current_addresses()
+    }
+
+    /// Returns the plan with the addresses of the file.
+    pub(crate) fn at_current_addresses(mut self) -> Self {
+        let moves = &std::mem::take(&mut self.addresses);
+        if moves.is_empty() {
+            return self;
+        }
+        let changes = self
+            .changes
+            .iter_mut()
+            .map(|it| (&mut it.address, &mut it.why));
+        let steps = self
+            .steps
+            .iter_mut()
+            .map(|it| (&mut it.address, &mut it.why));
+        for (address, why) in changes.chain(steps) {
+            (*address, *why) = (address.current(moves), moves.in_text(why));
+        }
+        self.review.forecast.use_current_addresses(moves);
+        for condition in &mut self.conditions {
+            condition.use_current_addresses(moves);
+        }
+        let refusal = self.refused.iter_mut().map(|refusal| &mut refusal.why);
+        for text in self.warnings.iter_mut().chain(refusal) {
+            *text = moves.in_text(text);
+        }
+        self
+    }
+
+    /// Why changes are pending, one entry for each cause.
+    #[must_use]
+    pub fn causes(&self) -> Vec<ConditionGroup> {
+        grouped(self.conditions.iter())
+    }
+
+    /// True if there is nothing to do.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        let has_work = !self.changes.is_empty() || !self.steps.is_empty();
+        !has_work && self.moves.is_empty() && self.refused.is_none()
+    }
+}
+
+impl Operator {
+    /// Plans the commit of `new`. Changes nothing.
+    ///
+    /// # Errors
+    /// If the provider does not answer, or the Swarm was initialized and no manager answers.
+    pub async fn dry_run(&self, new: &Revision) -> Result<DryRun> {
+        let planned = self.plan_commit(new).await?;
+        let planned = self.with_checked_machines(planned, &new.spec).await;
+        Ok(planned.at_current_addresses())
+    }
+
+    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot
+    /// join.
+    async fn with_checked_machines(&self, mut planned: DryRun, spec: &Spec) -> DryRun {
+        if planned.refused.is_some() {
+            return planned;
+        }
+        if !planned.formed {
+            planned
+                .warnings
+                .extend(self.provider().warnings(spec, None).await);
+        }
+        if planned.base.is_none() {
+            self.add_cost(&mut planned, None, spec).await;
+        }
+        let checked = match self.check_machines(spec, &planned.changes).await {
+            Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
+            Err(error) => Err(error),
+        };
+        match checked {
+            Ok(warnings) => planned.warnings.extend(warnings),
+            Err(error) => planned.refused = Some(error.into()),
+        }
+        planned
+    }
+
+    async fn plan_commit(&self, new: &Revision) -> Result<DryRun> {
+        let mut view = self.view_with_contents(Some(&new.spec)).await?;
+        let mut repair = None;
+        if let Some(base) = view.state().map(|state| state.revision.clone())
+            && view.committed().is_none()
+        {
+            let spec = match self.stored_revision(&base).await {
+                Ok(stored) => stored.spec,
+                Err(error)
+                    if base == new.spec.revision && error.code == codes::STATE_UNREADABLE =>
+                {
+                    repair = Some(format!(
+                        "{}; `kitc apply` with this file stores it again",
+                        error.message
+                    ));
+                    Arc::clone(&new.spec)
+                }
+                Err(error) => return Err(error),
+            };
+            view.specs.insert(spec);
+        }
+        let inventory = view
+            .inventory
+            .as_ref()
+            .map_err(Clone::clone)
+            .with_code(codes::PROVIDER_SILENT)?;
+        if !kit_planner::is_formed(inventory) {
+            return Ok(DryRun::of_creation(
+                &new.spec,
+                view.cluster_claim.as_ref(),
+                inventory,
+            ));
+        }
+        let cluster_state = match (&view.cluster_state, &view.via) {
+            (Some(cluster_state), _) => &cluster_state.value,
+            (None, Err(why)) => {
+                if let Some(destroyed) = self.if_destroyed(Some(&new.spec)).await {
+                    return Err(destroyed);
+                }
+                if self.route() == Route::ProviderOnly {
+                    return Err(self.needs_a_manager(&new.spec).await);
+                }
+                return Err(why.clone().with_help(
+                    "run `kitc status`: it shows if the cluster recovers by itself, or what to do",
+                ));
+            }
+            (None, Ok(_)) => return Err(self.state_lost()),
+        };
+        let swarm = view
+            .swarm
+            .as_ref()
+            .map_err(Clone::clone)
+            .with_code(codes::NO_MANAGER_ANSWERS)?;
+        let committed = view
+            .committed()
+            .expect("the committed revision was read above");
+        let mut plan = self
+            .plan_change(
+                &new.spec,
+                (cluster_state, committed),
+                &view,
+                inventory,
+                swarm,
+            )
+            .await;
+        plan.paused.clone_from(&cluster_state.paused);
+        if plan.paused.as_deref() == Some(kit_planner::RESTORE_PAUSE) {
+            // The end of the restore orders the repairs that they ask for.
+            plan.conditions.clear();
+        }
+        plan.warnings
+            .extend(view.warnings(&new.spec.scaled(cluster_state)));
+        plan.warnings.extend(repair);
+        if plan.refused.is_none() {
+            let checked = self.check_swarm_settings(&view, &new.spec).await;
+            plan.refused = checked.err().map(Refusal::from);
+        }
+        plan.warnings
+            .extend(self.network_warnings(&view, &new.spec).await);
+        plan.warnings
+            .extend(self.provider().warnings(&new.spec, Some(committed)).await);
+        let [before, after] = [committed, &new.spec].map(|spec| spec.scaled(cluster_state));
+        self.add_cost(&mut plan, Some(&before), &after).await;
+        if plan.monthly_cost.is_some() {
+            plan.warnings.extend(costs_that_stay(committed, &new.spec));
+        }
+        if committed.revision != new.spec.revision
+            && let Some(engine) = &view.engine
+            && let Ok(before) = self.revision_at(&**engine, &committed.revision).await
+        {
+            plan.values = changed_values(&before, new);
+        }
+        Ok(plan)
+    }
+
+    /// Plans `kitc apply`: like [`Operator::dry_run`], but a destroyed cluster starts again on its
+    /// volumes.
+    ///
+    /// # Errors
+    /// If the provider does not answer, or the Swarm was initialized and no manager answers.
+    pub async fn plan_apply(&self, new: &Revision) -> Result<DryRun> {
+        if !self.is_destroyed(&new.spec).await {
+            return self.dry_run(new).await;
+        }
+        let uid = self.existing_uid().await?;
+        let inventory = self.list(&uid, Some(&new.spec)).await?;
+        let (absent, mut attempts) = (BTreeSet::new(), RetryTracker::default());
+        let plan = kit_planner::restart(
+            &new.spec,
+            &uid,
+            &inventory,
+            &absent,
+            &mut attempts,
+            self.now(),
+        );
+        let planned = DryRun {
+            restarts: true,
+            refused: self.check_restart(&uid, new).await.err().map(Refusal::from),
+            ..DryRun::new(&new.spec, None, &inventory).with_plan(plan, self.wording())
+        };
+        let planned = self.with_checked_machines(planned, &new.spec).await;
+        Ok(planned.at_current_addresses())
+    }
+
+    /// Checks that `new` can be committed after a restart, if this machine has the last revision.
+    async fn check_restart(&self, uid: &ClusterUid, new: &Revision) -> Result<()> {
+        let Some((last, committed)) = self.cached(uid).await else {
+            return Ok(());
+        };
+        let state = ClusterState {
+            destroying: false,
+            ..last.value
+        };
+        state_after_commit(&state, &committed, &new.spec).map(drop)
+    }
+
+    /// Adds the monthly cost to a plan, or a warning if the provider's prices cannot be read.
+    async fn add_cost(&self, planned: &mut DryRun, before: Option<&Spec>, after: &Spec) {
+        let cost_of = async |spec: Option<&Spec>| match spec {
+            Some(spec) => self.call_provider(self.provider().monthly_cost(spec)).await,
+            None => Ok(None),
+        };
+        match tokio::try_join!(cost_of(before), cost_of(Some(after))) {
+            Ok((before, after)) => {
+                planned.monthly_cost = after.map(|after| CostForecast { before, after })
+            }
+            Err(error) => planned
+                .warnings
+                .push(format!("the monthly cost is unknown: {}", error.message)),
+        }
+    }
+
+    /// Checks that the provider can create the new machines of a revision, such as that their image
+    /// exists. Others are not checked: a change of the firewall must work although their image was
+    /// deleted.
+    ///
+    /// # Errors
+    /// If it cannot.
+    async fn check_machines(&self, spec: &Spec, changes: &[PlannedChange]) -> Result<()> {
+        // The result does not depend on the cluster's ID, which may not exist yet.
+        let uid = ClusterUid::from("00000000-0000-0000-0000-000000000000");
+        let mut known = BTreeSet::new();
+        let mut machines = Vec::new();
+        let creates = |change: &&PlannedChange| {
+            matches!(change.change, ChangeKind::Create | ChangeKind::Replace)
+        };
+        for address in changes.iter().filter(creates).map(|change| &change.address) {
+            // Members of a group usually have the same configuration.
+            if !known.insert((
+                address.group().to_owned(),
+                spec.content_of(address).cloned(),
+            )) {
+                continue;
+            }
+            let token = Token::of_generation(&uid, address, Generation(0));
+            machines.extend(kit_planner::machine_request(
+                &uid,
+                spec,
+                address,
+                Generation(0),
+                token,
+            ));
+        }
+        self.provider()
+            .check_machines(spec, &machines)
+            .await
+            .map_err(|(address, why)| {
+                let why = match spec.resource(&address).is_some() {
+                    true => format!("{address}: {why}"),
+                    false => format!("the machine of {address} cannot be created: {why}"),
+                };
+                OperatorError::new(codes::CANNOT_APPLY, why)
+            })
+    }
+
+    /// Plans the commit of `new` in a running cluster, as its leader would.
+    async fn plan_change(
+        &self,
+        new: &Arc<Spec>,
+        before: (&ClusterState, &Spec),
+        view: &ClusterView,
+        inventory: &Inventory,
+        swarm: &SwarmView,
+    ) -> DryRun {
+        let (state, committed) = before;
+        let changes_under =
+            |state: &ClusterState| DryRun::new(&new.scaled(state), Some(before), inventory);
+        let accepted = async {
+            let next = state_after_commit(state, committed, new)?;
+            if next == *state {
+                return Ok((next, Vec::new()));
+            }
+            Ok((next, self.check_versions(state, committed).await?))
+        };
+        let (mut next, unknown_versions) = match accepted.await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                let mut planned = changes_under(state);
+                planned.refuse(error);
+                return planned;
+            }
+        };
+        // The plan shows the steps after `kitc resume`, and the pause separately.
+        next.paused = None;
+        let mut specs = view.specs.clone();
+        specs.insert(Arc::clone(new));
+        let review = self.review(view, &specs, &mut next, None);
+        let memory = self.leader_memory(state).await;
+        let (policy, now) = (self.connection.policy(), self.now());
+        let memory = memory.unwrap_or_else(|| {
+            let mut memory = ReconcileState::new(now);
+            memory.observe(&new.scaled(&next), inventory, swarm, &next, now, &policy);
+            memory
+        });
+        let member = view.leader.clone().or_else(|| view.via.clone().ok());
+        let me = ControllerIdentity {
+            member: member.unwrap_or_else(|| "operator".into()),
+            boot_id: "operator".into(),
+            uid: Some(state.uid.clone()),
+        };
+        let mut plan =
+            kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
+        // The forecast names all of them, and the flags.
+        let has_outages = review
+            .as_ref()
+            .is_ok_and(|review| review.forecast.outages().next().is_some());
+        plan.blocked.retain(|blocked| match blocked.reason {
+            Condition::ServiceWouldEnd { .. } => !has_outages,
+            Condition::DataAtRisk { .. } => false,
+            _ => true,
+        });
+        let mut planned = changes_under(&next).with_plan(plan, view.wording);
+        if !unknown_versions.is_empty() {
+            let managers = unknown_versions.iter().join(", ");
+            planned.warnings.push(format!(
+                "this change needs a recent kitc on all managers, and the version on {managers} cannot be read from here; \
+                 `kitc upgrade` installs this one"
+            ));
+        }
+        match review {
+            Ok(review) => planned.review = review,
+            Err(error) => planned.refused = Some(error.into()),
+        }
+        planned
+    }
+}
+
+/// Returns the cluster state after a commit of `new`, which may be committed already.
+pub(crate) fn state_after_commit(
+    state: &ClusterState,
+    committed: &Spec,
+    new: &Spec,
+) -> Result<ClusterState> {
+    match kit_planner::commit_revision(state, &state.revision, committed, new) {
+        Err(ChangeRefused::NothingChanged) => Ok(state.clone()),
+        next => next.map_err(refused),
+    }
+}

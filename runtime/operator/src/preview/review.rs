@@ -1,0 +1,108 @@
+//! Forecast of a change with the consent that it needs.
+
+use std::collections::BTreeSet;
+
+use itertools::Itertools as _;
+use kit_model::{ClusterState, Consent};
+use kit_planner::{DataEffect, Forecast, ManualDrain, Specs, choose_slots, forecast};
+use kit_system::{OperatorError, ResultExt as _, codes};
+use serde::Serialize;
+
+use crate::{ClusterView, Operator, Result};
+
+/// Forecast of a change, and of earlier ones that have not ended.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Review {
+    #[serde(flatten)]
+    pub forecast: Forecast,
+    /// Consent without which the change is refused.
+    #[serde(skip_serializing_if = "Consent::is_empty")]
+    pub needs_consent: Consent,
+    /// Services and containers whose data holds up an earlier change. That refuses no other change,
+    /// which may be the one that saves the data.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub on_hold_for: BTreeSet<String>,
+}
+
+impl Review {
+    /// Returns the part of `given` that the forecast has a use for.
+    ///
+    /// # Errors
+    /// If `given` lacks a part of [`Self::needs_consent`].
+    pub fn check(&self, given: &Consent) -> Result<Consent> {
+        let refuse = |why: String, help: &str| {
+            Err(
+                OperatorError::new(codes::CHANGE_REFUSED, format!("{why}; nothing was changed"))
+                    .with_help(help),
+            )
+        };
+        let lacking = self
+            .needs_consent
+            .data_loss
+            .difference(&given.data_loss)
+            .join(", ");
+        if !lacking.is_empty() {
+            return refuse(
+                format!("{lacking} would lose data"),
+                "`kitc explain KIT7096` shows how to keep it, or to mark it as disposable. To give it up, name each one after --allow-data-loss",
+            );
+        }
+        let outage = self.forecast.outages().next();
+        if let Some(service) = outage.filter(|_| self.needs_consent.outage && !given.outage) {
+            return refuse(
+                format!("service {} {}", service.name, service.effect),
+                "change the service (`kitc explain KIT7093` shows how), or add --allow-outage",
+            );
+        }
+        let owners = self.forecast.losses().map(|loss| loss.owner.clone());
+        Ok(Consent {
+            outage: given.outage && outage.is_some(),
+            data_loss: owners
+                .filter(|owner| given.data_loss.contains(owner))
+                .collect(),
+        })
+    }
+}
+
+impl Operator {
+    /// Forecasts the cluster state `next`, and gives it the slots that the controller will choose.
+    pub(crate) fn review(
+        &self,
+        view: &ClusterView,
+        specs: &Specs,
+        next: &mut ClusterState,
+        drain: Option<ManualDrain<'_>>,
+    ) -> Result<Review> {
+        let inventory = view
+            .inventory
+            .as_ref()
+            .map_err(Clone::clone)
+            .with_code(codes::PROVIDER_SILENT)?;
+        let swarm = view
+            .swarm
+            .as_ref()
+            .map_err(Clone::clone)
+            .with_code(codes::NO_MANAGER_ANSWERS)?;
+        let state = view.state().ok_or_else(|| self.not_formed())?;
+        choose_slots(specs, inventory, swarm, next);
+        let (earlier, forecast) = (
+            forecast(specs, inventory, swarm, state, None),
+            forecast(specs, inventory, swarm, next, drain),
+        );
+
+        let mut review = Review::default();
+        for loss @ DataEffect { owner, .. } in forecast.losses() {
+            let is_earlier = earlier.data.contains(loss);
+            if is_earlier && !state.guard.may_lose_data_of(owner) {
+                review.on_hold_for.insert(owner.clone());
+            } else if !is_earlier || !next.guard.may_lose_data_of(owner) {
+                review.needs_consent.data_loss.insert(owner.clone());
+            }
+        }
+        let is_new_revision = next.revision != state.revision;
+        review.needs_consent.outage = forecast
+            .outages()
+            .any(|outage| is_new_revision || !earlier.outages().contains(outage));
+        Ok(Review { forecast, ..review })
+    }
+}

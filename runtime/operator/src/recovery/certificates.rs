@@ -1,0 +1,151 @@
+//! Recovery of managers that cannot elect a leader, because their certificates expired while they
+//! were off.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kit_graph::format_duration;
+use kit_model::{Address, Inventory, ManagerState, Spec};
+use kit_planner::ForceNewCluster;
+use kit_system::{OperatorError, codes};
+use tokio::time::Instant;
+
+use crate::{Operator, Progress, Recovery, Result};
+
+const HOUR_S: u64 = 3600;
+const DAY_S: u64 = 24 * HOUR_S;
+
+/// Time after which managers decide without one that runs but does not answer. Its certificate may
+/// be valid.
+const SILENT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Ability of the running managers to elect a leader.
+pub(crate) enum ElectionAbility {
+    /// Not known yet, because too few managers answered. The error of one of them.
+    Unknown(Option<String>),
+    /// They can elect one.
+    Able,
+    /// They have elected one.
+    Elected,
+    /// One of them started the Swarm again. These others must rejoin as new nodes.
+    StartedAgain(Vec<Address>),
+}
+
+impl ElectionAbility {
+    /// Describes what the recovery waits for.
+    pub(crate) fn waits(&self, managers: &str) -> String {
+        match self {
+            Self::Unknown(Some(why)) => {
+                format!("{managers} to elect a leader; cannot check their certificates ({why})")
+            }
+            _ => format!("{managers} to elect a leader"),
+        }
+    }
+}
+
+impl Operator {
+    /// Checks the certificates of the managers in `inventory`, which have run `since` then without
+    /// a leader. If a majority expired, the manager in `recovery` starts the Swarm again.
+    ///
+    /// # Errors
+    /// If `recovery` has no manager, another one has a newer state, clocks are wrong, or the Swarm
+    /// does not start.
+    pub(crate) async fn check_certificates(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+        since: Instant,
+        recovery: &Recovery,
+        progress: &dyn Progress,
+    ) -> Result<ElectionAbility> {
+        let voters = inventory.joined_managers(spec);
+        let (mut states, mut silent) = (BTreeMap::new(), None);
+        for member in &voters {
+            match self.state_of(spec, member, recovery).await {
+                Ok(state) => drop(states.insert((*member).clone(), state)),
+                Err(why) => silent = Some(format!("{member}: {why}")),
+            }
+        }
+        if states.values().any(|state| state.has_leader) {
+            return Ok(ElectionAbility::Elected);
+        }
+        if silent.is_some() && since.elapsed() < SILENT_TIMEOUT {
+            return Ok(ElectionAbility::Unknown(silent));
+        }
+        let now_s = self.now().wall.since_epoch().as_secs();
+        let count = u32::try_from(voters.len()).unwrap_or(u32::MAX);
+        let newest = match kit_planner::force_new_cluster(count, &states, now_s) {
+            ForceNewCluster::TooFewAnswer => return Ok(ElectionAbility::Unknown(silent)),
+            ForceNewCluster::NotNeeded => return Ok(ElectionAbility::Able),
+            ForceNewCluster::WrongClocks(members) => {
+                return Err(wrong_clocks(&members, &states, now_s));
+            }
+            ForceNewCluster::From(newest) => newest,
+        };
+        let Some(member) = &recovery.force_new_cluster else {
+            return Err(expired(&newest, &states));
+        };
+        if !newest.contains(member) {
+            return Err(expired(&newest, &states).about(format!(
+                "{member} does not have the newest state of the Swarm"
+            )));
+        }
+        self.force_new_cluster(spec, member, recovery, progress)
+            .await?;
+        let lost = states
+            .into_iter()
+            .filter(|(other, state)| other != member && state.is_expired());
+        Ok(ElectionAbility::StartedAgain(
+            lost.map(|(other, _)| other).collect(),
+        ))
+    }
+}
+
+/// Error for a Swarm that can start again only if the operator chooses one of the managers in
+/// `newest`.
+fn expired(newest: &[Address], states: &BTreeMap<Address, ManagerState>) -> OperatorError {
+    let lines = states.iter().map(|(member, state)| {
+        let left = match state.expires_s.checked_sub(state.clock_s) {
+            Some(left_s) if left_s > 0 => format!("is valid for {}", shown(left_s)),
+            _ => format!(
+                "expired {} ago",
+                shown(state.clock_s.saturating_sub(state.expires_s))
+            ),
+        };
+        let log = state.committed.map_or_else(
+            || "is lost".to_owned(),
+            |last| format!("has {last} committed entries"),
+        );
+        format!("{member}: its certificate {left}; its Raft log {log}")
+    });
+    let why = "the managers cannot elect a leader, because their certificates expired while they were off";
+    let named = newest.first().map(ToString::to_string).unwrap_or_default();
+    OperatorError::new(codes::EXPIRED, why).with_causes(lines.collect()).with_help(format!(
+        "`kitc recover --force-new-cluster {named}` starts the Swarm again from the newest state, with its services and secrets; the \
+         other managers rejoin as new nodes and keep their volumes"
+    ))
+}
+
+fn wrong_clocks(
+    members: &[Address],
+    states: &BTreeMap<Address, ManagerState>,
+    now_s: u64,
+) -> OperatorError {
+    let lines = members.iter().filter_map(|member| {
+        let ahead_s = states.get(member)?.clock_s.checked_sub(now_s)?;
+        Some(format!(
+            "{member}: its clock is {} ahead of this machine's",
+            shown(ahead_s)
+        ))
+    });
+    let why = "the managers' clocks are wrong, so their certificates count as expired; nothing was changed";
+    OperatorError::new(codes::EXPIRED, why)
+        .with_causes(lines.collect())
+        .with_help("correct the clocks; the managers then start by themselves within a minute")
+}
+
+/// Formats seconds as whole days or hours.
+fn shown(seconds: u64) -> String {
+    let unit_s = if seconds < DAY_S { HOUR_S } else { DAY_S };
+    format_duration(Duration::from_secs(seconds / unit_s * unit_s))
+}

@@ -1,0 +1,287 @@
+//! Availability of a node, set by an operator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kit_model::{
+    Action, Address, Availability, ClusterState, Generation, Node, NodeState, ServiceChange,
+    ServiceShortage,
+};
+use kit_planner::{ChangeRefused, ManualDrain, ServiceHealth, needs_pin, pin_in_place};
+use kit_system::{OperatorError, codes};
+
+use super::{has_unknown_tasks, health_of_services};
+use crate::state::commit::refused;
+use crate::{ClusterView, Operator, Result, Review};
+
+impl Operator {
+    /// Forecasts the drain of `address`. The `moving` services leave their data. Changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Self::set_availability`].
+    pub async fn review_drain(
+        &self,
+        address: &Address,
+        moving: &BTreeSet<String>,
+    ) -> Result<Review> {
+        let spec = self.spec_to_change(None).await?;
+        let view = self.view_with_contents(Some(&spec)).await?;
+        self.changeable_node(&view, address, Availability::Drain)?;
+        let mut state = view.state().ok_or_else(|| self.not_formed())?.clone();
+        let mut review = self.review(
+            &view,
+            &view.specs,
+            &mut state,
+            Some(ManualDrain { address, moving }),
+        )?;
+        review.forecast.use_current_addresses(&spec.moves);
+        Ok(review)
+    }
+
+    /// Sets the availability of the node of `address`. After a drain, waits up to `time_limit`
+    /// until its tasks run elsewhere, and returns the services with tasks that no other node fits.
+    /// A service with data waits for the node, unless it is in `data_loss`.
+    ///
+    /// # Errors
+    /// If no manager answers, the address has no node, Kit controls its availability, no other node
+    /// accepts tasks, or time is over.
+    pub async fn set_availability(
+        &self,
+        address: &Address,
+        availability: Availability,
+        data_loss: &BTreeSet<String>,
+        time_limit: Duration,
+    ) -> Result<Vec<ServiceShortage>> {
+        let mut poller = self.poller(time_limit);
+        let mut broken_before = None;
+        loop {
+            let reached = self.reach_for(None).await?;
+            let view = self.view_with_contents(None).await?;
+            let node = self.changeable_node(&view, address, availability)?;
+            let swarm = view.swarm.as_ref().ok();
+            let services = swarm
+                .filter(|swarm| !has_unknown_tasks(swarm))
+                .and_then(health_of_services);
+            if let (None, Some(services)) = (&broken_before, &services) {
+                let broken = services
+                    .iter()
+                    .map(|health| (health.service.name.clone(), health.broken()));
+                broken_before = Some(broken.collect::<BTreeMap<_, _>>());
+            }
+            let lost_tasks = |health: &&ServiceHealth<'_>| {
+                let before = broken_before
+                    .as_ref()
+                    .and_then(|broken| broken.get(&health.service.name));
+                health.is_guarded() && health.missing() > before.copied().unwrap_or(u32::MAX)
+            };
+            let harmed: Vec<&ServiceHealth<'_>> =
+                services.iter().flatten().filter(lost_tasks).collect();
+            let moving = services
+                .iter()
+                .flatten()
+                .find(|health| health.must_leave(&node.id));
+            let moving = moving.filter(|_| {
+                availability == Availability::Drain && node.availability != availability
+            });
+            let pin =
+                pin_request(&view, node, data_loss).filter(|_| availability == Availability::Drain);
+            let is_pinned = services
+                .iter()
+                .flatten()
+                .any(|health| health.service.pin.is_some());
+            if is_pinned && view.state().is_some_and(|state| !state.guard.pinning) {
+                // The controller removes the pins when the tasks are back.
+                let set_flag = |state: &ClusterState| {
+                    let mut next = state.clone();
+                    next.guard.pinning = true;
+                    Ok(next)
+                };
+                self.change_state(None, None, &set_flag).await?;
+            }
+            let request = pin.or_else(|| {
+                next_request(
+                    node,
+                    availability,
+                    services.as_deref().unwrap_or_default(),
+                    moving.is_some(),
+                )
+            });
+            let pending = if services.is_none() && node.availability != availability {
+                "the tasks of services are not known".to_owned()
+            } else if moving.is_some() && view.state().is_some_and(|state| state.guard.moving) {
+                // The controller would take the move back.
+                "it waits for an update that moves services".to_owned()
+            } else if let Some(action) = request {
+                self.record_command_at(&reached).await;
+                self.send_to_swarm(&reached, address, action)
+                    .await
+                    .unwrap_or_else(|| "the change is not confirmed".to_owned())
+            } else if let Some(health) = moving {
+                format!("it is paused, and {}", health.failed_move())
+            } else if availability != Availability::Drain {
+                return Ok(Vec::new());
+            } else if services.is_none() {
+                "it gets no new tasks, but the tasks of services are not known".to_owned()
+            } else if node.running_tasks > 0 {
+                format!(
+                    "it gets no new tasks, but still runs {}",
+                    node.running_tasks
+                )
+            } else if let Some(health) = harmed
+                .iter()
+                .find(|health| health.missing() > lasting_shortage(health))
+            {
+                format!("it has no tasks, but {}", health.shortage())
+            } else {
+                return Ok(harmed.iter().map(|health| health.shortage()).collect());
+            };
+            if !poller.wait().await {
+                let why = format!("{address} after {} s: {pending}", time_limit.as_secs());
+                return Err(OperatorError::new(codes::NOT_CONVERGED, why)
+                    .with_help("run the same command again"));
+            }
+        }
+    }
+
+    /// Returns the node of `address`, if an operator may give it this availability.
+    fn changeable_node<'v>(
+        &self,
+        view: &'v ClusterView,
+        address: &Address,
+        wanted: Availability,
+    ) -> Result<&'v Node> {
+        let cannot = |why: &str| {
+            OperatorError::new(
+                codes::CHANGE_REFUSED,
+                format!("cannot change {address}: {why}"),
+            )
+        };
+        let nodes = &view
+            .swarm
+            .as_ref()
+            .map_err(|error| cannot(&error.to_string()))?
+            .nodes;
+        view.inventory
+            .as_ref()
+            .map_err(|error| cannot(&error.to_string()))?;
+        let (spec, state) = view
+            .committed()
+            .zip(view.state())
+            .ok_or_else(|| self.not_formed())?;
+        let group = spec.content_of(address).and(spec.group_of(address));
+        let group = group.ok_or_else(|| {
+            refused(ChangeRefused::NoSuchAddress {
+                address: address.clone(),
+            })
+        })?;
+        if state.intent(address).is_some() {
+            return Err(cannot(
+                "Kit is creating, updating or repairing it; try again when it is ready",
+            ));
+        }
+        let (own, others): (Vec<&Node>, _) = nodes
+            .iter()
+            .partition(|node| node.address.as_ref() == Some(address));
+        let node = own
+            .into_iter()
+            .max_by_key(|node| node.state == NodeState::Ready);
+        let node = node.ok_or_else(|| cannot("it is not a node of the Swarm"))?;
+        let accepts = |node: &Node| {
+            node.state == NodeState::Ready && node.availability == Availability::Active
+        };
+        let of_file = group.availability_of(address);
+        match wanted {
+            _ if of_file != Availability::Active && of_file != wanted => Err(cannot(
+                match group.nodes.get(address).and_then(|it| it.availability) {
+                    Some(_) => "the file sets its `availability` in `nodes`",
+                    None => "its group has `tasks = false`",
+                },
+            )),
+            Availability::Drain if accepts(node) && !others.into_iter().any(accepts) => Err(
+                cannot("no other node accepts tasks, so all services would stop"),
+            ),
+            _ => Ok(node),
+        }
+    }
+}
+
+/// Returns the number of tasks that a drain need not wait for.
+const fn lasting_shortage(health: &ServiceHealth<'_>) -> u32 {
+    match health.service.hazard {
+        Some(_) => health.broken(),
+        None => health.unplaced,
+    }
+}
+
+/// Returns the next request that gives `node` the `wanted` availability, in the order of an update.
+/// While a service that starts first `is_moving` off the node, that is paused.
+fn next_request(
+    node: &Node,
+    wanted: Availability,
+    services: &[ServiceHealth<'_>],
+    is_moving: bool,
+) -> Option<Action> {
+    if is_moving && node.availability == Availability::Active {
+        return Some(set_availability(node, Availability::Pause));
+    }
+    if is_moving {
+        let mut staying = services
+            .iter()
+            .filter(|health| health.must_leave(&node.id))
+            .map(|health| health.service);
+        let service = staying
+            .find(|it| !it.is_leaving(&node.id) && (!it.is_updating || it.leaving.is_some()))?;
+        return Some(service.action(ServiceChange::LeaveNode(node.id.clone())));
+    }
+    let change = (node.availability != wanted).then(|| set_availability(node, wanted));
+    let changed = services
+        .iter()
+        .map(|health| health.service)
+        .find(|service| service.is_leaving(&node.id));
+    let restore = changed.map(|service| service.action(ServiceChange::Restore));
+    // On an active node, Docker would stop the task that the service's temporary constraint
+    // excludes.
+    if wanted == Availability::Drain {
+        change.or(restore)
+    } else {
+        restore.or(change)
+    }
+}
+
+/// Returns the next request that lets the services with data on `node` wait for it, except those in
+/// `data_loss`. The node is paused first, because the controller removes a pin on an active node.
+fn pin_request(view: &ClusterView, node: &Node, data_loss: &BTreeSet<String>) -> Option<Action> {
+    let (swarm, spec) = (view.swarm.as_ref().ok()?, view.committed()?);
+    swarm.workload.services().iter().find_map(|service| {
+        if data_loss.contains(&service.name) {
+            return service
+                .is_pinned_to(&node.id)
+                .then(|| service.action(ServiceChange::Restore));
+        }
+        if !needs_pin(service, node, swarm, spec) {
+            return None;
+        }
+        if node.availability == Availability::Active {
+            return Some(set_availability(node, Availability::Pause));
+        }
+        let is_pinned = service
+            .pin
+            .as_ref()
+            .is_some_and(|pin| pin.max_per_node <= Some(1));
+        (!is_pinned).then(|| {
+            service.action(ServiceChange::Pin(pin_in_place(
+                service,
+                swarm,
+                Generation(0),
+            )))
+        })
+    })
+}
+
+fn set_availability(node: &Node, availability: Availability) -> Action {
+    Action::SetAvailability {
+        node: node.id.clone(),
+        version: node.version,
+        availability,
+    }
+}

@@ -1,0 +1,166 @@
+//! Revisions in the store of the Swarm.
+
+use std::sync::Arc;
+
+use kit_controller::spec_of;
+use kit_graph::Graph;
+use kit_model::{ClusterState, RevisionId, Spec, StateStore, StoreError};
+use kit_provider::{Revision, damaged};
+use kit_system::{AnyError, OperatorError, ResultExt as _, codes};
+use tokio::time::timeout;
+
+use super::commit::refused;
+use crate::connection::reach::Reached;
+use crate::{Operator, Progress, Result};
+
+impl Operator {
+    /// Returns the revision that a rollback restores.
+    ///
+    /// # Errors
+    /// If no manager answers, or the revision does not exist.
+    pub async fn rollback_target(&self, wanted: Option<&str>) -> Result<RevisionId> {
+        let reached = self.reach_for(None).await?;
+        kit_planner::rollback_target(self.state_at(&reached).await?, wanted).map_err(refused)
+    }
+
+    /// Returns a stored revision. A rollback commits it again.
+    ///
+    /// # Errors
+    /// If no manager answers, or it cannot be read.
+    pub async fn stored_revision(&self, revision: &RevisionId) -> Result<Revision> {
+        self.revision_at(&*self.reach_for(None).await?.engine, revision)
+            .await
+    }
+
+    /// Returns the committed revision and its graph.
+    ///
+    /// # Errors
+    /// If no manager answers, nothing was committed yet, or it cannot be read.
+    pub async fn committed_graph(&self) -> Result<(RevisionId, Graph)> {
+        let (state, revision) = self.committed(None).await?;
+        Ok((state.revision, revision.graph()?))
+    }
+
+    /// Returns the committed revision and its graph. While no manager answers, returns the last one
+    /// that this machine knows, which may be outdated.
+    ///
+    /// # Errors
+    /// Those of [`Self::committed_graph`], if this machine knows no revision.
+    pub async fn last_known_graph(&self) -> Result<(RevisionId, Graph)> {
+        match self.committed_graph().await {
+            Ok(committed) => Ok(committed),
+            Err(error) => self.cached_graph().await.ok_or(error),
+        }
+    }
+
+    /// Returns the last revision that this machine knows, and its graph.
+    pub async fn cached_graph(&self) -> Option<(RevisionId, Graph)> {
+        let (cluster_state, bytes) = self
+            .cached_revision(&self.cluster_claim().await.ok()??.uid)
+            .await?;
+        Some((
+            cluster_state.value.revision,
+            Graph::from_bytes(&bytes).ok()?,
+        ))
+    }
+
+    /// Returns the moves of the last known revision. Empty if there is none.
+    pub async fn moves(&self) -> kit_graph::Moves {
+        let known = self.last_known_graph().await;
+        known.map(|(_, graph)| graph.moves()).unwrap_or_default()
+    }
+
+    /// Returns the specification of the committed revision.
+    ///
+    /// # Errors
+    /// If no manager answers, or the revision cannot be read.
+    pub async fn committed_spec(&self, spec: Option<&Spec>) -> Result<Arc<Spec>> {
+        Ok(self.committed(spec).await?.1.spec)
+    }
+
+    /// Stores the committed revision again if its copy in the Swarm is damaged.
+    ///
+    /// # Errors
+    /// If no manager answers, or the copy stays damaged.
+    pub async fn repair_revision(
+        &self,
+        revision: &Revision,
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        let reached = self.reach_for(Some(&revision.spec)).await?;
+        let id = &revision.spec.revision;
+        if self.revision_at(&*reached.engine, id).await.is_ok() {
+            return Ok(());
+        }
+        self.put(&reached, revision).await?;
+        if let Err(mut error) = self.revision_at(&*reached.engine, id).await {
+            // Its help suggests this repair.
+            error.help = None;
+            return Err(error);
+        }
+        progress.step(&format!("stored revision {} again", id.short()));
+        Ok(())
+    }
+
+    pub(crate) async fn put(&self, reached: &Reached, revision: &Revision) -> Result<()> {
+        let (id, time_limit) = (&revision.spec.revision, self.time_limit());
+        // The ID is the hash of the configuration. The origin of its values is not part of the
+        // hash, and may differ in the stored revision.
+        if self.revision_at(&*reached.engine, id).await.is_ok() {
+            return Ok(());
+        }
+        let stored = timeout(time_limit, reached.engine.put_revision(id, &revision.bytes))
+            .await
+            .map_err(|_| format!("the Swarm did not answer within {} s", time_limit.as_secs()))
+            .with_code(codes::NO_MANAGER_ANSWERS)?;
+        match stored {
+            Err(StoreError::TooLarge { .. }) => stored.with_code(codes::CHANGE_REFUSED),
+            _ => stored.with_code(codes::NO_MANAGER_ANSWERS),
+        }
+    }
+
+    /// Returns the cluster state, and its revision with the current counts.
+    pub(crate) async fn committed(&self, spec: Option<&Spec>) -> Result<(ClusterState, Revision)> {
+        let reached = self.reach_for(spec).await?;
+        let state = self.state_at(&reached).await?;
+        let mut revision = self.revision_at(&*reached.engine, &state.revision).await?;
+        revision.spec = revision.spec.scaled(state);
+        Ok((state.clone(), revision))
+    }
+
+    /// Reads a revision from a manager, and verifies it.
+    pub(crate) async fn revision_at(
+        &self,
+        store: &dyn StateStore,
+        revision: &RevisionId,
+    ) -> Result<Revision> {
+        let bytes = timeout(self.time_limit(), read_stored(store, revision))
+            .await
+            .map_err(|_| unreadable(revision, "the Swarm did not answer in time"))??;
+        let spec = spec_of(&bytes, revision).map_err(|error| damaged(revision, error))?;
+        Ok(Revision {
+            spec: Arc::new(spec),
+            bytes,
+        })
+    }
+}
+
+/// Reads the bytes of a revision that the cluster state refers to.
+pub(crate) async fn read_stored(
+    store: &dyn StateStore,
+    revision: &RevisionId,
+) -> Result<Arc<[u8]>> {
+    store.revision(revision).await.map_err(|error| match error {
+        StoreError::Corrupt(why) => damaged(revision, why),
+        StoreError::NoRevision(_) => damaged(revision, "the Swarm no longer has it"),
+        error => unreadable(revision, error),
+    })
+}
+
+fn unreadable(revision: &RevisionId, source: impl Into<AnyError>) -> OperatorError {
+    OperatorError::caused_by(
+        codes::NO_MANAGER_ANSWERS,
+        format!("cannot read revision {}", revision.short()),
+        source,
+    )
+}

@@ -1,0 +1,433 @@
+//! Health of a cluster and its members, in the words of `kitc status`, the web page and the
+//! metrics.
+
+use kit_model::{OperationKind, ServiceShortage, short_duration};
+use kit_planner::Next;
+use serde::Serialize;
+use strum::IntoStaticStr;
+
+use super::conditions::{grouped, list};
+use super::table::MAX_ROWS_PER_GROUP;
+use crate::{ConditionGroup, ConditionReport, MemberReport, MemberState, Report, ResourceReport};
+
+/// Health of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, IntoStaticStr)]
+#[serde(rename_all = "kebab-case")]
+pub enum Health {
+    /// All nodes are ready and up to date.
+    Healthy,
+    /// Nodes are created, replaced or removed, because the revision changed.
+    Updating,
+    /// Nodes failed, or the leader could not repair them now.
+    Degraded,
+    /// The Swarm has no leader.
+    Down,
+    /// A person paused the cluster: Kit changes and repairs nothing.
+    Paused,
+    /// Something does not resolve by itself.
+    #[strum(serialize = "Action required")]
+    ActionRequired,
+    /// The state of some nodes cannot be observed from this machine now.
+    Unknown,
+    /// The first manager has not initialized the Swarm yet.
+    Creating,
+    /// No cluster of this name exists.
+    #[strum(serialize = "Not created")]
+    NotCreated,
+    /// The cluster is being destroyed.
+    Destroying,
+    /// The cluster was destroyed; volumes are kept.
+    Destroyed,
+}
+
+impl Health {
+    /// True if a person should look at the cluster. `kitc status` then exits with 1.
+    #[must_use]
+    pub const fn needs_attention(self) -> bool {
+        !matches!(
+            self,
+            Self::Healthy | Self::Updating | Self::Creating | Self::Destroying | Self::Destroyed
+        )
+    }
+
+    /// The name that people read.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+}
+
+/// Codes of conditions that the headline or the table shows: paused, no Swarm leader, nodes of a
+/// new group.
+const SHOWN_ELSEWHERE: [&str; 3] = ["KIT7001", "KIT7044", "KIT7050"];
+
+/// Code of the condition that the leader cannot list machines.
+const LISTING_FAILED: &str = "KIT7009";
+
+impl Report {
+    pub(crate) fn health_of(&self) -> Health {
+        let any = |state| self.members.iter().any(|member| member.state == state);
+        let is_changing = |member: &MemberReport| match member.state {
+            MemberState::Ready => member.outdated,
+            // After an election, which is part of each update, the nodes are unknown for some
+            // seconds.
+            MemberState::Unknown => member.operation == Some(OperationKind::Update),
+            _ => true,
+        };
+        match () {
+            () if self.destroyed => Health::Destroyed,
+            () if self.destroying => Health::Destroying,
+            () if self.uid.is_none() => Health::NotCreated,
+            () if !self.formed && self.listed => Health::Creating,
+            () if !self.formed && self.revision.is_none() => Health::Unknown,
+            () if !self.swarm_visible && !self.needs_recovery => Health::Unknown,
+            () if self.leader_moves => Health::Updating,
+            () if self.has_only_silent_managers() => Health::Unknown,
+            () if self.unreachable.is_some() => Health::Down,
+            () if self.needs_person() => Health::ActionRequired,
+            () if self.paused.is_some() => Health::Paused,
+            () if any(MemberState::NotReady) => Health::Degraded,
+            () if self.members.iter().any(is_changing) => Health::Updating,
+            () if self.members.is_empty() || any(MemberState::Unknown) || !self.listed => {
+                Health::Unknown
+            }
+            () if self.all_conditions().any(|it| it.code == LISTING_FAILED) => Health::Degraded,
+            () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
+            () => Health::Updating,
+        }
+    }
+
+    /// Returns the number of managers whose machines run, and that of all managers.
+    fn running_managers(&self) -> (usize, usize) {
+        let managers = || self.members.iter().filter(|member| member.is_manager());
+        let running = managers().filter(|member| member.is_running());
+        (running.count(), managers().count())
+    }
+
+    /// True if no manager names a leader, and no planned change of the leader explains that.
+    #[must_use]
+    pub fn has_no_known_leader(&self) -> bool {
+        self.health == Health::Down
+            || (self.health == Health::Unknown && self.has_only_silent_managers())
+    }
+
+    /// True if most managers run, and none says that the Swarm has no leader. The fault may then be
+    /// on the way from this machine.
+    fn has_only_silent_managers(&self) -> bool {
+        let (running, all) = self.running_managers();
+        self.unreachable.is_some()
+            && self.swarm_visible
+            && !self.needs_recovery
+            && running > all / 2
+            && self.connection_errors().count() == self.unreachable_causes.len()
+    }
+
+    /// Services of the Swarm that lack tasks.
+    #[must_use]
+    pub fn lacking_services(&self) -> &[ServiceShortage] {
+        self.services
+            .as_ref()
+            .map_or(&[], |services| &services.lacking)
+    }
+
+    /// True if a problem does not end without a person.
+    fn needs_person(&self) -> bool {
+        self.controller_down.is_some()
+            || self.resources.iter().any(|it| self.is_deleted(it))
+            || self
+                .all_conditions()
+                .any(|condition| condition.action_required)
+    }
+
+    /// True if a resource is gone. An operator creates each one before the commit, and the managers
+    /// cannot.
+    fn is_deleted(&self, resource: &ResourceReport) -> bool {
+        resource.id.is_none() && self.formed && self.listed && self.revision.is_some()
+    }
+
+    /// Returns the conditions of the cluster, and then those of its members.
+    pub fn all_conditions(&self) -> impl Iterator<Item = &ConditionReport> {
+        self.conditions
+            .iter()
+            .chain(self.members.iter().flat_map(|member| &member.conditions))
+    }
+
+    /// The cluster's health in one line: `Updating: 2 of 9 nodes up to date`.
+    #[must_use]
+    pub fn headline(&self) -> String {
+        let count = |holds: fn(&MemberReport) -> bool| {
+            self.members.iter().filter(|member| holds(member)).count()
+        };
+        let nodes = |count: usize| match count {
+            1 => "1 node".to_owned(),
+            count => format!("{count} nodes"),
+        };
+        let all = self.members.len();
+        let ready = count(|member| member.state == MemberState::Ready);
+        let detail = match self.health {
+            Health::Healthy => {
+                let unmanaged = match self.unmanaged_nodes.len() {
+                    0 => String::new(),
+                    count => format!(", {count} not in the file"),
+                };
+                let services = match self.lacking_services().len() {
+                    0 => String::new(),
+                    1 => ", but 1 service lacks tasks".to_owned(),
+                    count => format!(", but {count} services lack tasks"),
+                };
+                format!("{} ready and up to date{unmanaged}{services}", nodes(all))
+            }
+            Health::Updating if self.leader_moves => {
+                "another manager becomes the Swarm leader".to_owned()
+            }
+            Health::Updating => {
+                let current =
+                    count(|member| member.state == MemberState::Ready && !member.outdated);
+                format!("{current} of {} up to date", nodes(all))
+            }
+            Health::Degraded if ready == all => {
+                format!("{} ready, but the leader cannot repair any", nodes(all))
+            }
+            Health::Degraded => {
+                format!(
+                    "{} of {} NotReady",
+                    count(|member| member.state == MemberState::NotReady),
+                    nodes(all)
+                )
+            }
+            Health::Down => {
+                let (running, all) = self.running_managers();
+                // Without a revision, the managers are not known.
+                if !self.listed || all == 0 {
+                    return "Down: no manager answers".to_owned();
+                }
+                let why = if running > all / 2 {
+                    "the Swarm has no leader"
+                } else {
+                    "quorum lost"
+                };
+                format!(
+                    "{why}, {running} of {all} managers running. Workers keep running their tasks."
+                )
+            }
+            Health::ActionRequired | Health::Creating => format!("{ready} of {} ready", nodes(all)),
+            Health::Paused => self.paused.clone().unwrap_or_default(),
+            Health::Unknown if !self.swarm_visible => {
+                "the Swarm is not reachable from this machine".to_owned()
+            }
+            Health::Unknown if self.has_only_silent_managers() => {
+                let (running, all) = self.running_managers();
+                format!("no manager answers, although {running} of {all} are running")
+            }
+            Health::Unknown if !self.listed => "the provider did not list all machines".to_owned(),
+            Health::Unknown if all == 0 => "the committed revision cannot be read".to_owned(),
+            Health::Unknown => format!(
+                "{ready} of {} ready; the others have not reported",
+                nodes(all)
+            ),
+            Health::Destroyed => {
+                let volumes: Vec<&str> = self.volumes.iter().map(String::as_str).collect();
+                format!("volumes {} are kept", list(&volumes, MAX_ROWS_PER_GROUP))
+            }
+            Health::NotCreated | Health::Destroying => return self.health.name().to_owned(),
+        };
+        format!("{}: {detail}", self.health.name())
+    }
+
+    /// The committed revision: `Revision 0fe780581234, committed 4m ago by ops@laptop`.
+    #[must_use]
+    pub fn revision_line(&self) -> Option<String> {
+        let revision = self.revision.as_ref()?.short();
+        let Some(commit) = &self.commit else {
+            return Some(format!("Revision {revision}"));
+        };
+        let age = short_duration(self.observed_at - commit.at);
+        Some(format!(
+            "Revision {revision}, committed {age} ago by {}",
+            commit.by
+        ))
+    }
+
+    /// The controller that changes and repairs the cluster: `Controller managers.m1, idle`. None if
+    /// none does: `causes` has the reason.
+    #[must_use]
+    pub fn controller_line(&self) -> Option<String> {
+        let is_up = self.unreachable.is_none() && self.controller_down.is_none();
+        // Only the controller on the Swarm leader acts.
+        let holder = self
+            .leader
+            .as_ref()
+            .or(self.holder.as_ref())
+            .filter(|_| is_up)?;
+        let state = match self.next {
+            Next::Unknown => "state unknown",
+            Next::Nothing | Next::NeedsPerson => "idle",
+            Next::Acts { .. } | Next::Waits | Next::WaitsForElection => "active",
+        };
+        Some(format!("Controller {holder}, {state}"))
+    }
+
+    /// Returns problems and pending changes, one entry for each cause. Those that require action
+    /// come first.
+    #[must_use]
+    pub fn causes(&self) -> Vec<ConditionGroup> {
+        let mut causes = Vec::new();
+        match self.health {
+            Health::Destroyed => {
+                return vec![note(
+                    "to start the cluster again on its volumes, apply its file with the same options as before",
+                    "kitc apply FILE",
+                )];
+            }
+            Health::Destroying | Health::NotCreated => return causes,
+            Health::Creating => {
+                causes.push(note(
+                    "the Swarm has not formed yet. If `kitc apply` has failed or was interrupted, run it again with the same options",
+                    "kitc apply FILE",
+                ));
+            }
+            Health::Unknown if !self.swarm_visible => {
+                causes.push(note(
+                    "only a manager knows the state of the nodes, and none answers now. After the loss of a manager, the others elect a \
+                     leader within half a minute: try again then. After a timeout, check that the firewall admits this computer's address",
+                    "kitc status",
+                ));
+            }
+            _ if self.needs_recovery => {}
+            _ => causes.extend(self.controller_cause()),
+        }
+        // The headline says that the Swarm has no leader.
+        let is_new = |condition: &&ConditionReport| !SHOWN_ELSEWHERE.contains(&condition.code);
+        if let Some(why) = &self.paused {
+            let text = "changes and repairs are on hold until the pause ends";
+            // A worse state takes the headline.
+            causes.push(match self.health {
+                Health::Paused => note(text, "kitc resume"),
+                _ => note(&format!("paused: {why}; {text}"), "kitc resume"),
+            });
+        }
+        causes.extend(grouped(self.all_conditions().filter(is_new)));
+        causes.extend(self.leader_cause());
+        for resource in self.resources.iter().filter(|resource| !resource.ready) {
+            if self.is_deleted(resource) {
+                let text = format!(
+                    "{}: the provider no longer has it. Only an operator can create it again",
+                    resource.address
+                );
+                causes.push(ConditionGroup {
+                    action_required: true,
+                    ..note(&text, "kitc apply FILE")
+                });
+                continue;
+            }
+            let state = if resource.id.is_some() {
+                "is being created"
+            } else {
+                "is not created yet"
+            };
+            causes.push(remark(format!("{}: {state}", resource.address)));
+        }
+        causes.extend(self.service_causes());
+        causes.extend(self.next_step().map(|next| remark(next.to_string())));
+        causes
+    }
+
+    fn controller_cause(&self) -> Option<ConditionGroup> {
+        let why = self.controller_down.as_ref()?;
+        let text = format!("controller {why}: changes and repairs are on hold");
+        let cause = match self.controllers_elsewhere {
+            false => note(
+                &format!(
+                    "{text}. The managers are simulated, so their controllers run in this command"
+                ),
+                "kitc apply FILE --watch",
+            ),
+            true => remark(format!(
+                "{text}. Its machine restarts the service `kit`; the service's log has the reason"
+            )),
+        };
+        Some(ConditionGroup {
+            action_required: true,
+            ..cause
+        })
+    }
+
+    /// Points to the leader if only it knows why changes wait.
+    fn leader_cause(&self) -> Option<ConditionGroup> {
+        let leader = self.conditions_on.as_ref()?;
+        let ip = self
+            .members
+            .iter()
+            .find(|member| member.address == *leader)
+            .and_then(|member| member.ip.as_ref());
+        let ip = ip.map_or("MANAGER", String::as_str);
+        Some(note(
+            &format!("the reasons are known on {leader}, the Swarm leader"),
+            &format!("kitc status --via ssh://USER@{ip}"),
+        ))
+    }
+
+    fn service_causes(&self) -> Vec<ConditionGroup> {
+        let mut causes = Vec::new();
+        for shortage in self.lacking_services().iter().take(MAX_ROWS_PER_GROUP) {
+            // Docker allows no character in the name that a shell would interpret.
+            let commands = shortage
+                .why
+                .iter()
+                .map(|_| format!("docker service ps --no-trunc {}", shortage.service));
+            causes.push(ConditionGroup {
+                commands: commands.collect(),
+                ..remark(shortage.to_string())
+            });
+        }
+        if let more @ 1.. = self
+            .lacking_services()
+            .len()
+            .saturating_sub(MAX_ROWS_PER_GROUP)
+        {
+            causes.push(note(
+                &format!("{more} more services lack tasks"),
+                "kitc status --format json",
+            ));
+        }
+        causes
+    }
+
+    /// Errors of managers that did not answer. "No leader" is left out: the headline says it.
+    pub fn connection_errors(&self) -> impl Iterator<Item = &str> {
+        let causes = self.unreachable_causes.iter().map(String::as_str);
+        causes.filter(|cause| !kit_swarm::is_no_leader_error(cause))
+    }
+
+    /// Returns what Kit does next, unless the cluster needs nothing, or another line says who must
+    /// act.
+    fn next_step(&self) -> Option<&Next> {
+        let is_unfinished = matches!(
+            self.health,
+            Health::Updating | Health::Degraded | Health::Down | Health::ActionRequired
+        );
+        let is_said = match self.next {
+            Next::Acts { .. } => false,
+            Next::NeedsPerson => true,
+            _ => self.health == Health::ActionRequired || self.controller_down.is_some(),
+        };
+        (is_unfinished && !is_said).then_some(&self.next)
+    }
+}
+
+/// Returns a cause that needs no action and has no command.
+fn remark(text: String) -> ConditionGroup {
+    ConditionGroup {
+        text,
+        action_required: false,
+        commands: Vec::new(),
+    }
+}
+
+/// Returns a cause that needs no action, with a command that may help.
+fn note(text: &str, command: &str) -> ConditionGroup {
+    ConditionGroup {
+        commands: vec![command.to_owned()],
+        ..remark(text.to_owned())
+    }
+}

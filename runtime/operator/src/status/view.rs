@@ -1,0 +1,236 @@
+//! Observed state of a cluster, as an operator's process sees it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kit_controller::{
+    MEMORY, PublishedState, PublishedStatus, STATUS, SwarmFingerprint, status_in,
+};
+use kit_model::{
+    Address, BlockedCondition, ClusterClaim, ClusterState, Condition, EffectError, Inventory,
+    IpNet, Now, Spec, SwarmView, Versioned, Wording,
+};
+use kit_planner::{ReconcileState, Specs, identify_nodes};
+use kit_system::OperatorError;
+use tokio::time::timeout;
+
+use crate::connection::reach::{ManagerApi, Reached};
+use crate::{Operator, Result, Route};
+
+/// Observed state of a cluster. A source that did not answer has an error, and never counts as
+/// empty.
+#[derive(Clone)]
+pub struct ClusterView {
+    /// Start time of the observation.
+    pub at: Now,
+    /// The words of the cluster's platform.
+    pub wording: Wording,
+    /// The cluster's claim on its name.
+    pub cluster_claim: Option<ClusterClaim>,
+    /// The provider's inventory.
+    pub inventory: Result<Inventory>,
+    /// The manager that answered, or why none did.
+    pub via: Result<Address>,
+    /// Its Docker Engine.
+    pub(crate) engine: Option<Arc<dyn ManagerApi>>,
+    /// The Swarm leader.
+    pub leader: Option<Address>,
+    /// The cluster state. None if no manager answers, or there is none yet.
+    pub cluster_state: Option<Versioned<ClusterState>>,
+    /// The Swarm's nodes.
+    pub swarm: Result<SwarmView, EffectError>,
+    /// The address pools of overlay networks, if the Swarm reports them.
+    pub overlay_pools: Vec<IpNet>,
+    /// The revisions in the cluster state that could be read.
+    pub specs: Specs,
+    /// The latest cluster state in a cache on this machine, with its specification. Only for
+    /// display, while no manager answers.
+    pub cached: Option<(Versioned<ClusterState>, Arc<Spec>)>,
+    /// Status of the controllers.
+    pub controllers: BTreeMap<Address, PublishedStatus>,
+    /// Controllers that run on other machines.
+    pub seen_elsewhere: BTreeSet<Address>,
+    /// True if a controller may run whose status is not visible here.
+    pub remote_controllers: bool,
+}
+
+impl ClusterView {
+    /// Returns the specification of the committed revision.
+    #[must_use]
+    pub fn committed(&self) -> Option<&Arc<Spec>> {
+        self.specs.get(&self.state()?.revision)
+    }
+
+    /// Returns the cluster state without its version.
+    pub(crate) fn state(&self) -> Option<&ClusterState> {
+        self.cluster_state.as_ref().map(|state| &state.value)
+    }
+
+    /// Returns the conditions that the leader's controller reports.
+    pub(crate) fn leader_conditions(&self) -> &[BlockedCondition] {
+        self.leader_status()
+            .map_or(&[], |leader| &leader.status.blocked)
+    }
+
+    /// Returns the status of the leader's controller.
+    pub(crate) fn leader_status(&self) -> Option<&PublishedStatus> {
+        self.controllers.get(self.leader.as_ref()?)
+    }
+
+    /// Returns the error with which the leader fails to list machines. An operator's own listing
+    /// may work, with other credentials and another route.
+    pub(crate) fn leader_listing_error(&self) -> Option<String> {
+        let mut blocked = self.leader_conditions().iter();
+        let failed = blocked.find(|it| matches!(it.reason, Condition::ListingFailed { .. }))?;
+        Some(format!(
+            "{}: {}",
+            self.leader.as_ref()?,
+            failed.reason.message_in(self.wording)
+        ))
+    }
+}
+
+impl Operator {
+    /// Observes the cluster. `spec` has the managers if nothing is committed yet.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn view(&self, spec: Option<&Spec>) -> Result<ClusterView> {
+        let at = self.now();
+        let pace = self.provider().listing_pace().for_display();
+        let (cluster_claim, recent) = match self.listing.recent(pace, at) {
+            Some((cluster_claim, inventory)) => (Some(cluster_claim), Some(inventory)),
+            None => (self.cluster_claim().await?, None),
+        };
+        let mut view = self.view_of_unclaimed(at);
+        let Some(claimed) = &cluster_claim else {
+            return Ok(view);
+        };
+        // The cluster state before the machines, as in a controller.
+        let first = match (spec, recent) {
+            (Some(_), _) => None,
+            (None, None) => self.list(&claimed.uid, None).await.ok().map(Arc::new),
+            (None, recent) => recent,
+        };
+        let candidates = self.candidates(&claimed.uid, spec, first.as_deref()).await;
+        let reached = self.reach_any_manager(&candidates).await;
+        match &reached {
+            Ok(reached) => self.read_swarm(reached, &mut view).await,
+            Err(error) => view.swarm = Err(error.in_one_line().into()),
+        }
+        view.via = reached.map(|reached| reached.via);
+        let fingerprint = (view.cluster_state.as_ref().zip(view.swarm.as_ref().ok()))
+            .map(|(state, swarm)| SwarmFingerprint::new(&claimed.uid, state.version, swarm));
+        let request = self.list(&claimed.uid, view.committed().map(Arc::as_ref).or(spec));
+        let inventory = self.listing.list((pace, at), fingerprint, request).await;
+        view.inventory = inventory.map(Arc::unwrap_or_clone);
+        if let (Ok(nodes), Ok(inventory)) = (&mut view.swarm, &view.inventory) {
+            *nodes = identify_nodes(nodes, inventory);
+        }
+        self.read_controllers(&candidates, &mut view).await;
+        if view.cluster_state.is_none() {
+            view.cached = self.cached(&claimed.uid).await;
+        }
+        view.cluster_claim = cluster_claim;
+        Ok(view)
+    }
+
+    fn view_of_unclaimed(&self, at: Now) -> ClusterView {
+        let why = format!("cluster {} does not exist", self.cluster());
+        let no_manager = OperatorError::new(kit_system::codes::NOT_FORMED, why.clone());
+        ClusterView {
+            at,
+            cluster_claim: None,
+            inventory: Ok(Inventory {
+                complete: true,
+                self_reported: self.has_hosts(),
+                at,
+                ..Inventory::default()
+            }),
+            via: Err(no_manager),
+            leader: None,
+            cluster_state: None,
+            swarm: Err(why.into()),
+            overlay_pools: Vec::new(),
+            specs: Specs::new(),
+            cached: None,
+            controllers: BTreeMap::new(),
+            seen_elsewhere: BTreeSet::new(),
+            remote_controllers: false,
+            engine: None,
+            wording: self.wording(),
+        }
+    }
+
+    /// Adds what the manager knows. Skips the revisions that cannot be read.
+    async fn read_swarm(&self, reached: &Reached, view: &mut ClusterView) {
+        view.engine = Some(Arc::clone(&reached.engine));
+        view.leader.clone_from(&reached.leader);
+        view.cluster_state.clone_from(&reached.cluster_state);
+        if let Some(state) = &reached.cluster_state {
+            for revision in BTreeSet::from_iter(state.value.revisions()) {
+                if let Ok(stored) = self.revision_at(&*reached.engine, revision).await {
+                    view.specs.insert(stored.spec);
+                }
+            }
+            view.specs = view.specs.scaled(&state.value);
+        }
+        view.swarm = timeout(self.time_limit(), reached.engine.nodes_with_tasks())
+            .await
+            .unwrap_or_else(|_| Err(EffectError::new("the Swarm did not answer in time")));
+        view.overlay_pools = self
+            .in_time(reached.engine.overlay_pools())
+            .await
+            .unwrap_or_default();
+    }
+
+    /// Adds the status of the controllers on this machine, and of those that it reaches.
+    async fn read_controllers(&self, candidates: &[Address], view: &mut ClusterView) {
+        // All controllers that ever ran here: one of a simulated machine continues when that is
+        // gone.
+        view.controllers = self
+            .member_directories()
+            .filter_map(|directory| status_in(&directory).ok()?)
+            .map(|published| (published.controller.clone(), published))
+            .collect();
+        view.remote_controllers = self.route() != Route::Simulated;
+        // Only the leader knows why a change waits. With `--via`, there may be no way to it.
+        let found_leader = view
+            .leader
+            .as_ref()
+            .filter(|_| self.connection.found_login().is_some());
+        let remote: BTreeSet<&Address> = match self.route() {
+            Route::Direct => candidates.iter().collect(),
+            Route::ThroughManager => self
+                .connection
+                .manager()
+                .into_iter()
+                .chain(found_leader)
+                .collect(),
+            _ => BTreeSet::new(),
+        };
+        for member in remote {
+            if let Some(published) = self.controller_json(member, STATUS).await {
+                view.controllers.insert(member.clone(), published);
+                view.seen_elsewhere.insert(member.clone());
+            }
+        }
+        let services = view
+            .leader_status()
+            .map(|leader| leader.status.services.clone());
+        if let (Ok(swarm), Some(services)) = (&mut view.swarm, services) {
+            swarm.services = services;
+        }
+    }
+
+    /// Returns the planner's state that the lease holder has published since its last boot.
+    pub(crate) async fn leader_memory(&self, state: &ClusterState) -> Option<ReconcileState> {
+        // Its times are those of the machine's boot clock, which differs from that of this machine.
+        let holder = state
+            .holder
+            .as_ref()
+            .filter(|_| self.route() != Route::ThroughManager)?;
+        let published: PublishedState = self.controller_json(&holder.member, MEMORY).await?;
+        (published.boot_id == holder.boot_id).then_some(published.memory)
+    }
+}
