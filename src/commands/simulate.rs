@@ -2,6 +2,7 @@
 //! reconciler.
 
 mod compose;
+mod search;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,12 +63,25 @@ pub(crate) struct Simulate {
     #[arg(long, value_name = "N")]
     runs: Option<u64>,
 
+    /// Let --runs draw 8 to 14 events of few kinds within minutes
+    #[arg(long, requires = "runs")]
+    dense: bool,
+
+    /// Try each kind of fault at each commit and request of creation, update, growth, shrinking and
+    /// repair, or of the given events
+    #[arg(long, conflicts_with_all = ["runs", "seed", "duration"])]
+    search: bool,
+
+    /// Number of pairs of faults that --search tries after all single ones
+    #[arg(long, value_name = "N", default_value_t = 5000, requires = "search")]
+    pairs: usize,
+
     /// First seed of --runs
     #[arg(long, value_name = "N", default_value_t = 1, requires = "runs")]
     from: u64,
 
-    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs,
-    /// otherwise none]
+    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs and
+    /// --search, otherwise none]
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = choice)]
     faults: Vec<Choice>,
 
@@ -94,6 +108,7 @@ Examples:
   kitc simulate cluster.kit --stack app.yml --update 10s          outages of services in an update
   kitc simulate cluster.kit --runs 10000                          10,000 random fault schedules
   kitc simulate cluster.kit --seed 42 --faults all                one of them, as a timeline
+  kitc simulate cluster.kit --search                              each fault at each step
 
 Times count from the moment when the cluster is ready; `boot+20s` counts from the start of its
 creation. The target of a fault is `leader`, `follower` or an address (managers.m1). A second time
@@ -267,13 +282,14 @@ impl Simulate {
                 }
                 self.explore(&source, &clusters, runs, console)
             }
+            None if self.search => self.search(&source, &clusters[0], console),
             None => self.show_one(&source, &clusters, console),
         }
     }
 
     fn kinds(&self) -> BTreeSet<FaultKind> {
         let all = || FAULTS.iter().map(|info| info.kind);
-        if self.faults.is_empty() && self.runs.is_some() {
+        if self.faults.is_empty() && (self.runs.is_some() || self.search) {
             return all().collect();
         }
         let mut kinds = BTreeSet::new();
@@ -379,7 +395,11 @@ impl Simulate {
         timeline: bool,
     ) -> Run {
         let mut faults = self.schedule.0.clone();
-        faults.extend(simulator.schedule(seed, kinds));
+        faults.extend(if self.dense {
+            simulator.dense_schedule(seed, kinds)
+        } else {
+            simulator.schedule(seed, kinds)
+        });
         simulator.run(seed, &faults, self.duration.unwrap_or_default(), timeline)
     }
 
@@ -438,6 +458,26 @@ impl Simulate {
             runs,
             console.is_interactive() && self.format == Format::Human,
         )?;
+        let findings = self.findings(source, clusters, results.broken.values());
+        match self.format {
+            Format::Human => print_findings(&findings, &results, runs, begun.elapsed(), console)?,
+            Format::Json => {
+                let findings: Vec<serde_json::Value> =
+                    findings.iter().map(Finding::to_json).collect();
+                let all = serde_json::json!({ "runs": runs, "broken": results.broken.len(), "findings": findings });
+                writeln!(console.out(), "{all:#}")?;
+            }
+        }
+        Ok(Exit::problem_if(!results.broken.is_empty()))
+    }
+
+    /// Reduces the first `broken` runs to their shortest schedules.
+    fn findings<'r>(
+        &self,
+        source: &Source,
+        clusters: &[SimulatedCluster],
+        broken: impl Iterator<Item = &'r Run>,
+    ) -> Vec<Finding> {
         let finding = |run: &Run| {
             let simulator =
                 Simulator::new(shape_of(run.seed, clusters)?.clone(), Policy::default());
@@ -454,22 +494,7 @@ impl Simulate {
                 shortest,
             })
         };
-        let findings: Vec<Finding> = results
-            .broken
-            .values()
-            .take(MAX_SHOWN)
-            .filter_map(finding)
-            .collect();
-        match self.format {
-            Format::Human => print_findings(&findings, &results, runs, begun.elapsed(), console)?,
-            Format::Json => {
-                let findings: Vec<serde_json::Value> =
-                    findings.iter().map(Finding::to_json).collect();
-                let all = serde_json::json!({ "runs": runs, "broken": results.broken.len(), "findings": findings });
-                writeln!(console.out(), "{all:#}")?;
-            }
-        }
-        Ok(Exit::problem_if(!results.broken.is_empty()))
+        broken.take(MAX_SHOWN).filter_map(finding).collect()
     }
 
     fn run_on_all_cores(
@@ -499,7 +524,7 @@ impl Simulate {
                     break;
                 };
                 let run = self.run_seed(simulator, seed, &kinds, false);
-                results.lock().add(run);
+                results.lock().add(seed, run);
             }
         };
         std::thread::scope(|scope| {
@@ -576,16 +601,16 @@ impl Source {
 struct Results {
     virtual_time: Duration,
     faults: usize,
-    /// Runs that violated an invariant, by seed.
+    /// Runs that violated an invariant, by their number.
     broken: BTreeMap<u64, Run>,
 }
 
 impl Results {
-    fn add(&mut self, run: Run) {
+    fn add(&mut self, number: u64, run: Run) {
         self.virtual_time += run.ended_at.since_epoch();
         self.faults += run.faults.len();
         if run.violation.is_some() {
-            self.broken.insert(run.seed, run);
+            self.broken.insert(number, run);
         }
     }
 }
@@ -642,7 +667,7 @@ fn print_findings(
     }
     let broken = results.broken.len();
     if broken > findings.len() {
-        writeln!(out, "… and {} more seeds\n", broken - findings.len())?;
+        writeln!(out, "… and {} more runs\n", broken - findings.len())?;
     }
     writeln!(
         out,

@@ -7,14 +7,13 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, Availability, BootId, ClusterUid, ContentHash, Epoch, Generation, LastGood, MachineId,
-    MaintenanceOrder, NodeRole, OwnershipTags, Redemption, RevisionId, Scaling, ServiceGuard,
+    Address, Batch, BootId, ClusterUid, Epoch, Generation, LastGood, MachineId, MaintenanceOrder,
+    NodeRole, Operation, OwnershipTags, Phase, Redemption, RevisionId, Scaling, ServiceGuard,
     SkippedSlots, SnapshotId, StateVersion, Timestamp, Volume, VolumeId,
 };
 
-/// Newest format that this version reads. It writes the oldest one that has everything in the
-/// state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 11;
+/// Format that controllers of this version write. They also read that of the version before.
+pub const STATE_FORMAT: u32 = 12;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every
 /// write to each manager.
@@ -69,6 +68,9 @@ pub struct ClusterState {
     /// Open operations of many slots, the oldest first. An entry in `operations` overrides them.
     #[serde(default, rename = "waves", skip_serializing_if = "Vec::is_empty")]
     pub batches: Vec<Batch>,
+    /// Managers with a vote, as the leader saw them last.
+    #[serde(default, skip_serializing_if = "VoterRecord::is_empty")]
+    pub voters: VoterRecord,
     /// Redeemed join tickets of open operations, until the node has joined.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub redeemed: BTreeMap<Address, Redemption>,
@@ -122,6 +124,23 @@ pub struct ClusterState {
     pub ended: BTreeSet<MachineId>,
 }
 
+/// The voters of the Swarm. Without a leader, Docker does not list them, so quorum recovery reads
+/// this record.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VoterRecord {
+    pub members: BTreeSet<Address>,
+    /// The manager that Kit has stopped or demoted last, until its operation ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turn: Option<Address>,
+}
+
+impl VoterRecord {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 /// Member of a stateful service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceMember {
@@ -133,9 +152,6 @@ pub struct ServiceMember {
     pub stage: ServiceStage,
     /// Order to remove it from the service: the IP address of the member that does it. No other
     /// member's report counts.
-    ///
-    /// It needs no newer format. Earlier versions ignore it, and give the order without recording
-    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed_by: Option<IpAddr>,
 }
@@ -191,84 +207,6 @@ impl LeaseState {
     }
 }
 
-/// Open operation of a member or slot. Every later leader continues it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Operation {
-    pub kind: OperationKind,
-    /// Generation of the machine that it creates: the epoch of the write that started it.
-    pub generation: Generation,
-    /// Revision of the machine that it creates.
-    pub revision: RevisionId,
-    /// Hash of the creation, once it is planned. A controller that renders another request does not
-    /// send it.
-    #[serde(rename = "request", default, skip_serializing_if = "Option::is_none")]
-    pub request_hash: Option<ContentHash>,
-    /// Machines to terminate. No other machine is ever terminated or loses its volume.
-    #[serde(
-        default,
-        rename = "condemned",
-        skip_serializing_if = "BTreeSet::is_empty"
-    )]
-    pub pending_termination: BTreeSet<MachineId>,
-    /// True after a reboot was planned. Its request may never have been sent.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub rebooted: bool,
-    /// True after the provider confirmed that reboot. A later leader then neither repeats it nor
-    /// waits for a late request.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub reboot_confirmed: bool,
-    /// Availability of the node before it was drained.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub availability: Option<Availability>,
-    /// Start by the clock of the controller.
-    #[serde(rename = "begun_wall_ms")]
-    pub begun_at: Timestamp,
-}
-
-/// Operations of many slots of one group. Thousands of workers are created or updated with one
-/// write of a few bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Batch {
-    /// Kind: creation, repair or update.
-    pub kind: OperationKind,
-    /// Progress of an update, which is called a wave. A group has at most one. `None` for the other
-    /// kinds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stage: Option<WaveStage>,
-    pub group: String,
-    /// Ascending ranges of slots that include both ends.
-    pub slots: Vec<(u32, u32)>,
-    /// Generation of the machines.
-    pub generation: Generation,
-    /// Revision of the machines.
-    pub revision: RevisionId,
-    /// Hash of the request for `request_slot`. The requests of a batch differ only in their slots.
-    pub request: ContentHash,
-    /// The slot of `request`.
-    pub request_slot: u32,
-    /// Start by the clock of the controller.
-    #[serde(rename = "begun_wall_ms")]
-    pub begun_at: Timestamp,
-}
-
-/// Progress of a wave. The *successor* of a slot has the wave's generation, and its *former
-/// machine* has a lower one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum WaveStage {
-    /// The successors are created next to the former machines.
-    Surge,
-    /// The former nodes are drained. All of them were active before.
-    Drain,
-    /// The former machines are pending termination. A missing successor is created once its former
-    /// machine is gone. There is no way back.
-    Terminate,
-    /// The former machines stay, and their nodes become active again.
-    Cancel,
-}
-
 /// Stopped rolling update.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -280,33 +218,6 @@ pub struct StoppedUpdate {
     /// Its failure.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
-}
-
-/// Operation of one address, in `operations` or in a batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Intent<'a> {
-    pub kind: OperationKind,
-    /// Generation of the machine.
-    pub generation: Generation,
-    /// Revision of the machine.
-    pub revision: &'a RevisionId,
-    /// Start by the clock of the controller.
-    pub begun_at: Timestamp,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum OperationKind {
-    /// Creates a new member.
-    Create,
-    /// Repairs or replaces a member that is down.
-    Repair,
-    /// Replaces an outdated machine.
-    #[serde(rename = "roll")]
-    Update,
-    /// Removes a member that the revision no longer has.
-    #[serde(rename = "retire")]
-    Remove,
 }
 
 /// Failed replacements in a row.
@@ -458,59 +369,12 @@ pub enum StateError {
     },
 }
 
-impl Operation {
-    /// Creates an operation without requests.
-    #[must_use]
-    pub const fn new(
-        kind: OperationKind,
-        generation: Generation,
-        revision: RevisionId,
-        begun_at: Timestamp,
-    ) -> Self {
-        Self {
-            kind,
-            generation,
-            revision,
-            request_hash: None,
-            pending_termination: BTreeSet::new(),
-            rebooted: false,
-            reboot_confirmed: false,
-            availability: None,
-            begun_at,
-        }
-    }
-
-    /// True if it reboots or terminates a machine, so that the member is unavailable while it is
-    /// open.
-    #[must_use]
-    pub fn stops_machine(&self) -> bool {
-        self.rebooted || !self.pending_termination.is_empty()
-    }
-}
-
-impl Batch {
-    /// Returns the stage, if it is a wave and the machine with these tags is a former one. The
-    /// machine is in one of its slots.
-    #[must_use]
-    pub fn stage_of_former(&self, machine: &OwnershipTags) -> Option<WaveStage> {
-        self.stage.filter(|_| machine.generation < self.generation)
-    }
-
-    /// Returns the addresses of its slots.
-    pub fn addresses(&self) -> impl Iterator<Item = Address> + '_ {
-        self.slots
-            .iter()
-            .flat_map(|&(first, last)| first..=last)
-            .map(|slot| Address::of_slot(&self.group, slot))
-    }
-}
-
 impl ClusterState {
     /// Returns the first state of a cluster.
     #[must_use]
     pub fn first(uid: ClusterUid, revision: RevisionId) -> Self {
         Self {
-            format: 1,
+            format: STATE_FORMAT,
             uid,
             epoch: Epoch(0),
             holder: None,
@@ -521,6 +385,7 @@ impl ClusterState {
             last_good: LastGood::default(),
             operations: BTreeMap::new(),
             batches: Vec::new(),
+            voters: VoterRecord::default(),
             redeemed: BTreeMap::new(),
             tokens_used: BTreeSet::new(),
             stopped_updates: BTreeMap::new(),
@@ -535,53 +400,6 @@ impl ClusterState {
             maintenance: BTreeMap::new(),
             destroying: false,
             ended: BTreeSet::new(),
-        }
-    }
-
-    /// Returns the oldest format that has everything in this state. Format 2 has the orders of
-    /// operators, format 3 stateful services, format 4 the reason of a stopped update, format 5
-    /// autoscaling, format 6 confirmed reboots, format 7 the Swarm's services, format 8 waves,
-    /// moves of services and many groups, format 9 paused members and the maintenance of hosts,
-    /// format 11 the data of services.
-    #[must_use]
-    pub fn needed_format(&self) -> u32 {
-        match () {
-            () if self.guard.pinning || !self.skipped.is_empty() => 11,
-            () if !self.guard.may_lose.is_empty() || !self.guard.kept.is_empty() => 11,
-            () if !self.paused_members.is_empty() || !self.maintenance.is_empty() => 9,
-            () if self.waves().next().is_some()
-                || self.guard.moving
-                || self.last_good.has_ranges() =>
-            {
-                8
-            }
-            () if !self.guard.is_empty() => 7,
-            () if self
-                .approvals
-                .iter()
-                .any(|approval| matches!(approval, Approval::ReturnVolume { .. })) =>
-            {
-                6
-            }
-            () if self
-                .operations
-                .values()
-                .any(|operation| operation.reboot_confirmed) =>
-            {
-                6
-            }
-            () if self.last_good.has_many_groups() => 6,
-            () if !self.scaling.is_empty() => 5,
-            () if self
-                .stopped_updates
-                .values()
-                .any(|stopped| !stopped.why.is_empty()) =>
-            {
-                4
-            }
-            () if !self.services.is_empty() => 3,
-            () if self.approvals.iter().any(Approval::is_order) => 2,
-            () => 1,
         }
     }
 
@@ -613,14 +431,14 @@ impl ClusterState {
 
     /// Returns the batches that update slots.
     pub fn waves(&self) -> impl Iterator<Item = &Batch> {
-        self.batches.iter().filter(|batch| batch.stage.is_some())
+        self.batches.iter().filter(|batch| batch.is_wave())
     }
 
     /// Returns the wave of a slot, unless the slot has an operation of its own.
     #[must_use]
     pub fn wave_of(&self, address: &Address) -> Option<&Batch> {
         self.batch_of(address)
-            .filter(|batch| batch.stage.is_some() && !self.operations.contains_key(address))
+            .filter(|batch| batch.is_wave() && !self.operations.contains_key(address))
     }
 
     /// True if the machine may be terminated: its operation names it, or its wave has given up the
@@ -632,51 +450,17 @@ impl ClusterState {
             .is_some_and(|operation| operation.pending_termination.contains(machine))
             || self
                 .wave_of(&tags.address)
-                .and_then(|wave| wave.stage_of_former(tags))
-                == Some(WaveStage::Terminate)
+                .and_then(|wave| wave.phase_of_former(tags))
+                == Some(Phase::Terminate)
     }
 
-    /// Returns the open operation of `address`, if any. Join tickets are valid only for these.
+    /// Returns the open operation of `address`, which may be that of its batch. Join tickets are valid
+    /// only for these.
     #[must_use]
-    pub fn intent(&self, address: &Address) -> Option<Intent<'_>> {
-        let (kind, generation, revision, begun_at) = match self.operations.get(address) {
-            Some(own) => (own.kind, own.generation, &own.revision, own.begun_at),
-            None => {
-                let batch = self.batch_of(address)?;
-                (
-                    batch.kind,
-                    batch.generation,
-                    &batch.revision,
-                    batch.begun_at,
-                )
-            }
-        };
-        Some(Intent {
-            kind,
-            generation,
-            revision,
-            begun_at,
-        })
-    }
-
-    /// Returns the open operation of `address`, also if it is part of a batch.
-    #[must_use]
-    pub fn operation(&self, address: &Address) -> Option<Operation> {
-        let operation = self.operations.get(address).cloned();
-        operation.or_else(|| {
-            let batch = self.batch_of(address)?;
-            let may_be_drained = batch.stage.is_some_and(|stage| stage != WaveStage::Surge);
-            let operation = Operation::new(
-                batch.kind,
-                batch.generation,
-                batch.revision.clone(),
-                batch.begun_at,
-            );
-            Some(Operation {
-                availability: may_be_drained.then_some(Availability::Active),
-                ..operation
-            })
-        })
+    pub fn intent(&self, address: &Address) -> Option<&Operation> {
+        self.operations
+            .get(address)
+            .or_else(|| Some(&self.batch_of(address)?.operation))
     }
 
     /// True if `other` differs only in join tickets and used join tokens.
@@ -714,11 +498,14 @@ impl ClusterState {
     /// # Errors
     /// When it exceeds [`MAX_STATE_BYTES`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, StateError> {
-        // A state of an earlier version may need a newer format when it is written again.
-        let format = self.needed_format();
-        if format > self.format {
+        // An operator can pause an idle cluster before its upgrade. Anything else has the new format.
+        let is_idle = self.operations.is_empty()
+            && self.batches.is_empty()
+            && self.guard.is_empty()
+            && self.voters.is_empty();
+        if self.format < STATE_FORMAT && !is_idle {
             return Self {
-                format,
+                format: STATE_FORMAT,
                 ..self.clone()
             }
             .to_bytes();
@@ -748,6 +535,11 @@ impl ClusterState {
         let Format { format } = serde_json::from_slice(bytes).map_err(malformed)?;
         if format > u64::from(STATE_FORMAT) {
             return Err(StateError::TooNew { format });
+        }
+        if format < u64::from(STATE_FORMAT) {
+            let mut state = serde_json::from_slice(bytes).map_err(malformed)?;
+            crate::operation::add_phases(&mut state);
+            return serde_json::from_value(state).map_err(malformed);
         }
         serde_json::from_slice(bytes).map_err(malformed)
     }

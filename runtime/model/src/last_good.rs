@@ -69,12 +69,6 @@ impl LastGood {
         }
     }
 
-    /// Returns the record of `groups`.
-    #[must_use]
-    pub fn replaced_by(&self, groups: impl Iterator<Item = (String, Option<RevisionId>)>) -> Self {
-        groups.collect()
-    }
-
     /// Returns all revisions in it, some of them repeatedly.
     pub fn revisions(&self) -> impl Iterator<Item = &RevisionId> {
         self.entries.values().flatten()
@@ -84,14 +78,6 @@ impl LastGood {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
-    }
-
-    pub(crate) const fn has_ranges(&self) -> bool {
-        self.has_ranges
-    }
-
-    pub(crate) fn has_many_groups(&self) -> bool {
-        self.entries.len() > MAX_NAMED_GROUPS
     }
 }
 

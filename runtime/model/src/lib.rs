@@ -35,6 +35,7 @@ mod maintenance;
 mod metadata;
 mod monitoring;
 mod network;
+mod operation;
 mod plan;
 mod policy;
 mod service_guard;
@@ -63,9 +64,9 @@ pub use capabilities::{
     Console, HostPlan, Hosts, MonthlyCost, NewHost, Permissions, SecretStore, Snapshots, StepLog,
 };
 pub use cluster_state::{
-    Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState,
-    MAX_STATE_BYTES, Operation, OperationKind, STATE_FORMAT, ServiceMember, ServiceStage,
-    StateError, StoppedUpdate, Versioned, VolumeSource, WaveStage,
+    Approval, ClusterState, Commit, Failures, LeaseHolder, LeaseState, MAX_STATE_BYTES,
+    STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned, VolumeSource,
+    VoterRecord,
 };
 pub use codes::{ConditionPage, REASONS};
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
@@ -98,6 +99,7 @@ pub use network::{
     DOCKER_DATA_PATH_PORT, NetworkFacts, PathMtu, ProbeTarget, ProbeTargets, SettingDifference,
     SwarmPort, SwarmSettings, describe_closed_port,
 };
+pub use operation::{Batch, Operation, OperationKind, Phase};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
 pub use service_guard::{Consent, ServiceGuard, ServiceHarm, ServiceShortage};

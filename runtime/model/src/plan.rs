@@ -196,6 +196,8 @@ pub enum Condition {
     },
     #[display("the Swarm would lose its quorum: {healthy} managers left, {needed} needed")]
     WouldLoseQuorum { healthy: u32, needed: u32 },
+    #[display("its service would have no quorum: {healthy} members left, {needed} needed")]
+    ServiceQuorum { healthy: u32, needed: u32 },
     #[serde(rename = "phantom")]
     #[display(
         "two voting nodes have the same IP address; demoting {} first",
@@ -231,6 +233,11 @@ pub enum Condition {
         because: Address,
         #[serde(default)]
         why: String,
+    },
+    #[display("the last request shows no effect yet; retry in {}", short_duration(*left))]
+    NoEffectYet {
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     #[display("{why}; retry in {}", short_duration(*left))]
     Backoff {
@@ -444,12 +451,13 @@ pub enum Condition {
     /// The provider refuses the successors of a wave, with this error.
     #[display("no capacity for additional machines ({why}), so Kit removes the old ones first")]
     NoSurge { why: String },
-    /// A wave is cancelled, and waits until none of its requests can arrive late.
+    /// An operation stays open until none of its requests can arrive late.
     #[display(
-        "the update of these machines is cancelled; a request may still arrive for {}",
+        "an earlier request without an answer may still arrive for {}",
         short_duration(*left)
     )]
-    WaveCancelled {
+    #[serde(alias = "wave-cancelled")]
+    LateRequest {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
@@ -614,8 +622,8 @@ impl Condition {
             Self::AfterElection { .. } => "KIT7027",
             Self::Rebooting { .. } => "KIT7028",
             Self::Stabilizing { .. } => "KIT7029",
-            Self::OutcomeUnknown { .. } | Self::WaveCancelled { .. } => "KIT7030",
-            Self::WouldLoseQuorum { .. } => "KIT7031",
+            Self::OutcomeUnknown { .. } | Self::LateRequest { .. } => "KIT7030",
+            Self::WouldLoseQuorum { .. } | Self::ServiceQuorum { .. } => "KIT7031",
             Self::StaleVoter { .. } => "KIT7032",
             Self::AnotherDisrupted { .. } => "KIT7033",
             Self::Budget { .. } => "KIT7034",
@@ -623,7 +631,7 @@ impl Condition {
             Self::MassFailure { .. } => "KIT7036",
             Self::PausedAfterFailures { .. } => "KIT7037",
             Self::UpdateStopped { .. } => "KIT7038",
-            Self::Backoff { .. } => "KIT7039",
+            Self::Backoff { .. } | Self::NoEffectYet { .. } => "KIT7039",
             Self::NeedsOutage => "KIT7040",
             Self::CannotReproduce => "KIT7041",
             Self::TooManyOperations => "KIT7042",

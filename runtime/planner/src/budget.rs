@@ -156,6 +156,14 @@ impl<'a> ServiceHealth<'a> {
         }
     }
 
+    /// Returns the condition of a drain that must wait for this service.
+    pub(crate) fn over_budget(&self) -> kit_model::Condition {
+        kit_model::Condition::ServiceBudget {
+            shortage: self.shortage(),
+            budget: self.budget(),
+        }
+    }
+
     pub(crate) fn tasks_by_node(&self) -> impl Iterator<Item = (&'a NodeId, u32)> {
         self.by_node.iter().map(|(node, tasks)| (*node, *tasks))
     }

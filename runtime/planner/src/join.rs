@@ -410,7 +410,8 @@ mod tests {
     fn world() -> World {
         let mut state = ClusterState::first("u".into(), "sha256:1".into());
         let operation = serde_json::json!({
-            "kind": "create", "generation": 4, "revision": "sha256:1", "begun_wall_ms": 1000,
+            "kind": "create", "phase": "join",
+            "generation": 4, "revision": "sha256:1", "begun_wall_ms": 1000,
         });
         state
             .operations

@@ -37,6 +37,7 @@ mod reconcile_state;
 mod reconciler;
 mod repair;
 mod restore;
+mod timers;
 
 pub use boot::{
     BootRefusal, BootStep, DiskName, DiskStep, Found, FoundDisk, FoundRecord, FoundSwarm,

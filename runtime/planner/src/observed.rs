@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Approval, ClusterState, ContentHash, Inventory, Machine, MachineId, MachineState,
-    Node, NodeRole, NodeState, Operation, OperationKind, OwnershipTags, Reachability, RevisionId,
-    Role, ServiceReport, Spec, SwarmView, Token, Volume, VolumeState,
+    Address, ClusterState, ContentHash, Inventory, Machine, MachineId, MachineState, Node,
+    NodeRole, NodeState, OwnershipTags, Reachability, RevisionId, Role, ServiceReport, Spec,
+    SwarmView, Token, Volume, VolumeState,
 };
 
 use crate::few::Few;
+use crate::quorum::{leaving_service_members, recorded_voters};
 
 /// One observation, grouped by address.
 pub(crate) struct ObservedState<'a> {
@@ -497,83 +498,31 @@ impl Specs {
             .find(|spec| spec.content_of(address) == Some(content))
     }
 
+    /// Returns the newest loaded revision that has the member `address`.
+    pub(crate) fn with_member(
+        &self,
+        state: &ClusterState,
+        address: &Address,
+    ) -> Option<&Arc<Spec>> {
+        state
+            .revisions()
+            .filter_map(|revision| self.get(revision))
+            .find(|spec| spec.members.contains_key(address))
+    }
+
     /// Returns a former revision while managers that the committed one removes may still vote. A
-    /// recovery of the quorum needs them until their demotion is committed. `swarm` is the last
-    /// list of nodes, if one is known.
+    /// recovery of the quorum needs them.
     #[must_use]
     pub fn with_removed_voters(
         &self,
         state: &ClusterState,
         inventory: &Inventory,
-        swarm: Option<&SwarmView>,
     ) -> Option<Arc<Spec>> {
         let committed = self.get(&state.revision)?;
-        let votes = |address: &&Address| {
-            !committed.members.contains_key(*address)
-                // One with an operation may have joined before its volume was tagged.
-                && inventory.volume_of(address).is_some_and(|it| it.formed || state.operations.contains_key(*address))
-                && !self.has_left(state, inventory, swarm, address)
-        };
-        let count = |spec: &Spec| {
-            spec.manager_group()
-                .map_or(0, |group| group.members.iter().filter(votes).count())
-        };
-        self.loaded
-            .values()
-            .filter(|spec| count(spec) > 0)
-            .max_by_key(|spec| count(spec))
-            .cloned()
-    }
-
-    /// True if the committed revision removes a manager, and it has no vote any more.
-    pub(crate) fn has_left(
-        &self,
-        state: &ClusterState,
-        inventory: &Inventory,
-        swarm: Option<&SwarmView>,
-        address: &Address,
-    ) -> bool {
-        if self
-            .get(&state.revision)
-            .is_some_and(|spec| spec.members.contains_key(address))
-        {
-            return false;
-        }
-        // A manager is drained and terminated only after its demotion. The last leader saw the
-        // demotion itself.
-        let is_demoted = |operation: &Operation| match operation.kind {
-            OperationKind::Remove => {
-                operation.availability.is_some() || !operation.pending_termination.is_empty()
-            }
-            // It is terminated before it has joined.
-            OperationKind::Create => {
-                let mut live = inventory.live_machines_of(address);
-                inventory
-                    .volume_of(address)
-                    .is_some_and(|volume| !volume.formed)
-                    && live.any(|machine| operation.pending_termination.contains(&machine.id))
-            }
-            OperationKind::Repair | OperationKind::Update => false,
-        };
-        let mut nodes = swarm
-            .iter()
-            .flat_map(|swarm| swarm.nodes_of(address))
-            .peekable();
-        // Only Kit ends the machine of a host. One that did not answer during the removal of its
-        // node has no order to rejoin.
-        let is_stopped_host = inventory.self_reported
-            && !state.operations.contains_key(address)
-            && inventory
-                .machines_of(address)
-                .any(|machine| machine.state.is_terminal());
-        // Its node was removed, but a machine that was requested since may have joined.
-        let operation = state.operations.get(address);
-        let has_no_node = state.approvals.contains(&Approval::Rejoin(address.clone()))
-            && operation.is_none_or(|it| it.request_hash.is_none());
-        is_stopped_host
-            || has_no_node
-            || operation.is_some_and(is_demoted)
-            || (nodes.peek().is_some() && nodes.all(|node| node.manager.is_none()))
+        let voters = recorded_voters(state, committed, inventory);
+        let removed = voters.keys().filter(|address| !committed.contains(address));
+        let revisions = removed.filter_map(|address| self.with_member(state, address));
+        revisions.max_by_key(|spec| spec.managers().len()).cloned()
     }
 
     /// Returns the revisions that a plan needs and that are not loaded.
@@ -598,18 +547,16 @@ impl Specs {
         missing
     }
 
-    /// Returns the revisions that were replaced before all their managers ran. Only one of them may
-    /// have a manager that still votes, which a quorum recovery needs.
-    fn unfinished<'a>(&self, state: &'a ClusterState) -> impl Iterator<Item = &'a RevisionId> {
-        let leaders = self
-            .get(&state.revision)
-            .and_then(|spec| spec.manager_group());
-        let good = leaders.and_then(|group| state.last_good.get(&group.name));
-        let is_unfinished = leaders.is_some() && good != Some(&state.revision);
-        state
-            .history
-            .iter()
-            .take_while(move |revision| is_unfinished && good != Some(revision))
+    /// Returns the history while a manager or a member of a service may be left from it. Only an
+    /// earlier revision can create its machine again.
+    fn unfinished<'a>(&self, state: &'a ClusterState) -> &'a [RevisionId] {
+        let has_leavers = self.get(&state.revision).is_some_and(|spec| {
+            let mut members = state.voters.members.iter().chain(state.operations.keys());
+            members.any(|address| {
+                spec.leader.as_deref() == Some(address.group()) && !spec.contains(address)
+            }) || leaving_service_members(state, spec).next().is_some()
+        });
+        if has_leavers { &state.history } else { &[] }
     }
 
     /// Removes the revisions that the cluster state does not reference.

@@ -385,9 +385,7 @@ pub(crate) fn unless_pending(
     retries: &RetryTracker,
     now: Now,
 ) -> NextStep {
-    retries
-        .may_send(address, &action, now)
-        .map_err(|(why, left)| Condition::Backoff { why, left })?;
+    retries.may_send(address, &action, now)?;
     Ok(Some((action, why)))
 }
 

@@ -140,8 +140,15 @@ pub fn needs_pin(service: &SwarmService, node: &Node, swarm: &SwarmView, spec: &
             && !is_full
             && (service.fits_with(&other.id, &other.labels) || may_stay(service, other, spec))
     };
+    // The next revision, or a demotion, may add a node of its role while the task waits.
+    let needs_only_a_role = !service.constraints.is_empty()
+        && service
+            .constraints()
+            .all(|constraint| constraint.attribute().as_deref() == Some("node.role"));
     runs_with_data_on(service, node)
-        && (swarm.nodes.iter().any(could_take) || new_nodes(service, swarm, spec) > 0)
+        && (needs_only_a_role
+            || swarm.nodes.iter().any(could_take)
+            || new_nodes(service, swarm, spec) > 0)
 }
 
 /// Returns the pin that keeps all tasks of `service` where they are, or where they wait to return.

@@ -1,74 +1,46 @@
 //! One planning run: from an observation to the next requests. [`plan`] lists its steps in order.
 //!
-//! | file | content |
-//! | --- | --- |
-//! | `plan/member.rs` | the next step of one member or slot: its volume, its machine, its node |
-//! | `plan/volume.rs` | the volume of a member |
-//! | `plan/node_settings.rs` | labels and availability of a node |
-//! | `plan/surplus.rs` | a member or slot with several machines, and unfinished machines |
-//! | `plan/disruption.rs` | when a manager may be rebooted, demoted or terminated |
-//! | `plan/wave.rs` | when a node may be drained, and when its services have recovered |
-//! | `plan/drain.rs` | the drain of a node, and services that leave it first |
-//! | `plan/data.rs` | changes and repairs that would lose data |
-//! | `plan/pin.rs` | services that wait for the nodes with their data |
-//! | `plan/groups.rs` | rolling updates, and slots of groups with a count |
-//! | `plan/slot_wave.rs` | the update of many slots at once |
-//! | `plan/autoscale.rs` | the count of groups with a range |
-//! | `plan/host.rs` | hosts that do not answer, and that Kit cannot replace |
-//! | `plan/data_volume.rs` | the second volume of a worker |
-//! | `plan/load_balancer.rs` | the targets of load balancers |
-//! | `plan/service.rs` | members of stateful services |
-//! | `plan/removal.rs` | members and slots that the revision no longer has |
-//! | `plan/reboot.rs` | the reboot of a machine whose node is down |
-//! | `plan/maintenance.rs` | windows, planned reboots of hosts, and paused members |
-//! | `plan/state_update.rs` | changes of the cluster state, and the space that workers may use |
+//! ```text
+//! observation ─► facts ─► proposals ─► gate ─► permit ─► life cycle ─► requests
+//!                                        └─► condition ─► status, plan, alerts
+//! ```
 
-mod autoscale;
-mod data;
-mod data_volume;
-mod disruption;
-mod drain;
-mod groups;
-mod host;
+mod facts;
+mod gate;
+mod life_cycle;
 mod load_balancer;
-mod maintenance;
-mod member;
-mod node_settings;
 mod pin;
-mod reboot;
-mod removal;
-mod service;
-mod slot_wave;
-mod start;
+mod proposals;
+mod snapshots;
 mod state_update;
-mod surplus;
-mod volume;
-mod wave;
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Availability, BlockedCondition, ClusterState, Condition,
-    ControllerIdentity, GroupSpec, Inventory, Machine, MachineState, MemberSpec, Node, NodeId,
-    NodeRole, NodeState, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step,
-    StoppedUpdate, SwarmView, WaveStage,
+    Address, Approval, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec,
+    Inventory, Machine, MachineState, MemberSpec, Node, NodeId, NodeState, Now, Operation,
+    OperationKind, Phase, Plan, Policy, RevisionId, Risk, Role, Spec, StoppedUpdate, SwarmView,
 };
 
-pub(crate) use self::member::is_former;
-pub(crate) use self::node_settings::{has_labels, wanted_availability, wanted_labels};
-pub use self::service::{membership, memberships, service_reports};
-use self::state_update::{StateUpdate, WORKER_LIMIT};
-pub(crate) use self::state_update::{order_limit, state_limit};
 use crate::budget::ServiceHealth;
 use crate::change::restarted;
-use crate::observed::{ObservedMember, ObservedState, Specs};
+use crate::observed::{NodeHealth, ObservedMember, ObservedState, Specs};
+use crate::plan::gate::groups::Census;
+use crate::plan::gate::permit::Steps;
+use crate::plan::proposals::groups::group_sizes;
+use crate::plan::state_update::{StateUpdate, WORKER_LIMIT};
 use crate::quorum::Voters;
-use crate::reconcile_state::{Absence, ReconcileState};
+use crate::reconcile_state::ReconcileState;
 use crate::repair::check_running;
+
+pub(crate) use self::life_cycle::is_former;
+pub(crate) use self::proposals::node_settings::{has_labels, wanted_availability, wanted_labels};
+pub use self::proposals::service::{membership, memberships, service_reports};
+pub(crate) use self::state_update::{order_limit, state_limit};
 
 /// Number of operations that creations, updates and reboots of workers leave free for removals and
 /// small repairs, which they may wait for.
@@ -76,6 +48,26 @@ const RESERVED_OPERATIONS: usize = 8;
 
 /// Result of a planning step: an error is the condition that the member waits for.
 type StepResult<T = ()> = Result<T, Condition>;
+
+/// Result of a part of a step that did not have to wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+enum Progress {
+    /// Nothing is left to do, so the next part follows.
+    Done,
+    /// The plan has a request or a record for it. The next observation shows the result.
+    Sent,
+}
+
+impl Progress {
+    const fn sent((): ()) -> Self {
+        Self::Sent
+    }
+
+    fn is_sent(self) -> bool {
+        self == Self::Sent
+    }
+}
 
 /// Immutable input of one planning run.
 struct PlanInput<'a> {
@@ -109,7 +101,7 @@ struct PlanInput<'a> {
 struct Planner<'s> {
     input: &'s PlanInput<'s>,
     next_state: StateUpdate<'s>,
-    steps: Vec<Step>,
+    steps: Steps,
     blocked: Vec<BlockedCondition>,
     transfer_leadership: Option<Address>,
     /// Healthy managers that the steps of this plan stop.
@@ -120,6 +112,9 @@ struct Planner<'s> {
     staying: BTreeSet<&'s NodeId>,
     /// Services whose pins the steps of this plan rely on.
     pinned: BTreeSet<&'s str>,
+    /// Counts that the gate needs for many members.
+    censuses: RefCell<BTreeMap<&'s str, Census>>,
+    unready_successor: OnceCell<Option<Address>>,
 }
 
 /// A member or slot with its configuration and its observed machines, volumes and nodes.
@@ -219,7 +214,7 @@ pub(crate) fn plan_observed(
         me: &me.member,
         now,
         next_timer: Cell::new(None),
-        group_sizes: groups::group_sizes(inventory, reconcile_state, observed),
+        group_sizes: group_sizes(inventory, reconcile_state, observed),
         observed,
         voters: Voters::of(swarm),
         pinned_ips: OnceCell::new(),
@@ -268,138 +263,6 @@ fn outcome_unknown(verb: &str, left: Duration) -> Condition {
     }
 }
 
-impl PlanInput<'_> {
-    /// Returns the time that is left of `duration`, and records it for [`Plan::next_timer`].
-    fn timer(&self, duration: Duration, elapsed: Duration) -> Duration {
-        let left = duration.saturating_sub(elapsed);
-        if !left.is_zero() && self.next_timer.get().is_none_or(|next| left < next) {
-            self.next_timer.set(Some(left));
-        }
-        left
-    }
-
-    /// Returns the time until a member has been healthy for `duration`. All of it is left for
-    /// one that is not healthy.
-    fn healthy_left(&self, address: &Address, duration: Duration) -> Duration {
-        let healthy_for = self.reconcile_state.healthy_for(address, self.now);
-        healthy_for.map_or(duration, |healthy_for| self.timer(duration, healthy_for))
-    }
-
-    /// Returns the time until the Swarm's node states are reliable after the last election.
-    fn election_left(&self) -> Duration {
-        self.timer(
-            self.policy.after_election,
-            self.reconcile_state.elected_for(self.now),
-        )
-    }
-
-    /// Returns the time until no request of this leader or an earlier one can arrive without an
-    /// answer.
-    fn settle_left(&self) -> Duration {
-        self.timer(
-            self.policy.settle_time,
-            self.reconcile_state.answered_for(self.now),
-        )
-    }
-
-    /// Checks that a healthy member has been so for long enough to disrupt another one.
-    fn check_stable(&self, address: &Address) -> StepResult {
-        match self.healthy_left(address, self.policy.stable_for) {
-            Duration::ZERO => Ok(()),
-            left => Err(Condition::Stabilizing { left }),
-        }
-    }
-
-    /// True if the Swarm was initialized. Several voters prove it even if the first volume is lost.
-    fn is_formed(&self) -> bool {
-        let leader = self.spec.leader.as_deref();
-        let is_formed = |volume: &kit_model::Volume| {
-            volume.formed && leader == Some(volume.ownership.address.group())
-        };
-        self.inventory.volumes.iter().any(is_formed) || self.voters.entries() > 1
-    }
-
-    /// Checks that the declared resources that machines need are ready.
-    fn check_resources(&self) -> StepResult {
-        let is_ready = |address: &Address| {
-            self.inventory
-                .resources
-                .iter()
-                .any(|it| it.address == *address && it.ready)
-        };
-        match self
-            .spec
-            .resources
-            .iter()
-            .find(|it| !it.is_load_balancer() && !is_ready(&it.address))
-        {
-            Some(resource) => Err(Condition::DependsOn {
-                address: resource.address.clone(),
-            }),
-            None => Ok(()),
-        }
-    }
-
-    fn pinned_ips(&self) -> &Arc<BTreeSet<IpAddr>> {
-        self.pinned_ips.get_or_init(|| self.spec.pinned_ips())
-    }
-
-    /// True if a machine uses the IP address of another member.
-    fn uses_ip_of_another(&self, machine: &Machine) -> bool {
-        let own = self.spec.ip_of(&machine.ownership.address);
-        machine
-            .ip
-            .is_some_and(|ip| own != Some(ip) && self.pinned_ips().contains(&ip))
-    }
-
-    /// True if the member has been healthy for long enough to disrupt another one.
-    fn is_stable(&self, address: &Address) -> bool {
-        self.check_stable(address).is_ok()
-    }
-
-    /// Checks that a machine or volume is gone: one complete listing proves it if listings are
-    /// strongly consistent, else two.
-    fn check_absence(&self, absence: Option<Absence>) -> StepResult {
-        if !self.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
-        if self.inventory.strong || absence.is_some_and(|absence| absence.confirmed) {
-            return Ok(());
-        }
-        let seen_at = absence.map_or(self.now.boot, |absence| absence.first_at);
-        let until = seen_at + self.policy.absence_interval;
-        Err(Condition::ConfirmingAbsence { seen_at, until })
-    }
-
-    /// Checks that the Swarm's node states are reliable after the last election.
-    fn check_election(&self) -> StepResult {
-        match self.election_left() {
-            Duration::ZERO => Ok(()),
-            left => Err(Condition::AfterElection { left }),
-        }
-    }
-
-    fn check_listing(&self) -> StepResult {
-        if self.inventory.complete {
-            Ok(())
-        } else {
-            Err(Condition::PartialListing)
-        }
-    }
-
-    /// Checks that a member or slot provably has no machine.
-    fn check_machine_absence(&self, address: &Address) -> StepResult {
-        self.check_absence(self.reconcile_state.absence(address))
-    }
-
-    /// Returns the last revision that `group` completely ran.
-    fn last_good(&self, group: &str) -> Option<&Spec> {
-        self.specs
-            .get(self.state.last_good.get(group)?)
-            .map(Arc::as_ref)
-    }
-}
-
 impl<'s> MemberContext<'s> {
     fn new(input: &'s PlanInput<'s>, group: &'s GroupSpec, address: &Address) -> Self {
         let member = input.spec.members.get(address);
@@ -438,6 +301,10 @@ impl<'s> MemberContext<'s> {
         self.observed
             .node_of(machine)
             .filter(|node| !node.claims(&self.address) && !node.is_recorded_as(&self.address))
+    }
+
+    fn node_health(&self) -> NodeHealth {
+        self.observed.assess(self.group.role, false).node
     }
 
     fn volume_deleted(&self) -> Condition {
@@ -481,7 +348,9 @@ impl<'s> Planner<'s> {
                 input.policy,
                 input.now.wall,
             ),
-            steps: Vec::new(),
+            steps: Steps::default(),
+            censuses: RefCell::default(),
+            unready_successor: OnceCell::new(),
             blocked: Vec::new(),
             transfer_leadership: None,
             stopped_managers: BTreeSet::new(),
@@ -562,10 +431,12 @@ impl<'s> Planner<'s> {
                 .input
                 .state
                 .wave_of(address)
-                .filter(|wave| wave.stage != Some(WaveStage::Terminate));
+                .filter(|wave| wave.phase != Phase::Terminate);
             if let Some(wave) = wave {
                 self.fail_wave(wave, address, why);
-            } else if self.next_state.operation(address).is_ok() {
+            } else if self.operation(address).is_some()
+                && self.next_state.operation(address).is_ok()
+            {
                 self.next_state.fail(address, why);
                 if self.check_failures(address).is_err() {
                     self.give_up(address);
@@ -586,7 +457,7 @@ impl<'s> Planner<'s> {
         };
         for address in input.state.failures.keys() {
             let is_removed = !input.spec.contains(address) && input.state.intent(address).is_none();
-            let needed = if self.is_manager(address) {
+            let needed = if input.is_manager(address) {
                 policy.reset_failures_after
             } else {
                 needed
@@ -595,7 +466,6 @@ impl<'s> Planner<'s> {
                 self.next_state.reset_failures(address);
             }
         }
-        self.next_state.trim_failures();
     }
 
     /// Withdraws approvals to discard state for members that are healthy: an approval is only for
@@ -636,7 +506,10 @@ impl<'s> Planner<'s> {
                         .any(|listed| listed.id == *volume && listed.ownership.address == *address);
                     input.spec.volume(address).is_none() || (input.inventory.complete && !is_listed)
                 }
-                Approval::Outage(_) => false,
+                // It was given for a Swarm with one manager.
+                Approval::Outage(address) => {
+                    input.spec.managers().len() > 1 && input.state.intent(address).is_none()
+                }
             };
             if is_unused {
                 self.next_state.withdraw(approval);
@@ -671,12 +544,7 @@ impl<'s> Planner<'s> {
         // A removed manager that still votes is needed if the quorum is lost, and only the former
         // revision has it.
         let has_vote = |address: &Address| {
-            input
-                .observed
-                .member(address)
-                .nodes
-                .iter()
-                .any(|node| node.manager.is_some())
+            input.is_manager(address) || self.service_member(&input.member(address)).is_some()
         };
         let removed: BTreeSet<&str> = input
             .observed
@@ -736,7 +604,7 @@ impl<'s> Planner<'s> {
         let groups = groups
             .into_iter()
             .map(|(group, revision)| (group.to_owned(), revision.cloned()));
-        let last_good = state.last_good.replaced_by(groups);
+        let last_good = groups.collect();
         self.next_state.set_last_good(last_good);
     }
 
@@ -766,6 +634,7 @@ impl<'s> Planner<'s> {
     }
 
     fn finish(mut self) -> Plan {
+        self.record_voters();
         if !self.steps.is_empty()
             && let Some(address) = self.transfer_leadership.take()
             && !self
@@ -782,7 +651,7 @@ impl<'s> Planner<'s> {
         let stopped = u32::try_from(self.stopped_managers.len()).unwrap_or(u32::MAX);
         Plan {
             cluster_state: self.next_state.finish(self.input.state),
-            steps: self.steps,
+            steps: self.steps.into_vec(),
             blocked: self.blocked,
             transfer_leadership: self.transfer_leadership,
             next_timer: self.input.next_timer.get(),
@@ -832,31 +701,34 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Adds a request to the plan.
-    ///
-    /// # Errors
-    /// While an earlier identical request may still take effect, and when the plan has as many
-    /// requests as fit into one lease.
-    fn add_step(
+    /// Returns the open operation of `address` after the steps of this plan so far.
+    fn operation(&self, address: &Address) -> Option<&Operation> {
+        self.next_state.state().intent(address)
+    }
+
+    /// Starts the next attempt to give `address` a machine, in a new generation.
+    fn restart(
         &mut self,
         address: &Address,
-        action: Action,
-        why: impl Into<String>,
+        kind: OperationKind,
+        revision: &RevisionId,
     ) -> StepResult {
+        // A removal that was taken back would give the new machine no join ticket.
+        let kind = if kind == OperationKind::Remove {
+            OperationKind::Repair
+        } else {
+            kind
+        };
+        self.next_state.start(address, kind, revision, 0)
+    }
+
+    /// Returns the committed revision, or for a removed member the last one that has it.
+    fn revision_of(&self, address: &Address) -> &'s RevisionId {
         let input = self.input;
-        if self.steps.len() >= input.policy.max_requests {
-            return Err(Condition::TooManyOperations);
-        }
-        let retries = &input.reconcile_state.retries;
-        retries
-            .may_send(address, &action, input.now)
-            .map_err(|(why, left)| Condition::Backoff { why, left })?;
-        self.steps.push(Step {
-            address: address.clone(),
-            action,
-            why: why.into(),
-        });
-        Ok(())
+        input
+            .specs
+            .with_member(input.state, address)
+            .map_or(&input.spec.revision, |spec| &spec.revision)
     }
 
     /// Makes sure that the cluster state has an operation for `address`.
@@ -867,7 +739,7 @@ impl<'s> Planner<'s> {
         revision: &RevisionId,
         reserved: usize,
     ) -> StepResult {
-        if self.next_state.state().intent(address).is_some() {
+        if self.operation(address).is_some() {
             return Ok(());
         }
         self.next_state.start(address, kind, revision, reserved)
@@ -883,75 +755,11 @@ impl<'s> Planner<'s> {
         self.steps.iter().any(|it| it.address == *address)
     }
 
-    /// Ends the operation of a member that has failed too often, and returns that condition.
-    fn give_up_after_failures(&mut self, address: &Address) -> StepResult {
-        self.check_failures(address)
-            .inspect_err(|_| self.give_up(address))
-    }
-
-    /// Requests another role for the node of a member.
-    fn set_role(
-        &mut self,
-        address: &Address,
-        node: &Node,
-        role: NodeRole,
-        why: impl Into<String>,
-    ) -> StepResult {
-        let action = Action::SetRole {
-            node: node.id.clone(),
-            version: node.version,
-            role,
-        };
-        self.add_step(address, action, why)
-    }
-
     /// Ends the operation of `address`, unless this plan has a request for it.
     fn end(&mut self, address: &Address) {
         if !self.has_step(address) {
             self.next_state.end(address);
         }
-    }
-
-    /// Ends the operation of a member whose replacements are paused. If it drained a node that can
-    /// return, that is undone first.
-    fn give_up(&mut self, address: &Address) {
-        let input = self.input;
-        let former = self
-            .next_state
-            .state()
-            .operations
-            .get(address)
-            .and_then(|operation| operation.availability);
-        let former = former
-            .filter(|former| *former != Availability::Drain && input.spec.has_volume(address));
-        let drained = input
-            .observed
-            .member(address)
-            .nodes
-            .iter()
-            .find(|node| Some(node.availability) != former);
-        let Some((availability, node)) = former.zip(drained) else {
-            return self.end(address);
-        };
-        if !self.has_step(address) {
-            let result =
-                self.restore_availability(address, node, availability, "restore its availability");
-            self.report(address, result);
-        }
-    }
-
-    /// Checks that replacements of `address` are not paused after failures.
-    fn check_failures(&self, address: &Address) -> StepResult {
-        let (failures, last) = match self.next_state.state().failures.get(address) {
-            Some(failures) if failures.count >= self.input.policy.max_failures => {
-                (failures.count, failures.last.clone())
-            }
-            None if !self.next_state.can_record_failure(address) => {
-                (0, "too many other nodes have failed".to_owned())
-            }
-            _ => return Ok(()),
-        };
-        Err(Condition::PausedAfterFailures { failures, last })
     }
 
     /// True if an operator approved it, and this plan has not used the approval yet.
@@ -968,7 +776,7 @@ impl<'s> Planner<'s> {
         dead: Option<&Machine>,
     ) -> &'s RevisionId {
         let input = self.input;
-        let current = &input.spec.revision;
+        let current = self.revision_of(address);
         let Some(last_good) = input.state.last_good.get(&group.name) else {
             return current;
         };
@@ -1003,8 +811,8 @@ impl<'s> Planner<'s> {
     }
 
     /// The failure that stopped the update of `group` to this revision.
-    fn stopped_update(&self, group: &GroupSpec) -> Option<&'s StoppedUpdate> {
-        let stopped = self.input.state.stopped_updates.get(&group.name)?;
+    fn stopped_update(&self, group: &GroupSpec) -> Option<&StoppedUpdate> {
+        let stopped = self.next_state.state().stopped_updates.get(&group.name)?;
         (stopped.revision == self.input.state.revision).then_some(stopped)
     }
 }

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use kit_model::{Address, Condition, Node, NodeId, NodeState, SwarmView};
+use kit_model::{
+    Address, ClusterState, Condition, Inventory, Node, NodeId, NodeState, Phase, Role, Spec,
+    SwarmView,
+};
 
 /// Identity of a voter. Two entries with the same one are one manager.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,7 +111,7 @@ impl Voters {
     /// # Errors
     /// With the number of managers that would be left.
     pub fn may_stop(&self, address: &Address) -> Result<(), Condition> {
-        enough(self.healthy_without(address), self.majority())
+        check_majority(Role::Manager, self.healthy_without(address), self.entries)
     }
 
     /// Checks that the demotion of one entry can be committed, and that the quorum survives it.
@@ -117,17 +120,9 @@ impl Voters {
     /// # Errors
     /// With the number of managers that would be left.
     pub fn may_demote(&self, healthy: Option<&Address>) -> Result<(), Condition> {
-        enough(self.healthy(), self.majority())?;
+        check_majority(Role::Manager, self.healthy(), self.entries)?;
         let left = healthy.map_or(self.healthy(), |address| self.healthy_without(address));
-        enough(left, majority(self.entries.saturating_sub(1)))
-    }
-}
-
-fn enough(healthy: u32, needed: u32) -> Result<(), Condition> {
-    if healthy >= needed {
-        Ok(())
-    } else {
-        Err(Condition::WouldLoseQuorum { healthy, needed })
+        check_majority(Role::Manager, left, self.entries.saturating_sub(1))
     }
 }
 
@@ -143,6 +138,92 @@ fn stale_among(nodes: &[&Node]) -> Vec<NodeId> {
         .iter()
         .filter(|node| only_ready.is_none_or(|ready| ready.id != node.id));
     stale.map(|node| node.id.clone()).collect()
+}
+
+/// The quorum rule of the managers and of stateful groups: `healthy` of `entries` members must be a
+/// majority.
+pub(crate) fn check_majority(role: Role, healthy: u32, entries: u32) -> Result<(), Condition> {
+    match majority(entries) {
+        needed if healthy >= needed => Ok(()),
+        needed if role == Role::Stateful => Err(Condition::ServiceQuorum { healthy, needed }),
+        needed => Err(Condition::WouldLoseQuorum { healthy, needed }),
+    }
+}
+
+/// What the cluster state proves about the vote of a manager.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Vote {
+    Certain,
+    /// It may have joined, been demoted or lost its Swarm state since the last write.
+    Changing,
+}
+
+/// Returns the managers that may vote, for a recovery without a leader. `spec` is committed.
+pub(crate) fn recorded_voters(
+    state: &ClusterState,
+    spec: &Spec,
+    inventory: &Inventory,
+) -> BTreeMap<Address, Vote> {
+    let recorded = &state.voters.members;
+    let vote = |address: &Address| {
+        let is_formed = inventory
+            .volume_of(address)
+            .is_some_and(|volume| volume.formed);
+        let rejoins = state
+            .approvals
+            .iter()
+            .any(|approval| approval.address() == address && approval.discards_swarm_state());
+        // The first plan of a new or upgraded cluster writes the record.
+        let is_recorded = recorded.contains(address) || (recorded.is_empty() && is_formed);
+        match (
+            is_recorded,
+            state.intent(address).map(|operation| operation.phase),
+        ) {
+            (true, Some(Phase::Demote)) | (false, Some(Phase::Join)) => Some(Vote::Changing),
+            (true, _) => Some(if rejoins {
+                Vote::Changing
+            } else {
+                Vote::Certain
+            }),
+            // Kit has given up a machine whose join may have begun.
+            (false, Some(Phase::Drain | Phase::Terminate)) if rejoins || !is_formed => {
+                Some(Vote::Changing)
+            }
+            (false, _) => None,
+        }
+    };
+    let known = spec
+        .managers()
+        .iter()
+        .chain(recorded)
+        .chain(state.operations.keys());
+    known
+        .filter(|address| spec.leader.as_deref() == Some(address.group()))
+        .filter_map(|address| Some((address.clone(), vote(address)?)))
+        .collect()
+}
+
+/// Returns the members that `spec` removes, and that still count for the quorum of their service.
+pub(crate) fn leaving_service_members(
+    state: &ClusterState,
+    spec: &Spec,
+) -> impl Iterator<Item = Address> {
+    let groups = state
+        .services
+        .iter()
+        .filter_map(|(name, members)| Some((spec.groups.get(name)?, members)));
+    groups.flat_map(|(group, members)| {
+        let is_removed = |id: &&String| {
+            !group
+                .members
+                .iter()
+                .any(|address| address.within_group() == Some(id))
+        };
+        members
+            .keys()
+            .filter(is_removed)
+            .map(|id| Address::new(format!("{}.{id}", group.name)))
+    })
 }
 
 #[cfg(test)]

@@ -6,15 +6,17 @@ use std::mem::take;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, ContentHash,
-    EffectError, ErrorClass, Generation, Inventory, Machine, MachineId, MachineState, Node, NodeId,
-    Now, Outcome, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState, Token,
-    WaveStage, Workload,
+    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, Condition,
+    ContentHash, EffectError, ErrorClass, Inventory, Machine, MachineId, MachineState, Node,
+    NodeId, Now, Outcome, Phase, Policy, RevisionId, Role, Spec, SwarmService, SwarmView,
+    TaskState, Token,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::budget::service_health;
 use crate::observed::{NodeHealth, ObservedMember, ObservedState};
+use crate::quorum::leaving_service_members;
+use crate::timers::{Timer, Timers};
 
 /// Timers and results of requests, as one leader observed them. Times are milliseconds of its boot
 /// clock.
@@ -32,39 +34,17 @@ pub struct ReconcileState {
     leader_version: Option<u64>,
     #[serde(rename = "looked_ms")]
     observed_at: Option<BootInstant>,
-    /// Healthy managers, and healthy members with an open operation or failures.
-    #[serde(rename = "whole")]
-    healthy: BTreeMap<Address, BootInstant>,
+    pub(crate) timers: Timers,
     /// Machine with which a member was healthy last.
     #[serde(rename = "served")]
     healthy_machines: BTreeMap<Address, MachineId>,
-    /// Members of `healthy` whose node lacks Kit's engine labels.
-    unlabelled: BTreeSet<Address>,
+
     /// Members and slots without a machine in the listings.
     absent: BTreeMap<Address, Absence>,
     /// Members without a volume in the listings.
     absent_volumes: BTreeMap<Address, Absence>,
-    /// Nodes that are down although their machine runs.
-    down: BTreeMap<Address, BootInstant>,
-    /// Hosts that do not answer, and whether their nodes are down.
-    unreachable: BTreeMap<Address, (bool, BootInstant)>,
-    /// New machines without a node yet.
-    joining: BTreeMap<Address, (MachineId, BootInstant)>,
-    /// Open operations.
-    operations: BTreeMap<Address, (Generation, BootInstant)>,
-    /// Waves by group.
-    waves: BTreeMap<String, (Generation, Option<WaveStage>, BootInstant)>,
-    /// Paused nodes with an open operation.
-    paused: BTreeMap<NodeId, BootInstant>,
-    /// Drained nodes with an open operation.
-    draining: BTreeMap<NodeId, BootInstant>,
-    /// Those of them without tasks.
-    emptied: BTreeMap<NodeId, BootInstant>,
-    /// Services of the Swarm with a task that is starting.
-    starting: BTreeMap<String, BootInstant>,
-    /// Services with a task that has no node although one has room for it, and the number of such
-    /// nodes.
-    placeable: BTreeMap<String, (usize, BootInstant)>,
+    /// Nodes that a request without an answer may still change, with the version that it names.
+    node_requests: BTreeMap<NodeId, (u64, BootInstant)>,
     #[serde(rename = "attempts")]
     pub(crate) retries: RetryTracker,
     /// Creations that may still take effect.
@@ -167,9 +147,10 @@ pub(crate) fn evidence_time(inventory: &Inventory, now: Now) -> BootInstant {
     inventory.at.boot.max(now.boot - LISTING_TIME)
 }
 
-/// Input of one [`ReconcileState::observe`], and the timers before it.
+/// Input of one [`ReconcileState::observe`], and the absences before it.
 struct Observation<'a> {
-    before: ReconcileState,
+    absent: BTreeMap<Address, Absence>,
+    absent_volumes: BTreeMap<Address, Absence>,
     inventory: &'a Inventory,
     state: &'a ClusterState,
     now: Now,
@@ -219,13 +200,25 @@ impl ReconcileState {
             ..
         } = *observed;
         self.observe_leader(swarm, now);
-        self.observe_reboots(state, now);
+        if self.observed_at.is_none() {
+            self.inherit_requests(observed, state, now);
+        }
+        self.reboots.retain(|address, (reboot, _)| {
+            state.operations.get(address).is_some_and(|operation| {
+                operation.reboots() || matches!(reboot, Reboot::Unconfirmed { .. })
+            })
+        });
+        // Docker refuses a request that names an outdated version.
+        self.node_requests.retain(|id, (version, since)| {
+            now.since(*since) < policy.settle_time
+                && swarm.node(id).is_some_and(|node| node.version == *version)
+        });
         self.observed_at = Some(now.boot);
         self.terminations
             .retain(|_, sent_at| now.since(*sent_at) < policy.settle_time);
-        let before = self.take_timers();
         let seen = Observation {
-            before,
+            absent: take(&mut self.absent),
+            absent_volumes: take(&mut self.absent_volumes),
             inventory,
             state,
             now,
@@ -253,110 +246,78 @@ impl ReconcileState {
             if observed.member(&volume.address).volumes.is_empty() {
                 seen.note_absence(
                     &mut self.absent_volumes,
-                    &seen.before.absent_volumes,
+                    &seen.absent_volumes,
                     &volume.address,
                 );
             }
         }
-        let watched: BTreeSet<&Address> = state
-            .operations
-            .keys()
-            .chain(state.failures.keys())
-            .collect();
-        for address in watched {
+        let leaving = Vec::from_iter(leaving_service_members(state, spec));
+        let watched = BTreeSet::from_iter(
+            state
+                .operations
+                .keys()
+                .chain(state.failures.keys())
+                .chain(observed.removed_voters())
+                .chain(&leaving),
+        );
+        for address in watched
+            .into_iter()
+            .filter(|address| state.wave_of(address).is_none())
+        {
             self.observe_health(&seen, address, observed);
             if !spec.contains(address) {
-                self.observe_member(&seen, address, Role::Plain, false, observed.member(address));
+                let is_leaving = leaving.contains(address);
+                let role = if is_leaving {
+                    Role::Stateful
+                } else {
+                    Role::Plain
+                };
+                self.observe_member(&seen, address, role, is_leaving, observed.member(address));
             }
         }
-        for address in observed.removed_voters() {
-            self.observe_health(&seen, address, observed);
+        for (address, operation) in &state.operations {
+            self.timers.confirm(
+                Timer::Operation,
+                address.as_str(),
+                operation.generation.0,
+                now,
+            );
+            if operation.phase == Phase::Demote {
+                self.timers
+                    .confirm(Timer::Demotion, address.as_str(), 0, now);
+            }
+            self.observe_drains(swarm.nodes_of(address), swarm, now);
         }
-        self.observe_operations(&seen, observed);
         for wave in state.waves() {
             self.observe_wave(&seen, wave, observed);
         }
-        if let Workload::Services(services) = &swarm.workload {
-            self.observe_starting_tasks(&seen, services);
-            self.observe_placement(&seen, swarm, services);
-        }
+        self.observe_tasks(swarm, now);
+        self.timers.end_unconfirmed();
         self.confirm_requests(observed, state, now, policy);
     }
 
-    /// Moves the timers out, so that each continues only if its condition still holds.
-    fn take_timers(&mut self) -> Self {
-        Self {
-            healthy: take(&mut self.healthy),
-            unlabelled: take(&mut self.unlabelled),
-            absent: take(&mut self.absent),
-            absent_volumes: take(&mut self.absent_volumes),
-            down: take(&mut self.down),
-            unreachable: take(&mut self.unreachable),
-            joining: take(&mut self.joining),
-            operations: take(&mut self.operations),
-            waves: take(&mut self.waves),
-            paused: take(&mut self.paused),
-            draining: take(&mut self.draining),
-            emptied: take(&mut self.emptied),
-            starting: take(&mut self.starting),
-            placeable: take(&mut self.placeable),
-            ..Self::default()
+    fn observe_tasks(&mut self, swarm: &SwarmView, now: Now) {
+        let services = swarm.workload.services();
+        let has =
+            |service: &SwarmService, state| service.tasks.iter().any(|task| task.state == state);
+        for service in services
+            .iter()
+            .filter(|service| has(service, TaskState::Starting))
+        {
+            self.timers.confirm(Timer::Starting, &service.name, 0, now);
         }
-    }
-
-    fn observe_operations(&mut self, seen: &Observation<'_>, observed: &ObservedState<'_>) {
-        for (address, operation) in &seen.state.operations {
-            let since = match seen.before.operations.get(address) {
-                Some((generation, since)) if *generation == operation.generation => *since,
-                _ => seen.now.boot,
-            };
-            self.operations
-                .insert(address.clone(), (operation.generation, since));
-            self.observe_drains(seen, observed.member(address), observed.swarm);
-        }
-    }
-
-    fn observe_starting_tasks(&mut self, seen: &Observation<'_>, services: &[SwarmService]) {
-        for service in services.iter().filter(|it| {
-            it.tasks
-                .iter()
-                .any(|task| task.state == TaskState::Starting)
-        }) {
-            seen.keep_timer(&mut self.starting, &seen.before.starting, &service.name);
-        }
-    }
-
-    fn observe_placement(
-        &mut self,
-        seen: &Observation<'_>,
-        swarm: &SwarmView,
-        services: &[SwarmService],
-    ) {
         if !services
             .iter()
-            .flat_map(|service| &service.tasks)
-            .any(|task| task.state == TaskState::Unplaced)
+            .any(|service| has(service, TaskState::Unplaced))
         {
             return;
         }
-        for health in service_health(swarm, services, |_| false)
-            .iter()
-            .filter(|health| health.unplaced > 0)
-        {
-            let (name, nodes) = (
-                &health.service.name,
-                health.destinations_with_room().count(),
-            );
-            if nodes > 0 {
-                let earlier = seen
-                    .before
-                    .placeable
-                    .get(name)
-                    .filter(|(before, _)| nodes <= *before);
-                self.placeable.insert(
-                    name.clone(),
-                    (nodes, earlier.map_or(seen.now.boot, |(_, since)| *since)),
-                );
+        for health in service_health(swarm, services, |_| false) {
+            if health.unplaced > 0
+                && let nodes @ 1.. = health.destinations_with_room().count()
+            {
+                self.timers
+                    .confirm(Timer::Placeable, &health.service.name, nodes as u64, now);
             }
         }
     }
@@ -429,14 +390,9 @@ impl ReconcileState {
     }
 
     fn observe_wave(&mut self, seen: &Observation<'_>, wave: &Batch, observed: &ObservedState<'_>) {
-        let known = seen
-            .before
-            .waves
-            .get(&wave.group)
-            .filter(|known| (known.0, known.1) == (wave.generation, wave.stage));
-        let since = known.map_or(seen.now.boot, |(.., since)| *since);
-        self.waves
-            .insert(wave.group.clone(), (wave.generation, wave.stage, since));
+        let level = (wave.generation.0 << u8::BITS) + wave.phase as u64;
+        self.timers
+            .confirm(Timer::Operation, &wave.group, level, seen.now);
         let role = observed
             .spec
             .groups
@@ -447,38 +403,39 @@ impl ReconcileState {
             .filter(|address| !seen.state.operations.contains_key(address))
         {
             let member = observed.member(&address);
-            self.observe_drains(seen, member, observed.swarm);
+            self.observe_drains(member.nodes.iter().copied(), observed.swarm, seen.now);
             // The health of a slot in a wave is that of its successor.
-            match member
-                .newest()
-                .filter(|it| it.ownership.generation >= wave.generation && member.serves(it, role))
+            if let Some(successor) = member.newest()
+                && successor.ownership.generation >= wave.generation
+                && member.serves(successor, role)
             {
-                Some(successor) => {
-                    seen.keep_timer(&mut self.healthy, &seen.before.healthy, &address);
-                    self.healthy_machines
-                        .insert(address.clone(), successor.id.clone());
-                }
-                None => drop(self.healthy.remove(&address)),
+                self.timers.confirm(
+                    Timer::Healthy,
+                    address.as_str(),
+                    successor.ownership.generation.0,
+                    seen.now,
+                );
+                self.healthy_machines
+                    .insert(address.clone(), successor.id.clone());
             }
         }
     }
 
-    fn observe_drains(
+    fn observe_drains<'n>(
         &mut self,
-        seen: &Observation<'_>,
-        member: &ObservedMember<'_>,
+        nodes: impl Iterator<Item = &'n Node>,
         swarm: &SwarmView,
+        now: Now,
     ) {
-        for node in member.nodes.iter() {
+        for node in nodes {
+            let mut confirm = |timer| self.timers.confirm(timer, node.id.as_str(), 0, now);
             match node.availability {
                 Availability::Active => {}
-                Availability::Pause => {
-                    seen.keep_timer(&mut self.paused, &seen.before.paused, &node.id)
-                }
+                Availability::Pause => confirm(Timer::Paused),
                 Availability::Drain => {
-                    seen.keep_timer(&mut self.draining, &seen.before.draining, &node.id);
+                    confirm(Timer::Draining);
                     if swarm.workload.has_services() && node.running_tasks == 0 {
-                        seen.keep_timer(&mut self.emptied, &seen.before.emptied, &node.id);
+                        confirm(Timer::Emptied);
                     }
                 }
             }
@@ -515,28 +472,20 @@ impl ReconcileState {
         }
     }
 
-    fn observe_reboots(&mut self, state: &ClusterState, now: Now) {
-        self.reboots.retain(|address, _| {
-            state
-                .operations
-                .get(address)
-                .is_some_and(|operation| operation.rebooted)
-        });
-        if self.observed_at.is_some() {
-            return;
-        }
-        // These reboots are from an earlier leader.
-        for (address, operation) in state
-            .operations
-            .iter()
-            .filter(|(_, operation)| operation.rebooted)
-        {
-            let reboot = if operation.reboot_confirmed {
-                Reboot::Done
-            } else {
-                Reboot::Unconfirmed { sent: 0 }
-            };
-            self.reboots.insert(address.clone(), (reboot, now.boot));
+    /// Records the requests that an earlier leader may have sent in the open phases.
+    fn inherit_requests(&mut self, observed: &ObservedState<'_>, state: &ClusterState, now: Now) {
+        for (address, operation) in &state.operations {
+            let mut note_reboot = |reboot| self.reboots.insert(address.clone(), (reboot, now.boot));
+            match operation.phase {
+                Phase::Reboot => drop(note_reboot(Reboot::Unconfirmed { sent: 0 })),
+                Phase::Rebooted => drop(note_reboot(Reboot::Done)),
+                Phase::Demote | Phase::Drain | Phase::Terminate | Phase::Undo => {
+                    let nodes = observed.member(address).nodes.iter();
+                    self.node_requests
+                        .extend(nodes.map(|node| (node.id.clone(), (node.version, now.boot))));
+                }
+                Phase::Surge | Phase::Create | Phase::Join => {}
+            }
         }
     }
 
@@ -548,23 +497,18 @@ impl ReconcileState {
         has_volume: bool,
         member: &ObservedMember<'_>,
     ) {
-        let Observation { before, now, .. } = seen;
+        let now = seen.now;
         if has_volume && member.volumes.is_empty() {
-            seen.note_absence(&mut self.absent_volumes, &before.absent_volumes, address);
+            seen.note_absence(&mut self.absent_volumes, &seen.absent_volumes, address);
         }
         let Some(machine) = member.newest() else {
-            seen.note_absence(&mut self.absent, &before.absent, address);
+            seen.note_absence(&mut self.absent, &seen.absent, address);
             return;
         };
         if seen.inventory.is_unreachable(&machine.id) {
             let is_down = member.has_only_down_nodes();
-            let known = before
-                .unreachable
-                .get(address)
-                .copied()
-                .filter(|(was_down, _)| *was_down == is_down);
-            self.unreachable
-                .insert(address.clone(), known.unwrap_or((is_down, now.boot)));
+            self.timers
+                .confirm(Timer::Unreachable, address.as_str(), is_down.into(), now);
         }
         let is_running = machine.state == MachineState::Running;
         let node = member.assess(role, has_volume).node;
@@ -581,7 +525,7 @@ impl ReconcileState {
             || (machine.state == MachineState::ShuttingDown
                 && member.live().any(runs_with_down_node))
         {
-            seen.keep_timer(&mut self.down, &before.down, address);
+            self.timers.confirm(Timer::Down, address.as_str(), 0, now);
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();
         if is_new && (is_running || machine.state == MachineState::Pending) {
@@ -589,12 +533,12 @@ impl ReconcileState {
             // script that has failed gets no new time.
             let is_in_setup = seen.inventory.boot_work(&machine.id).is_some()
                 && !seen.inventory.problems.contains_key(&machine.id);
-            let since = match before.joining.get(address) {
-                Some((id, since)) if *id == machine.id && !is_in_setup => *since,
-                _ => now.boot,
-            };
-            self.joining
-                .insert(address.clone(), (machine.id.clone(), since));
+            self.timers
+                .confirm(Timer::Joining, machine.id.as_str(), 0, now);
+            if is_in_setup {
+                self.timers
+                    .postpone(Timer::Joining, machine.id.as_str(), now.boot);
+            }
         }
     }
 
@@ -611,29 +555,22 @@ impl ReconcileState {
         let Some(machine) = member.live().next() else {
             return;
         };
-        let is_unlabelled = member
+        let has_labels = member
             .node_of(machine)
-            .is_some_and(|node| !node.claims(address));
-        if is_unlabelled {
-            self.unlabelled.insert(address.clone());
-        }
-        // Each boot sets the labels. Until then, the Swarm may have reported the state of the
-        // former machine.
-        let has_booted = !is_unlabelled && seen.before.unlabelled.contains(address);
-        let since = seen
-            .before
-            .healthy
-            .get(address)
-            .copied()
-            .filter(|_| !has_booted);
-        let rebooted_at = match self.reboots.get(address) {
-            Some((Reboot::Done, confirmed_at)) => *confirmed_at + UNSEEN_REBOOT,
-            _ => BootInstant::ZERO,
-        };
-        self.healthy.insert(
-            address.clone(),
-            since.unwrap_or(seen.now.boot).max(rebooted_at),
+            .is_none_or(|node| node.claims(address));
+        self.timers.confirm(
+            Timer::Healthy,
+            address.as_str(),
+            has_labels.into(),
+            seen.now,
         );
+        if let Some((Reboot::Done, confirmed_at)) = self.reboots.get(address) {
+            self.timers.postpone(
+                Timer::Healthy,
+                address.as_str(),
+                *confirmed_at + UNSEEN_REBOOT,
+            );
+        }
         self.healthy_machines
             .insert(address.clone(), machine.id.clone());
     }
@@ -657,7 +594,7 @@ impl ReconcileState {
         self.retries
             .note_created(|address, token| observed.created_with(address, token));
         let is_done = |address: &Address| {
-            self.healthy.contains_key(address)
+            self.timers.get(Timer::Healthy, address.as_str()).is_some()
                 && !state.operations.contains_key(address)
                 && state.wave_of(address).is_none()
         };
@@ -690,6 +627,12 @@ impl ReconcileState {
     pub fn answered(&mut self, call: &Call, outcome: &Outcome, now: Now, policy: &Policy) {
         if matches!(outcome, Outcome::Unknown(_)) {
             self.unanswered_at = now.boot;
+            if let Action::SetAvailability { node, version, .. }
+            | Action::SetRole { node, version, .. } = &call.action
+            {
+                self.node_requests
+                    .insert(node.clone(), (*version, now.boot));
+            }
         }
         if matches!(call.action, Action::RebootMachine { .. }) {
             let reboot = match outcome {
@@ -747,43 +690,9 @@ impl ReconcileState {
         self.absent_volumes.get(address).copied()
     }
 
-    /// Time since the member is healthy.
-    pub(crate) fn healthy_for(&self, address: &Address, now: Now) -> Option<Duration> {
-        self.healthy.get(address).map(|since| now.since(*since))
-    }
-
     /// True if the member was healthy with this machine under this leader.
     pub(crate) fn was_healthy_with(&self, address: &Address, machine: &MachineId) -> bool {
         self.healthy_machines.get(address) == Some(machine)
-    }
-
-    pub(crate) fn down_for(&self, address: &Address, now: Now) -> Option<Duration> {
-        self.down.get(address).map(|since| now.since(*since))
-    }
-
-    /// Time since a host does not answer and its node is as it is now: down or not.
-    pub(crate) fn unreachable_for(&self, address: &Address, now: Now) -> Duration {
-        self.unreachable
-            .get(address)
-            .map_or(Duration::ZERO, |(_, since)| now.since(*since))
-    }
-
-    /// Time since this new machine is expected to join.
-    pub(crate) fn joining_for(&self, address: &Address, machine: &MachineId, now: Now) -> Duration {
-        self.joining
-            .get(address)
-            .filter(|(id, _)| id == machine)
-            .map_or(Duration::ZERO, |(_, since)| now.since(*since))
-    }
-
-    /// Time since the start of an operation, or of the present stage of its group's wave.
-    pub(crate) fn operation_for(&self, address: &Address, now: Now) -> Duration {
-        let of_wave = || self.waves.get(address.group()).map(|(.., since)| *since);
-        self.operations
-            .get(address)
-            .map(|(_, since)| *since)
-            .or_else(of_wave)
-            .map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// Time in which each request got an answer. For an earlier leader, that is not known.
@@ -791,33 +700,10 @@ impl ReconcileState {
         now.since(self.unanswered_at.max(self.began_at))
     }
 
-    pub(crate) fn paused_for(&self, node: &Node, now: Now) -> Duration {
-        self.paused
-            .get(&node.id)
-            .map_or(Duration::ZERO, |since| now.since(*since))
-    }
-
-    /// Time since a node is drained. An operation may begin long before it drains its node.
-    pub(crate) fn draining_for(&self, node: &Node, now: Now) -> Duration {
-        self.draining
-            .get(&node.id)
-            .map_or(Duration::ZERO, |since| now.since(*since))
-    }
-
-    /// Time since a drained node has no tasks, in a Swarm with services.
-    pub(crate) fn emptied_for(&self, node: &Node, now: Now) -> Option<Duration> {
-        self.emptied.get(&node.id).map(|since| now.since(*since))
-    }
-
-    /// Time since a service of the Swarm has had a starting task in each observation.
-    pub(crate) fn starting_for(&self, service: &str, now: Now) -> Option<Duration> {
-        self.starting.get(service).map(|since| now.since(*since))
-    }
-
-    /// Time since another node has got room for a task of a service that still has no node.
-    pub(crate) fn placeable_for(&self, service: &str, now: Now) -> Option<Duration> {
-        self.placeable
-            .get(service)
+    /// Time since a request without an answer was sent that may still change `node`.
+    pub(crate) fn node_request_for(&self, node: &NodeId, now: Now) -> Option<Duration> {
+        self.node_requests
+            .get(node)
             .map(|(_, since)| now.since(*since))
     }
 
@@ -876,13 +762,6 @@ impl ReconcileState {
         self.unconfirmed.keys()
     }
 
-    /// Members and slots with a node that is down, on a running machine or on a host that does not
-    /// answer.
-    pub(crate) fn down(&self) -> impl Iterator<Item = &Address> {
-        let hosts = self.unreachable.iter().filter(|(_, (is_down, _))| *is_down);
-        self.down.keys().chain(hosts.map(|(address, _)| address))
-    }
-
     /// Members and slots without a machine in the listings.
     pub(crate) fn absent(&self) -> impl Iterator<Item = &Address> {
         self.absent.keys()
@@ -890,19 +769,6 @@ impl ReconcileState {
 }
 
 impl Observation<'_> {
-    /// Continues the timer of `key` from the observation before, or starts it now.
-    fn keep_timer<K: Ord + Clone>(
-        &self,
-        timers: &mut BTreeMap<K, BootInstant>,
-        before: &BTreeMap<K, BootInstant>,
-        key: &K,
-    ) {
-        timers.insert(
-            key.clone(),
-            before.get(key).copied().unwrap_or(self.now.boot),
-        );
-    }
-
     fn note_absence(
         &self,
         absences: &mut BTreeMap<Address, Absence>,
@@ -962,7 +828,11 @@ struct Attempt {
     count: u32,
     #[serde(rename = "next_ms")]
     next_at: BootInstant,
-    why: String,
+    /// The problem, if it had one.
+    why: Option<String>,
+    /// Its idempotency token, if it is a creation.
+    #[serde(default)]
+    token: Option<Token>,
     /// True if the provider reported success.
     done: bool,
     /// True if the provider had no capacity for it.
@@ -991,10 +861,14 @@ impl RetryTracker {
             what,
             count,
             next_at: retry_at,
-            why: format!(
-                "\"{}\" was sent and shows no effect yet",
-                call.action.verb()
-            ),
+            why: None,
+            token: match &call.action {
+                Action::CreateMachine(request) => Some(request.token.clone()),
+                Action::CreateVolume { token, .. } | Action::CreateResource { token, .. } => {
+                    Some(token.clone())
+                }
+                _ => None,
+            },
             done: false,
             lacks_capacity: false,
             retry_at,
@@ -1033,11 +907,11 @@ impl RetryTracker {
             }
             Outcome::Unknown(why) => {
                 attempt.next_at = now.boot + growing(policy.backoff, count, policy);
-                attempt.why = format!("the result of \"{}\" is unknown: {why}", call.action.verb());
+                attempt.why = Some(format!("the result of the last request is unknown: {why}"));
             }
             Outcome::Refused(error) => {
                 attempt.next_at = now.boot + growing(policy.backoff, count, policy);
-                attempt.why = error.to_string();
+                attempt.why = Some(error.to_string());
                 attempt.lacks_capacity = error.class == ErrorClass::Capacity;
                 if error.class == ErrorClass::Throttled {
                     attempt.count = count.saturating_sub(1);
@@ -1059,26 +933,25 @@ impl RetryTracker {
     /// Checks that `action` may be sent for `address` now.
     ///
     /// # Errors
-    /// The reason and the milliseconds left, during the provider's rate limit and between two
+    /// During the provider's rate limit and between two
     /// identical requests.
-    pub fn may_send(
-        &self,
-        address: &Address,
-        action: &Action,
-        now: Now,
-    ) -> Result<(), (String, Duration)> {
+    pub fn may_send(&self, address: &Address, action: &Action, now: Now) -> Result<(), Condition> {
         if !action.is_for_swarm()
             && let Some((until, _)) = self.throttled
             && now.boot < until
         {
-            return Err((
-                "the provider asks for fewer requests".to_owned(),
-                until - now.boot,
-            ));
+            return Err(Condition::Backoff {
+                why: "the provider asks for fewer requests".to_owned(),
+                left: until - now.boot,
+            });
         }
         match self.last.get(address) {
             Some(attempt) if now.boot < attempt.next_at && attempt.is_repeated_by(action) => {
-                Err((attempt.why.clone(), attempt.next_at - now.boot))
+                let left = attempt.next_at - now.boot;
+                Err(match attempt.why.clone() {
+                    Some(why) => Condition::Backoff { why, left },
+                    None => Condition::NoEffectYet { left },
+                })
             }
             _ => Ok(()),
         }
@@ -1092,11 +965,11 @@ impl RetryTracker {
     ) {
         for (address, attempt) in &mut self.last {
             if attempt.created.is_none()
-                && let Some(token) = attempt.what.strip_prefix(CREATE_MACHINE)
-                && let Some(machine) = machine_of(address, token)
+                && let Some(token) = &attempt.token
+                && let Some(machine) = machine_of(address, token.as_str())
             {
                 attempt.next_at = attempt.retry_at;
-                attempt.why = format!("machine {} was created only recently", machine.id);
+                attempt.why = Some("the last attempt was made only recently".to_owned());
                 attempt.created = Some(machine.id.clone());
             }
         }
@@ -1108,7 +981,7 @@ impl RetryTracker {
         self.last
             .get(address)
             .filter(|it| it.lacks_capacity && it.count > 1)
-            .map(|attempt| attempt.why.as_str())
+            .and_then(|attempt| attempt.why.as_deref())
     }
 
     /// The machine that was created with `token`, if a listing showed it.
@@ -1117,7 +990,7 @@ impl RetryTracker {
         attempt
             .created
             .as_ref()
-            .filter(|_| attempt.what.strip_prefix(CREATE_MACHINE) == Some(token.as_str()))
+            .filter(|_| attempt.token.as_ref() == Some(token))
     }
 
     /// True if the provider reported the creation with `token` as done, but the listing of `listed`
@@ -1125,7 +998,7 @@ impl RetryTracker {
     /// result.
     pub(crate) fn is_lost(&self, address: &Address, token: &Token, listed: Now) -> bool {
         self.last.get(address).is_some_and(|attempt| {
-            attempt.done && listed.boot >= attempt.next_at && attempt.what.ends_with(token.as_str())
+            attempt.done && listed.boot >= attempt.next_at && attempt.token.as_ref() == Some(token)
         })
     }
 
@@ -1165,9 +1038,6 @@ impl Attempt {
     }
 }
 
-/// Start of [`request_key`] for new machines. The token follows.
-const CREATE_MACHINE: &str = "create machine ";
-
 /// Identifies a request: equal for the same request in a later round.
 fn request_key(action: &Action) -> String {
     let verb = action.verb();
@@ -1175,7 +1045,7 @@ fn request_key(action: &Action) -> String {
         Action::CreateResource { token, .. } | Action::CreateVolume { token, .. } => {
             format!("{verb} {token}")
         }
-        Action::CreateMachine(request) => format!("{CREATE_MACHINE}{}", request.token),
+        Action::CreateMachine(request) => format!("{verb} {}", request.token),
         Action::StartMachine { machine }
         | Action::RebootMachine { machine }
         | Action::TerminateMachine { machine }
@@ -1361,9 +1231,11 @@ mod tests {
                 Some(&before.id)
             );
             let again = creation_of(&next);
-            let (why, left) = retries
-                .may_send(&address(), &again, at(sent_at + 20))
-                .unwrap_err();
+            let Err(Condition::Backoff { why, left }) =
+                retries.may_send(&address(), &again, at(sent_at + 20))
+            else {
+                panic!("expected a pause")
+            };
             assert!(
                 why.contains("only recently") && left == pause - Duration::from_millis(20),
                 "{why}, {left:?}"

@@ -545,7 +545,8 @@ impl Reconciler {
                     now,
                 );
                 self.recovery_until = self.recovery_until.max(other_recovery_deadline);
-                self.reconcile_state = Some(ReconcileState::new(now));
+                self.reconcile_state
+                    .get_or_insert_with(|| ReconcileState::new(now));
                 self.lease_guard = LeaseGuard::closed();
                 self.role = ControllerRole::Waiting;
                 out.push(report(Level::Info, "leads", None, "is the Swarm leader"));
@@ -566,8 +567,14 @@ impl Reconciler {
             };
             out.push(report(Level::Info, "follows", None, message));
         }
+        // A slow answer of Docker is no change of leader, so the timers continue.
+        let timers = self
+            .reconcile_state
+            .take()
+            .filter(|_| matches!(seen.leadership, Leadership::Unknown(_)));
         if self.role != ControllerRole::Recovering {
             self.stand_down(ControllerRole::Standby);
+            self.reconcile_state = timers;
         }
         if !matches!(seen.leadership, Leadership::Follower(_)) {
             self.observe_in(

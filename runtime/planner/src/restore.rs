@@ -120,7 +120,7 @@ pub fn begin_restore(state: &ClusterState, generation: Generation) -> ClusterSta
     next.paused = Some(RESTORE_PAUSE.to_owned());
     next.destroying = false;
     next.operations.retain(|_, it| it.availability.is_some());
-    next.batches.retain(|batch| batch.stage.is_some());
+    next.batches.retain(|batch| batch.is_wave());
     next.approvals.clear();
     next.maintenance.clear();
     next.paused_members.clear();
@@ -195,7 +195,13 @@ pub fn finish_restore(
             next.approvals.insert(Approval::Rejoin(address.clone()));
         }
         let (kind, generation) = (OperationKind::Repair, Generation(state.epoch.0));
-        let mut operation = Operation::new(kind, generation, state.revision.clone(), now);
+        let mut operation = Operation::new(
+            kind,
+            kit_model::Phase::Terminate,
+            generation,
+            state.revision.clone(),
+            now,
+        );
         operation.pending_termination.insert(machine.id.clone());
         next.operations.insert(address.clone(), operation);
     }

@@ -31,7 +31,8 @@ struct Cluster {
 
 fn operation(generation: u64) -> Operation {
     let text = serde_json::json!({
-        "kind": "create", "generation": generation, "revision": "sha256:1", "begun_wall_ms": 1000,
+        "kind": "create", "phase": "join",
+        "generation": generation, "revision": "sha256:1", "begun_wall_ms": 1000,
     });
     serde_json::from_value(text).expect("an operation")
 }
@@ -336,15 +337,17 @@ fn slot_joins_only_from_its_listed_address() {
     let mut it = cluster();
     it.state.operations.clear();
     it.state.batches.push(Batch {
-        stage: None,
-        kind: kit_model::OperationKind::Create,
+        operation: kit_model::Operation::new(
+            kit_model::OperationKind::Create,
+            kit_model::Phase::Join,
+            Generation(7),
+            "sha256:1".into(),
+            Timestamp::from_millis(1000),
+        ),
         group: "workers".to_owned(),
         slots: vec![(1, 2)],
-        generation: Generation(7),
-        revision: "sha256:1".into(),
         request: "r".into(),
         request_slot: 1,
-        begun_at: Timestamp::from_millis(1000),
     });
     let address = "workers.2".into();
     let ownership = ownership(&address, 7, "a");

@@ -301,7 +301,7 @@ proptest! {
                     // I12, I13: token and revision of the operation.
                     let intent = state.intent(&request.address).expect("an intent");
                     prop_assert_eq!(intent.generation, request.generation);
-                    prop_assert_eq!(intent.revision, &request.boot.revision);
+                    prop_assert_eq!(&intent.revision, &request.boot.revision);
                     let token = Token::of_generation(&state.uid, &request.address, request.generation);
                     prop_assert_eq!(&request.token, &token);
                     prop_assert!(state.revisions().any(|it| *it == request.boot.revision));

@@ -10,8 +10,8 @@ use cluster::{TestCluster, UID};
 use kit_model::{
     Action, Address, Approval, Authority, BlockedCondition, BootId, BootInstant, Call,
     ClusterState, CommitResult, Condition, ControllerIdentity, Effect, EffectId, Event, Generation,
-    Leadership, LeaseState, MachineState, Now, Observation, Outcome, StateVersion, StoreError,
-    Timestamp, Versioned, VolumeState,
+    Leadership, LeaseState, MachineState, Now, Observation, Operation, OperationKind, Outcome,
+    Phase, StateVersion, StoreError, Timestamp, Versioned, VolumeState,
 };
 use kit_planner::{Next, Outlook, Reconciler, outlook};
 
@@ -443,7 +443,17 @@ fn wait_for_a_recovery_is_logged_once() {
 /// While the new manager runs, it may vote, and the Swarm may have a leader with a lease.
 #[test]
 fn loss_of_a_new_manager_restarts_the_minute() {
-    let mut it = Recovery::begin();
+    let mut it = Recovery::with_state(|state| {
+        state.voters.members = ["managers.m1", M2].map(Address::from).into();
+        let join = Operation::new(
+            OperationKind::Create,
+            Phase::Join,
+            Generation(4),
+            "A".into(),
+            Timestamp::ZERO,
+        );
+        state.operations.insert(M3.into(), join);
+    });
     it.cluster.apply(&format!("volume {M2} free"));
     it.cluster
         .inventory
@@ -462,7 +472,7 @@ fn loss_of_a_new_manager_restarts_the_minute() {
     it.observe(101, 58, &no_leader());
     assert_eq!(it.created(), Vec::<&str>::new());
     it.observe(159, 15, &no_leader());
-    assert_eq!(it.created(), [M2]);
+    assert_eq!(it.created(), [M2, M3]);
 }
 
 /// An update had stopped Docker on m2 when the host of the leader died.
@@ -557,4 +567,34 @@ fn stopped_managers_need_a_person_whatever_they_reported_last() {
     it.observe(1, 20, &no_leader());
     it.cluster.apply("machine managers.m1 stopped");
     assert_needs_recovery(&it.outlook(Duration::ZERO), "no manager is running");
+}
+
+#[test]
+fn formed_volume_of_a_demoted_manager_is_no_vote() {
+    let mut recovery = Recovery::with_state(|state| {
+        state.voters.members = ["managers.m1", M3].map(Address::from).into()
+    });
+    recovery.cluster.apply("machine managers.m3 stopped");
+    recovery.observe(1, 70, &no_leader());
+    assert_eq!(
+        recovery.calls[0].action,
+        Action::StartMachine {
+            machine: "i-m3".into()
+        }
+    );
+}
+
+#[test]
+fn grace_period_continues_after_a_slow_answer_of_docker() {
+    let mut recovery = Recovery::begin();
+    recovery.cluster.apply("node managers.m2 down");
+    recovery.observe(1, 50, &Leadership::Leader);
+    recovery.observe(51, 5, &Leadership::Unknown("timeout".to_owned()));
+    recovery.observe(56, 15, &Leadership::Leader);
+    assert_eq!(
+        recovery.calls[0].action,
+        Action::RebootMachine {
+            machine: "i-m2".into()
+        }
+    );
 }

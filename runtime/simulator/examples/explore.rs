@@ -34,8 +34,14 @@ fn main() {
     let first = numbers.get(1).copied().unwrap_or(1);
     let step = numbers.get(2).copied().unwrap_or(1);
     let kinds: BTreeSet<FaultKind> = FAULTS.iter().map(|info| info.kind).collect();
+    let is_dense = std::env::args().any(|argument| argument == "--dense");
     let create_simulators = || {
-        let mut clusters = SimulatedCluster::shapes().expect("clusters");
+        let mut clusters = if is_dense {
+            SimulatedCluster::combinations()
+        } else {
+            SimulatedCluster::shapes()
+        }
+        .expect("clusters");
         if std::env::args().any(|argument| argument == "--no-tokens") {
             let in_cloud = clusters.into_iter().filter(|cluster| !cluster.has_hosts());
             clusters = in_cloud.map(SimulatedCluster::without_tokens).collect();
@@ -45,7 +51,7 @@ fn main() {
             .map(|cluster| Simulator::new(cluster, Policy::default()))
             .collect::<Vec<_>>()
     };
-    let is_dense = std::env::args().any(|argument| argument == "--dense");
+
     let schedule = if is_dense {
         Simulator::dense_schedule
     } else {

@@ -176,6 +176,29 @@ impl SimulatedCluster {
             .collect()
     }
 
+    /// Creates the clusters from which the seed of a dense schedule draws one, with [`shape_of`]: each
+    /// combination of managers, workers, a group with volumes, and a kind of cloud, and some on hosts.
+    ///
+    /// # Errors
+    /// When the runtime cannot apply one of them.
+    pub fn combinations() -> Result<Vec<Self>, SimulatedClusterError> {
+        let mut clusters = vec![Self::of_hosts(3, 1)?];
+        for managers in [3, 5] {
+            for (workers, unavailable, surge) in [(0, 1, 0), (2, 1, 1)].into_iter().chain(WAVES) {
+                let plain = Self::of_size(managers, workers)?.with_waves(unavailable, surge)?;
+                for cluster in [
+                    plain.with_service(managers)?,
+                    plain.with_databases(2)?,
+                    plain,
+                ] {
+                    clusters.extend([cluster.clone().without_tokens(), cluster]);
+                }
+                clusters.push(Self::of_hosts(managers, workers)?);
+            }
+        }
+        Ok(clusters)
+    }
+
     /// Creates a cluster with this number of managers and workers.
     ///
     /// # Errors

@@ -176,6 +176,57 @@ impl FaultKind {
         )
     }
 
+    /// True if an operator changes the revision, or orders new machines.
+    pub(crate) const fn is_change(self) -> bool {
+        matches!(
+            self,
+            Self::Update
+                | Self::Scale
+                | Self::Pin
+                | Self::Rename
+                | Self::Resize
+                | Self::Rollback
+                | Self::Replace
+                | Self::Reboot
+        )
+    }
+
+    /// True if a node or a new machine may fail because of it.
+    pub(crate) const fn breaks_machines(self) -> bool {
+        self.loses_state()
+            || matches!(
+                self,
+                Self::Kill
+                    | Self::Stop
+                    | Self::FreezeMachine
+                    | Self::Cut
+                    | Self::Isolate
+                    | Self::RotateCa
+                    | Self::Impersonate
+                    | Self::FalseReport
+                    | Self::FailDocker
+                    | Self::FailWorkers
+                    | Self::SlowStart
+            )
+    }
+
+    /// True if it concerns only the `kitc` process on a manager.
+    pub(crate) const fn hits_controller(self) -> bool {
+        matches!(
+            self,
+            Self::Freeze
+                | Self::FreezeOnSend
+                | Self::Crash
+                | Self::CrashOnCommit
+                | Self::CrashOnSend
+                | Self::LoseReply
+                | Self::LoseCommit
+                | Self::LoseCall
+                | Self::DelayCall
+                | Self::ClockJump
+        )
+    }
+
     /// True if controllers may be unable to observe or to act while this fault lasts.
     pub(crate) const fn blinds_controllers(self) -> bool {
         matches!(

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use kit_model::{
     Address, Approval, Authority, BlockedCondition, BootInstant, Call, ClusterState, Epoch,
-    Generation, Intent, Inventory, Machine, MachineId, MachineState, Node, NodeId, Operation,
-    Outcome, Policy, RevisionId, Spec, SwarmView, Timestamp, Token, VolumeId,
+    Generation, Inventory, Machine, MachineId, MachineState, Node, NodeId, Operation, Outcome,
+    Policy, RevisionId, Spec, SwarmView, Timestamp, Token, VolumeId,
 };
 
 /// Maximum number of cluster states and writes that are kept. Requests arrive at most 5 minutes
@@ -65,8 +65,7 @@ pub(crate) struct History {
     pub(crate) voters_changed_at: Option<Timestamp>,
     /// Members that an operator allowed to join as a new node.
     pub(crate) may_rejoin: BTreeSet<Address>,
-    /// Members that any cluster state ordered to join as a new node.
-    pub(crate) ordered_to_rejoin: BTreeSet<Address>,
+
     /// Members and generations for which a request to reboot was sent. A recovery keeps the
     /// generation.
     pub(crate) rebooted: BTreeSet<(Address, Generation)>,
@@ -213,6 +212,8 @@ pub(crate) enum Event<'a> {
     BudgetExceeded(&'a str),
     /// Kit deleted the data of a service, or moved the service away from it, without consent.
     DataLost(&'a str),
+    /// The operator has to run a command, and no fault explains that.
+    NeedlessCommand(&'a str),
     /// The plan of a controller has a condition that concerns the space in the cluster state, or
     /// another member.
     Waits(&'a BlockedCondition),
@@ -232,7 +233,7 @@ impl History {
     }
 
     /// Returns its operation or batch.
-    pub(crate) fn intent(&self, address: &Address) -> Option<Intent<'_>> {
+    pub(crate) fn intent(&self, address: &Address) -> Option<&Operation> {
         self.state.as_ref()?.intent(address)
     }
 
@@ -321,9 +322,6 @@ impl History {
             if !self.is_approved(approval) {
                 self.creations.remove(approval.address());
                 self.repeats.remove(approval.address());
-            }
-            if let Approval::Rejoin(member) = approval {
-                self.ordered_to_rejoin.insert(member.clone());
             }
         }
         self.state = Some(state);

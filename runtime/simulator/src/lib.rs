@@ -17,6 +17,7 @@ mod invariants;
 mod random;
 mod run;
 mod schedule;
+mod search;
 mod simulation;
 mod stack;
 
@@ -27,4 +28,5 @@ pub use fault::{
 };
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
 pub use run::{CONVERGENCE_BOUND, Line, Recovery, Run, Simulator, TimelineActor, Totals};
+pub use search::SearchNode;
 pub use stack::{DataOutcome, ServiceOutage, StackService};

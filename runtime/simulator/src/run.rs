@@ -59,6 +59,7 @@ pub struct Run {
     pub lines: Vec<Line>,
     /// Number of simulated events.
     pub steps: u64,
+    pub(crate) moments: Vec<crate::search::Moment>,
     /// Final numbers.
     pub totals: Totals,
     /// Availability of each service of the Swarm.
@@ -174,7 +175,7 @@ impl Simulator {
         random_schedule(seed, &self.cluster, kinds)
     }
 
-    /// Returns a schedule of `seed` with 8 to 14 events of few kinds in five minutes.
+    /// Returns a schedule of `seed` with 8 to 14 events of few kinds in a few minutes.
     #[must_use]
     pub fn dense_schedule(&self, seed: u64, kinds: &BTreeSet<FaultKind>) -> Vec<Fault> {
         dense_schedule(seed, &self.cluster, kinds)

@@ -105,7 +105,7 @@ const CHANGES: [FaultKind; 7] = [
     FaultKind::Reboot,
 ];
 
-/// Returns the dense schedule of `seed`: 8 to 14 events in five minutes, of two kinds of changes and
+/// Returns the dense schedule of `seed`: 8 to 14 events in 2 to 8 minutes, of two kinds of changes and
 /// four other kinds. With so few kinds, one change often overtakes another.
 pub(crate) fn dense_schedule(
     seed: u64,
@@ -117,10 +117,11 @@ pub(crate) fn dense_schedule(
         cluster,
         kinds,
         from: Origin::Ready,
-        window: Duration::from_mins(5),
+        window: WINDOW,
         faults: Vec::new(),
         lost: BTreeSet::new(),
     };
+    draw.window = Duration::from_mins(draw.random.within(2, 8));
     let possible = kinds.iter().copied().filter(|kind| cluster.can_have(*kind));
     let (changes, others): (Vec<_>, Vec<_>) = possible.partition(|kind| CHANGES.contains(kind));
     let pools = [&changes, &changes, &others, &others, &others, &others];

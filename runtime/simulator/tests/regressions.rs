@@ -6,7 +6,7 @@ use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator, shape_of};
 
 /// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first
-/// three, the seed selects the cluster. `--no-tokens` at the start is that flag of `explore`.
+/// three, the seed selects the cluster. `--no-tokens` or `--dense` at the start is that flag of `explore`.
 const SCHEDULES: &str = include_str!("regressions/schedules.txt");
 
 fn shapes_without_tokens() -> Vec<SimulatedCluster> {
@@ -19,13 +19,17 @@ fn shapes_without_tokens() -> Vec<SimulatedCluster> {
 fn fixed_schedules_break_nothing() {
     let shapes = SimulatedCluster::shapes().expect("the clusters");
     let shapes_without_tokens = shapes_without_tokens();
+    let combinations = SimulatedCluster::combinations().expect("the clusters");
+    let mut broken = Vec::new();
     for line in SCHEDULES
         .lines()
         .filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
     {
         let (rest, shapes) = match line.strip_prefix("--no-tokens") {
             Some(rest) => (rest, &shapes_without_tokens),
-            None => (line, &shapes),
+            None => line
+                .strip_prefix("--dense")
+                .map_or((line, &shapes), |rest| (rest, &combinations)),
         };
         let words: Vec<&str> = rest.split_whitespace().collect();
         let numbers: Vec<u32> = words.iter().map_while(|word| word.parse().ok()).collect();
@@ -54,8 +58,12 @@ fn fixed_schedules_break_nothing() {
             Duration::ZERO,
             false,
         );
-        assert_eq!(run.violation, None, "{line}");
+        broken.extend(
+            run.violation
+                .map(|violation| format!("{line}\n  {violation}")),
+        );
     }
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
 /// Regression: with delayed listings, a commit created a second machine for a slot.

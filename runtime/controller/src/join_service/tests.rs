@@ -332,7 +332,8 @@ impl TestService {
         let mut cluster_state = ClusterState::first(UID.into(), revision.clone());
         for address in ["managers.m2", "workers.1"] {
             let operation = serde_json::json!({
-                "kind": "create", "generation": 4, "revision": revision, "begun_wall_ms": 1000,
+                "kind": "create", "phase": "join",
+                "generation": 4, "revision": revision, "begun_wall_ms": 1000,
             });
             cluster_state.operations.insert(
                 address.into(),

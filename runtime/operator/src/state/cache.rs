@@ -76,7 +76,7 @@ impl Operator {
             }
         }
         let inventory = self.list(&uid, Some(&committed)).await.ok()?;
-        specs.with_removed_voters(&cluster_state, &inventory, None)
+        specs.with_removed_voters(&cluster_state, &inventory)
     }
 
     /// Returns the managers of the last committed revision that this machine knows.

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Condition, LoadBalancer, Machine, MachineId, MachineState, OperationKind,
-    TargetState, WaveStage,
+    Phase, TargetState,
 };
 
-use super::member::is_former;
-use super::{MemberContext, Planner, StepResult};
+use crate::plan::life_cycle::is_former;
+use crate::plan::{MemberContext, Planner, StepResult};
 
 /// Maximum time for a deregistration, from the start of the operation.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_mins(3);
@@ -26,7 +26,7 @@ const MAX_TARGETS: usize = 200;
 
 impl<'s> Planner<'s> {
     /// Registers and deregisters machines of the cluster. Other targets are unmanaged, and stay.
-    pub(super) fn update_targets(&mut self) {
+    pub(crate) fn update_targets(&mut self) {
         let balancers = self.input.inventory.load_balancers.iter();
         for (address, balancer) in balancers.filter(|(_, balancer)| balancer.error.is_none()) {
             let result = self.update_targets_of(address, balancer);
@@ -104,18 +104,18 @@ impl<'s> Planner<'s> {
             &machine.ownership.address,
         );
         let operation = state.operations.get(address);
-        let stage = state
+        let phase = state
             .wave_of(address)
-            .and_then(|wave| wave.stage_of_former(&machine.ownership));
+            .and_then(|wave| wave.phase_of_former(&machine.ownership));
         let is_surplus = || {
-            let it = MemberContext::new(input, input.group_or_removed(address.group()), address);
+            let it = input.member(address);
             self.kept_machine(&it)
                 .is_some_and(|survivor| survivor.id != machine.id)
         };
         matches!(
             machine.state,
             MachineState::ShuttingDown | MachineState::Terminated
-        ) || matches!(stage, Some(WaveStage::Drain | WaveStage::Terminate))
+        ) || matches!(phase, Some(Phase::Drain | Phase::Terminate))
             || (operation.is_some_and(|it| it.kind == OperationKind::Remove) && is_surplus())
             || self.input.inventory.ending.contains(&machine.id)
             || operation.is_some_and(|it| {
@@ -124,28 +124,14 @@ impl<'s> Planner<'s> {
     }
 
     /// Checks that no load balancer has connections to the machine of an open operation.
-    pub(super) fn check_deregistered(&self, it: &MemberContext<'s>) -> StepResult {
-        it.observed
-            .live()
-            .try_for_each(|machine| self.check_machine_deregistered(&it.address, machine))
-    }
-
-    /// [`Self::check_deregistered`] for one machine of `member`.
-    pub(super) fn check_machine_deregistered(
-        &self,
-        member: &Address,
-        machine: &Machine,
-    ) -> StepResult {
-        let input = self.input;
+    pub(crate) fn check_deregistered(&self, machine: &Machine) -> StepResult {
+        let (input, member) = (self.input, &machine.ownership.address);
         for (address, balancer) in &input.inventory.load_balancers {
             let is_target = match balancer.error {
                 Some(_) => input.spec.is_target_of(member, address),
                 None => balancer.targets.contains_key(&machine.id),
             };
-            let left = input.timer(
-                DEREGISTER_TIMEOUT,
-                input.reconcile_state.operation_for(member, input.now),
-            );
+            let left = input.operation_left(member, DEREGISTER_TIMEOUT);
             if is_target && !left.is_zero() {
                 return Err(Condition::LeavingLoadBalancer {
                     load_balancer: address.clone(),
@@ -158,7 +144,7 @@ impl<'s> Planner<'s> {
 
     /// Checks that the new machine of an update gets connections, before the next machine is
     /// deregistered.
-    pub(super) fn check_registered(&self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
+    pub(crate) fn check_registered(&self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
         let input = self.input;
         for (address, balancer) in &input.inventory.load_balancers {
             let is_done = match balancer.targets.get(&machine.id) {

@@ -12,14 +12,14 @@ use kit_model::{
     OperationKind, Pin, ServiceChange, SwarmService,
 };
 
-use super::{MemberContext, Planner, StepResult};
 use crate::placement::{
     could_swap_nodes, lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on,
 };
+use crate::plan::{MemberContext, Planner, StepResult};
 
 impl<'s> Planner<'s> {
     /// Pins the services that Docker would move away from their data on `node`.
-    pub(super) fn pin_movable_services(&mut self, address: &Address, node: &Node) -> StepResult {
+    pub(crate) fn pin_movable_services(&mut self, address: &Address, node: &Node) -> StepResult {
         let input = self.input;
         self.pin_services(address, node, |service| {
             needs_pin(service, node, input.swarm, input.spec)
@@ -30,14 +30,14 @@ impl<'s> Planner<'s> {
     ///
     /// # Errors
     /// Until an observation shows all pins.
-    pub(super) fn pin_services(
+    pub(crate) fn pin_services(
         &mut self,
         address: &Address,
         node: &Node,
         affected: impl Fn(&SwarmService) -> bool,
     ) -> StepResult {
         let input = self.input;
-        let intent = self.next_state.state().intent(address);
+        let intent = self.operation(address);
         let generation = intent.map_or(Generation(0), |intent| intent.generation);
         let mut result = Ok(());
         for health in input.services()? {
@@ -84,7 +84,7 @@ impl<'s> Planner<'s> {
 
     /// Pins the services of the members that an update has yet to reach, and removes the pins that are
     /// no longer needed.
-    pub(super) fn update_pins(&mut self) {
+    pub(crate) fn update_pins(&mut self) {
         let (input, state) = (self.input, self.next_state.state());
         let is_open = state.waves().next().is_some()
             || state
@@ -153,7 +153,7 @@ impl<'s> Planner<'s> {
             .filter(|member| {
                 member.has_volume()
                     && self.is_outdated(member)
-                    && self.update_revision(member).is_ok()
+                    && self.check_update_is_due(member).is_ok()
                     && self.check_not_paused(&member.address).is_ok()
             })
             .flat_map(|member| member.observed.nodes.iter().copied())
@@ -194,9 +194,9 @@ impl<'s> Planner<'s> {
         };
         let nodes: BTreeMap<Address, NodeId> = pin.nodes.iter().filter_map(current).collect();
         let is_awaited = nodes.values().any(|id| self.is_awaited(service, id));
-        let is_changing = nodes.keys().any(|address| {
-            input.spec.has_volume(address) && self.next_state.state().intent(address).is_some()
-        });
+        let is_changing = nodes
+            .keys()
+            .any(|address| input.spec.has_volume(address) && self.operation(address).is_some());
         let (is_short, own_max) = (
             lacks_placed_tasks(service),
             pin.max_per_node.map(|_| pin.most_per_node),

@@ -6,17 +6,17 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, Approval, Batch, ClusterState, Condition, Failures, Generation, Inventory, LastGood,
-    MAX_STATE_BYTES, MachineId, MaintenanceCause, MaintenanceOrder, Operation, OperationKind,
-    Policy, RevisionId, Scaling, ServiceGuard, ServiceHarm, ServiceMember, SkippedSlots, Spec,
-    StoppedUpdate, Timestamp, WaveStage,
+    Address, Approval, Availability, Batch, ClusterState, Condition, Failures, Generation,
+    Inventory, LastGood, MAX_STATE_BYTES, MachineId, MaintenanceCause, MaintenanceOrder, Operation,
+    OperationKind, Phase, Policy, RevisionId, STATE_FORMAT, Scaling, ServiceGuard, ServiceHarm,
+    ServiceMember, SkippedSlots, Spec, StoppedUpdate, Timestamp, VoterRecord,
 };
 
-use super::groups::MAX_RANGES;
+use crate::plan::proposals::groups::MAX_RANGES;
 
 /// Size up to which changes of workers may fill the cluster state. The rest holds the operations,
 /// failures and tickets of three managers.
-pub(super) const WORKER_LIMIT: usize = MAX_STATE_BYTES - (3 << 10);
+pub(crate) const WORKER_LIMIT: usize = MAX_STATE_BYTES - (3 << 10);
 /// Size up to which operations of workers start. The rest is for their join tickets, and for
 /// batches that are split.
 const OPERATION_LIMIT: usize = WORKER_LIMIT - 1536;
@@ -33,7 +33,7 @@ const OPERATION_BYTES: usize = 420;
 /// Space that stays free for each reserved operation. Few of them are needed at the same time.
 const RESERVED_OPERATION_BYTES: usize = OPERATION_BYTES / 3;
 /// Maximum size of a new batch without its slots.
-const BATCH_BYTES: usize = 320;
+const BATCH_BYTES: usize = 360;
 /// Number of batches that waves leave free for repairs.
 const RESERVED_BATCHES: usize = 8;
 /// Maximum size of one range of slots in a batch.
@@ -99,7 +99,10 @@ impl<'a> StateUpdate<'a> {
         now: Timestamp,
     ) -> Self {
         Self {
-            state: state.clone(),
+            state: ClusterState {
+                format: STATE_FORMAT,
+                ..state.clone()
+            },
             managers,
             inventory,
             policy,
@@ -117,8 +120,7 @@ impl<'a> StateUpdate<'a> {
     }
 
     /// Returns the new state, or `None` if it is equal to `before`.
-    pub(crate) fn finish(mut self, before: &ClusterState) -> Option<Box<ClusterState>> {
-        self.state.format = self.state.needed_format();
+    pub(crate) fn finish(self, before: &ClusterState) -> Option<Box<ClusterState>> {
         (self.state != *before).then(|| Box::new(self.state))
     }
 
@@ -159,7 +161,14 @@ impl<'a> StateUpdate<'a> {
         revision: &RevisionId,
         reserved: usize,
     ) -> Result<(), Condition> {
-        let mut operation = Operation::new(kind, self.generation(), revision.clone(), self.now);
+        let phase = match kind {
+            OperationKind::Remove => Phase::Drain,
+            _ if self.inventory.live_machines_of(address).next().is_none() => Phase::Create,
+            OperationKind::Update => Phase::Drain,
+            OperationKind::Create | OperationKind::Repair => Phase::Join,
+        };
+        let mut operation =
+            Operation::new(kind, phase, self.generation(), revision.clone(), self.now);
         if !self.state.operations.contains_key(address) && !self.is_manager(address) {
             let open = self
                 .state
@@ -185,7 +194,7 @@ impl<'a> StateUpdate<'a> {
 
     /// Returns the open operation of `address` with all that its batch has ordered.
     fn own_operation(&self, address: &Address) -> Option<Operation> {
-        let mut operation = self.state.operation(address)?;
+        let mut operation = self.state.intent(address).cloned()?;
         if self.state.wave_of(address).is_some() {
             let live = self.inventory.live_machines_of(address);
             let pending = live.filter(|machine| {
@@ -236,49 +245,54 @@ impl<'a> StateUpdate<'a> {
         )
     }
 
-    /// Moves the wave of `group` to a stage. A cancelled one stays cancelled.
-    pub(crate) fn set_stage(&mut self, group: &str, stage: WaveStage) {
-        let is_open =
-            |batch: &&mut Batch| batch.stage.is_some_and(|stage| stage != WaveStage::Cancel);
-        for wave in self
-            .state
-            .batches
-            .iter_mut()
-            .filter(is_open)
-            .filter(|wave| wave.group == group)
-        {
-            wave.stage = Some(stage);
-            // Join tickets count from here, so that a long drain does not use them up.
-            wave.begun_at = self.now;
+    /// Moves the wave of `group` to a phase. One in [`Phase::Undo`] stays there.
+    pub(crate) fn set_wave_phase(&mut self, group: &str, phase: Phase) {
+        for wave in &mut self.state.batches {
+            if wave.is_wave() && wave.group == group && wave.phase != Phase::Undo {
+                wave.operation.phase = phase;
+                // Only active nodes join a wave.
+                wave.operation.availability =
+                    (phase != Phase::Surge).then_some(Availability::Active);
+                // Join tickets count from here, so that a long drain does not use them up.
+                wave.operation.begun_at = self.now;
+            }
         }
+    }
+
+    /// Moves the operation of `address` to a phase. A batch keeps its own.
+    pub(crate) fn advance(&mut self, address: &Address, phase: Option<Phase>) {
+        if let Some((operation, phase)) = self.state.operations.get_mut(address).zip(phase) {
+            operation.phase = phase;
+        }
+    }
+
+    pub(crate) const fn voters(&mut self) -> &mut VoterRecord {
+        &mut self.state.voters
     }
 
     pub(crate) fn end_wave(&mut self, group: &str) {
         self.state
             .batches
-            .retain(|batch| batch.stage.is_none() || batch.group != group);
+            .retain(|batch| !batch.is_wave() || batch.group != group);
     }
 
-    /// Returns the operation of `address` to be changed. One in a batch is separated from it.
+    /// Returns the open operation of `address` to be changed. One in a batch is separated from it.
     ///
     /// # Errors
-    /// When there is none, or no space for it.
+    /// When there is no space for that.
     pub(crate) fn operation(&mut self, address: &Address) -> Result<&mut Operation, Condition> {
+        let operation = self
+            .own_operation(address)
+            .expect("a step runs in an open operation");
         if !self.state.operations.contains_key(address) {
-            self.state
-                .batch_of(address)
-                .ok_or(Condition::TooManyOperations)?;
             self.reserve(OPERATION_BYTES, 0)?;
-            let operation = self
-                .own_operation(address)
-                .ok_or(Condition::TooManyOperations)?;
             self.leave_batch(address);
-            self.state.operations.insert(address.clone(), operation);
         }
-        self.state
+        Ok(self
+            .state
             .operations
-            .get_mut(address)
-            .ok_or(Condition::TooManyOperations)
+            .entry(address.clone())
+            .or_insert(operation))
     }
 
     fn leave_batch(&mut self, address: &Address) {
@@ -378,21 +392,6 @@ impl<'a> StateUpdate<'a> {
                 MAX_SHORT_ERROR_CHARS
             })
             .collect();
-    }
-
-    /// Forgets the failures of workers that exceed their space. Only earlier versions recorded so
-    /// many.
-    pub(crate) fn trim_failures(&mut self) {
-        while self.failure_bytes() > FAILURE_BYTES + DETAILED_FAILURE_BYTES {
-            let last = self
-                .state
-                .failures
-                .keys()
-                .rfind(|address| !self.is_manager(address))
-                .cloned();
-            let Some(address) = last else { return };
-            self.state.failures.remove(&address);
-        }
     }
 
     pub(crate) fn reset_failures(&mut self, address: &Address) {

@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Authority, BlockedCondition, BootInstant, ClusterState, Condition,
-    Effect, Epoch, Inventory, Leadership, Level, Machine, MachineState, Now, Observation,
-    Operation, OperationKind, Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
+    Action, Address, Authority, BlockedCondition, BootInstant, ClusterState, Condition, Effect,
+    Epoch, Inventory, Leadership, Level, Machine, MachineState, Now, Observation, Operation,
+    Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
 };
 
 use super::{ControllerRole, Reconciler, report};
+use crate::budget::saturating_count;
 use crate::lease_guard::LeaseGuard;
 use crate::observed::ObservedState;
-use crate::quorum::majority;
+use crate::quorum::{Vote, majority, recorded_voters};
 use crate::reconcile_state::{RetryTracker, evidence_time};
 use crate::repair::{self, LostMachine, RepairStep};
 
@@ -261,18 +262,16 @@ impl Reconciler {
             }
             None => return Err(no_quorum()),
         };
+        let voters = &recorded_voters(&state, &spec, &inventory);
         let has_left = self.may_be_outside_swarm(&seen.leadership, &spec, &inventory);
-        let spec = self
-            .specs
-            .with_removed_voters(&state, &inventory, self.last.swarm.as_deref())
-            .unwrap_or(spec);
-        let managers = spec.managers();
+        let managers = &Vec::from_iter(voters.keys().cloned());
         self.quorum_loss.note_absent(managers, &inventory, now);
         let input = RecoveryInput {
             state: &state,
             spec: &spec,
             inventory: &inventory,
             managers,
+            voters,
         };
         let shortage = self.recoverable_shortage(input, has_left, no_quorum, now, out)?;
         let turn_at = self.schedule_turn(input, &shortage, now);
@@ -285,8 +284,10 @@ impl Reconciler {
         }
         if self.role != ControllerRole::Recovering {
             self.role = ControllerRole::Recovering;
-            let text =
-                "quorum lost: this controller starts stopped managers and replaces missing ones";
+            let text = inventory.wording().choose(
+                "quorum lost: this controller starts stopped managers and replaces missing ones",
+                "quorum lost: this controller starts Docker where Kit stopped it",
+            );
             out.push(report(Level::Warn, "recovery", None, text.to_owned()));
         }
         self.send_recovery_steps(input, now, out);
@@ -338,12 +339,9 @@ impl Reconciler {
             spec,
             inventory,
             managers,
+            ..
         } = input;
-        // Only the last leader knows if a manager that is being removed still votes.
-        let turn = [true, false]
-            .into_iter()
-            .find_map(|leavers_vote| self.recovery_turn(state, spec, inventory, leavers_vote));
-        let Some(shortage) = turn.filter(|_| !has_left) else {
+        let Some(shortage) = self.recovery_turn(input).filter(|_| !has_left) else {
             self.quorum_loss.forget_shortage();
             if state.paused.is_none() {
                 self.start_engine(now, out);
@@ -399,6 +397,7 @@ impl Reconciler {
             spec,
             inventory,
             managers,
+            ..
         } = input;
         let Shortage {
             mut turn,
@@ -436,7 +435,8 @@ impl Reconciler {
             // The proof holds for as long as the shortage, also after the provider has forgotten
             // the terminated machines.
             let has_proof = proof != Proof::Absence || loss.terminated_at.is_some();
-            let is_proven = has_proof && !is_uncertain && spec.revision == state.revision;
+            let is_proven =
+                has_proof && !is_uncertain && managers.iter().all(|address| spec.contains(address));
             loss.terminated_at = is_proven.then(|| loss.terminated_at.unwrap_or(inventory.at.boot));
             loss.may_be_early |= is_proven;
         }
@@ -459,14 +459,20 @@ impl Reconciler {
             spec,
             inventory,
             managers,
+            ..
         } = input;
         let (mut steps, mut blocked) = (Vec::new(), Vec::new());
         let swarm = SwarmView::default();
         let observed = ObservedState::new(spec, inventory, &swarm);
         for address in managers {
-            if self.has_left(state, inventory, address) || inventory.has_unreachable_host(address) {
+            let Some(spec) = &self
+                .specs
+                .with_member(state, address)
+                .filter(|_| !inventory.has_unreachable_host(address))
+                .cloned()
+            else {
                 continue;
-            }
+            };
             match self.recovery_step(state, spec, &observed, inventory, address, now) {
                 Ok(None) => {}
                 Ok(Some((action, why))) => steps.push(Step {
@@ -492,7 +498,7 @@ impl Reconciler {
     }
 
     /// Returns the next request for one manager: start it, attach its volume, or create it again.
-    /// Only managers with a formed volume are created.
+    ///
     fn recovery_step(
         &mut self,
         state: &ClusterState,
@@ -507,13 +513,8 @@ impl Reconciler {
             has_snapshots: false,
         })?;
         let dead = member.dead().or_else(|| self.dead.get(address));
-        if member.live().next().is_none() {
-            if !volume.formed {
-                return Err(Condition::NotFormed);
-            }
-            if dead.is_none() {
-                self.check_absence(address, inventory)?;
-            }
+        if member.live().next().is_none() && dead.is_none() {
+            self.check_absence(address, inventory)?;
         }
         let ip = spec.ip_of(address);
         let (action, why) = match repair::next_step(member, ip, true, inventory)? {
@@ -529,6 +530,7 @@ impl Reconciler {
                 let spec = former.unwrap_or(spec);
                 let lost = LostMachine::of(dead, volume, spec);
                 let why = match dead {
+                    _ if inventory.self_reported => "Docker is stopped".to_owned(),
                     Some(dead) => format!("machine {} is terminated", dead.id),
                     None => "the provider no longer lists its machine".to_owned(),
                 };
@@ -541,9 +543,7 @@ impl Reconciler {
             }
         };
         let retries = &self.quorum_loss.retries;
-        retries
-            .may_send(address, &action, now)
-            .map_err(|(why, left)| Condition::Backoff { why, left })?;
+        retries.may_send(address, &action, now)?;
         Ok(Some((action, why)))
     }
 
@@ -624,105 +624,66 @@ impl Reconciler {
         self.lease_guard = LeaseGuard::closed();
     }
 
-    /// True if the revision removes a manager, and it has no vote any more.
-    fn has_left(&self, state: &ClusterState, inventory: &Inventory, address: &Address) -> bool {
-        self.specs
-            .has_left(state, inventory, self.last.swarm.as_deref(), address)
-    }
-
-    /// Returns this controller's turn if fewer managers run than a majority of the voters. Voters
-    /// are the members with a formed volume, and this one, which read the cluster state in the
-    /// Swarm.
+    /// Returns this controller's turn if the running managers may be no majority of the voters.
+    ///
+    /// One vote changes at a time. So if they are too few with or without that vote, the others
+    /// cannot have a leader that this manager does not see.
     ///
     /// A host that does not answer does not count as running: no provider will ever report its
-    /// state. That is safe, because a recovery only starts Docker on hosts that answer, and each
-    /// host accepts one machine at a time.
-    fn recovery_turn(
-        &self,
-        state: &ClusterState,
-        spec: &Spec,
-        inventory: &Inventory,
-        leavers_vote: bool,
-    ) -> Option<Shortage> {
-        let group = spec.manager_group()?;
+    /// state. That is safe, because a recovery only starts Docker on hosts that answer, and each host
+    /// accepts one machine at a time.
+    fn recovery_turn(&self, input: RecoveryInput<'_>) -> Option<Shortage> {
+        let RecoveryInput {
+            state,
+            spec,
+            inventory,
+            managers,
+            voters,
+        } = input;
         let me = &self.identity.member;
         let swarm = SwarmView::default();
         let observed = ObservedState::new(spec, inventory, &swarm);
-        let may_run = |address: &Address| {
-            observed.member(address).assess(Role::Plain, true).may_run()
-                && !inventory.has_unreachable_host(address)
+        let answers = |address: &&Address| !inventory.has_unreachable_host(address);
+        let (mut running, missing): (Vec<_>, Vec<_>) = managers.iter().partition(|address| {
+            observed.member(address).assess(Role::Plain, true).may_run() && answers(address)
+        });
+        let certain = |addresses: &[&Address]| {
+            addresses
+                .iter()
+                .filter(|address| **address == me || voters[**address] == Vote::Certain)
+                .count()
         };
-        let must_rejoin =
-            |address: &Address| state.approvals.contains(&Approval::Rejoin(address.clone()));
-        let votes = |address: &Address| {
-            let is_formed = inventory
-                .volume_of(address)
-                .is_some_and(|volume| volume.formed);
-            // A member that joins as a new node needs a leader for that, even if its machine runs.
-            // The leader withdraws the order when it sees the node.
-            let rejoins = address != me && must_rejoin(address);
-            // A manager that the revision removes is also demoted under an earlier operation of
-            // another kind.
-            let is_removed = self
-                .specs
-                .get(&state.revision)
-                .is_some_and(|spec| !spec.members.contains_key(address));
-            let leaves = state
-                .operations
-                .get(address)
-                .is_some_and(|it| is_removed || it.kind == OperationKind::Remove);
-            (is_formed || address == me)
-                && !rejoins
-                && !self.has_left(state, inventory, address)
-                && (leavers_vote || !leaves)
-        };
-        let (voters, others): (Vec<_>, Vec<_>) =
-            group.members.iter().partition(|address| votes(address));
-        let running: Vec<_> = voters.iter().filter(|address| may_run(address)).collect();
-        let needed = majority(u32::try_from(voters.len()).unwrap_or(u32::MAX)) as usize;
-        if voters.is_empty() || running.len() >= needed {
+        if certain(&running) > missing.len() {
             return None;
         }
-        // If one of the others votes, no recovery is needed.
-        let others = others.iter().filter(|address| may_run(address)).count();
-        let answering = voters
-            .iter()
-            .filter(|address| !inventory.has_unreachable_host(address))
-            .count();
-        let obstacle = (answering < needed).then(|| {
-            format!("{me} reaches the hosts of {answering} of {} managers, and the Swarm needs {needed}", voters.len())
-        });
-        let position = running.iter().position(|address| **address == me)?;
-        // The others leave no turn for a manager that must rejoin, so it comes last.
-        let turn = if must_rejoin(me) {
-            running.len() - 1
-        } else {
-            position
-        };
+        let (answering, needed) = (
+            managers.iter().filter(answers).count(),
+            majority(saturating_count(managers.len())) as usize,
+        );
+        let obstacle = (answering < needed || !missing.iter().any(answers)).then(|| format!("{me} reaches the hosts of {answering} of {} managers, and the Swarm needs {needed}", managers.len()));
+        // The controller of a manager without a vote may never act.
+        running.sort_by_key(|address| voters[*address] == Vote::Changing);
         // A host reports its own state, which proves nothing.
-        let is_gone = |it: &&&Address| {
-            !inventory.self_reported && is_terminated(state, &observed, inventory, it)
-        };
-        let terminated = voters.iter().filter(is_gone).count();
-        let is_other = |it: &&Machine| {
-            it.ownership.address.group() == group.name && it.ownership.address != *me
-        };
+        let terminated = missing
+            .iter()
+            .filter(|address| {
+                !inventory.self_reported && is_terminated(state, &observed, inventory, address)
+            })
+            .count();
+        let mut others = inventory
+            .live_machines()
+            .map(|machine| &machine.ownership.address);
         let proof = match () {
-            // A member whose volume is lost or not tagged yet may vote, too.
-            () if group.members.len() - terminated > group.members.len() / 2 => Proof::Absence,
-            () if inventory
-                .machines
-                .iter()
-                .filter(is_other)
-                .all(|it| it.state.is_terminal()) =>
-            {
-                Proof::OnlySurvivor
+            // This controller may have missed the join of another member.
+            () if 2 * terminated < managers.len().max(spec.managers().len()) => Proof::Absence,
+            () if others.any(|other| other.group() == me.group() && other != me) => {
+                Proof::Termination
             }
-            () => Proof::Termination,
+            () => Proof::OnlySurvivor,
         };
         Some(Shortage {
-            turn,
-            is_uncertain: running.len() + others >= needed,
+            turn: running.iter().position(|address| *address == me)?,
+            is_uncertain: running.len() > certain(&missing),
             obstacle,
             proof,
         })
@@ -784,7 +745,9 @@ struct RecoveryInput<'a> {
     state: &'a ClusterState,
     spec: &'a Spec,
     inventory: &'a Inventory,
+    /// The keys of `voters`.
     managers: &'a [Address],
+    voters: &'a BTreeMap<Address, Vote>,
 }
 
 /// Checks that a recovery will have a step: not every manager that must return has lost its IP

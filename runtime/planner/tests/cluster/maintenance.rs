@@ -90,7 +90,6 @@ impl TestCluster {
                 });
             }
         }
-        self.state.format = self.state.needed_format();
     }
 
     fn become_hosts(&mut self) {

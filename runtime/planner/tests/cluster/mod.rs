@@ -14,11 +14,11 @@ use kit_model::{
     ControllerIdentity, DrainHazard, Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork,
     Inventory, LeaseHolder, LeaseState, LoadBalancer, LocalData, MEMBER_LABEL, Machine, MachineId,
     MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now,
-    Operation, OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role,
+    Operation, OperationKind, OwnershipTags, Phase, Plan, Policy, Reachability, RevisionId, Role,
     START_FIRST, ServiceChange, ServiceHarm, ServiceMember, ServiceMode, ServiceReport,
     ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage, SnapshotPolicy, Spec,
     StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Timestamp, Token, UnmanagedResource,
-    Volume, VolumeId, VolumeState, WaveStage, Workload,
+    Volume, VolumeId, VolumeState, Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -763,41 +763,45 @@ impl TestCluster {
                         .map(MachineId::from)
                         .into_iter()
                         .collect(),
-                    rebooted: has("rebooted") || has("rebooting"),
-                    reboot_confirmed: has("rebooted"),
+                    phase: match after("at") {
+                        Some(phase) => serde_json::from_value(phase.into()).expect("a phase"),
+                        None if has("rebooted") => Phase::Rebooted,
+                        None if has("rebooting") => Phase::Reboot,
+                        None if has("request") => Phase::Join,
+                        None if has("terminating") => Phase::Terminate,
+                        None if has("update") || has("remove") => Phase::Drain,
+                        None => Phase::Join,
+                    },
                     availability: after("availability").map(|_| Availability::Active),
                     begun_at: Timestamp::ZERO,
                 };
                 self.state.operations.insert(at, operation);
-                self.state.format = self.state.needed_format();
             }
             "batch" | "wave" => {
-                let stage = after("at").map(|stage| {
-                    serde_json::from_value::<WaveStage>(stage.into()).expect("a stage")
-                });
+                let stage = after("at")
+                    .map(|stage| serde_json::from_value::<Phase>(stage.into()).expect("a stage"));
                 let (first, last) = words[2].split_once('-').unwrap_or((words[2], words[2]));
+                let mut operation = Operation::new(
+                    stage.map_or(OperationKind::Create, |_| OperationKind::Update),
+                    stage.unwrap_or(Phase::Join),
+                    Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(4)),
+                    after("revision").unwrap_or("A").into(),
+                    Timestamp::ZERO,
+                );
+                operation.availability = stage
+                    .filter(|stage| *stage != Phase::Surge)
+                    .map(|_| Availability::Active);
                 self.state.batches.push(Batch {
-                    kind: if stage.is_some() {
-                        OperationKind::Update
-                    } else {
-                        OperationKind::Create
-                    },
-                    stage,
+                    operation,
                     group: words[1].to_owned(),
                     slots: vec![(first.parse().unwrap_or(1), last.parse().unwrap_or(1))],
-                    generation: Generation(
-                        after("gen").and_then(|text| text.parse().ok()).unwrap_or(4),
-                    ),
-                    revision: RevisionId::from(after("revision").unwrap_or("A")),
                     request: if has("hashed") {
                         self.batch_request(&words)
                     } else {
                         ContentHash::from("batch")
                     },
                     request_slot: 1,
-                    begun_at: Timestamp::ZERO,
                 });
-                self.state.format = self.state.needed_format();
             }
             "failures" => {
                 let count = words[2].parse().unwrap_or(1);
@@ -840,7 +844,6 @@ impl TestCluster {
                     },
                     _ => Approval::Outage(at),
                 });
-                self.state.format = self.state.needed_format();
             }
             "snapshot" => {
                 let hours: u32 = words[2].parse().expect("the age in hours");
@@ -864,7 +867,6 @@ impl TestCluster {
                 self.state
                     .services
                     .insert("store".to_owned(), words[1..].iter().map(member).collect());
-                self.state.format = self.state.needed_format();
             }
             "joining" => {
                 let members = self.state.services.get_mut("store").expect("a service");
@@ -957,7 +959,6 @@ impl TestCluster {
                     changed_at,
                 };
                 self.state.scaling.insert("workers".to_owned(), scaling);
-                self.state.format = self.state.needed_format();
             }
             "hook" => {
                 let count = after("saw").map_or(self.state.scaling["workers"].count, |it| {
@@ -988,7 +989,6 @@ impl TestCluster {
                 .excuse(words[1], words[2].parse().expect("a number of tasks")),
             "moving" => {
                 self.state.guard.moving = true;
-                self.state.format = self.state.needed_format();
             }
             "may-end" => self.state.guard.may_end = true,
             "may-lose" => self.state.guard.allow(&Consent {
@@ -1186,7 +1186,7 @@ fn machine_state(word: &str) -> MachineState {
     }
 }
 
-fn node(id: &str, address: &Address, generation: u64, voter: bool) -> Node {
+pub fn node(id: &str, address: &Address, generation: u64, voter: bool) -> Node {
     let leads = address.as_str() == "managers.m1" && voter;
     let record = address
         .slot()
@@ -1262,11 +1262,12 @@ fn change_node(node: &mut Node, word: &str) {
 pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
     let mut text = String::new();
     let _ = writeln!(text, "state:");
-    match &plan.cluster_state {
-        None => {
-            let _ = writeln!(text, "  unchanged");
-        }
-        Some(cluster_state) => changes(&mut text, cluster, cluster_state),
+    let header = text.len();
+    if let Some(cluster_state) = &plan.cluster_state {
+        changes(&mut text, cluster, cluster_state);
+    }
+    if text.len() == header {
+        let _ = writeln!(text, "  unchanged");
     }
     let _ = writeln!(text, "steps:");
     for step in &plan.steps {
@@ -1304,7 +1305,16 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
     let before = &cluster.state;
     maintenance::changes(text, before, after);
     for (address, operation) in &after.operations {
-        if before.operations.get(address) == Some(operation) {
+        // The steps show that a machine is created or joins, so those phases need no line.
+        let is_same = |former: &Operation| {
+            Operation {
+                phase: operation.phase,
+                ..former.clone()
+            } == *operation
+                && (former.phase == operation.phase
+                    || !matches!(operation.phase, Phase::Demote | Phase::Reboot | Phase::Undo))
+        };
+        if before.operations.get(address).is_some_and(is_same) {
             continue;
         }
         let _ = write!(
@@ -1319,7 +1329,10 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         for machine in &operation.pending_termination {
             let _ = write!(text, ", terminates {machine}");
         }
-        if operation.rebooted {
+        if matches!(operation.phase, Phase::Demote | Phase::Undo) {
+            let _ = write!(text, ", at {:?}", operation.phase);
+        }
+        if operation.reboots() {
             let _ = write!(text, ", rebooted");
         }
         if let Some(availability) = operation.availability {
@@ -1340,7 +1353,7 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         .filter(|batch| !before.batches.contains(batch))
     {
         let slots = &batch.slots;
-        let what = batch.stage.map_or_else(
+        let what = batch.is_wave().then_some(batch.phase).map_or_else(
             || format!("batch {:?}", batch.kind),
             |stage| format!("wave at {stage:?},"),
         );
@@ -1350,9 +1363,8 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
             batch.group, batch.generation
         );
     }
-    let goes_on = |batch: &Batch| {
-        batch.stage.is_some() && after.waves().any(|wave| wave.slots == batch.slots)
-    };
+    let goes_on =
+        |batch: &Batch| batch.is_wave() && after.waves().any(|wave| wave.slots == batch.slots);
     for batch in before
         .batches
         .iter()

@@ -41,15 +41,17 @@ fn many_workers(workers: u32) -> String {
         .expect("a cluster state");
     let mut next = cluster_state.value;
     next.batches.push(Batch {
-        kind: OperationKind::Create,
-        stage: None,
+        operation: kit_model::Operation::new(
+            OperationKind::Create,
+            kit_model::Phase::Join,
+            Generation(9),
+            "sha256:1".into(),
+            cluster.now,
+        ),
         group: "workers".to_owned(),
         slots: vec![(1, workers)],
-        generation: Generation(9),
-        revision: "sha256:1".into(),
         request: "r".into(),
         request_slot: 1,
-        begun_at: cluster.now,
     });
     cluster
         .cloud

@@ -259,7 +259,7 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
         {
             Err(format!("does not have {machine} as pending termination"))
         }
-        Action::RebootMachine { .. } if operation.is_none_or(|operation| !operation.rebooted) => {
+        Action::RebootMachine { .. } if operation.is_none_or(|operation| !operation.reboots()) => {
             Err("does not have the reboot".to_owned())
         }
         Action::SetRole {
@@ -366,7 +366,7 @@ pub(super) fn i13(input: &CheckInput<'_>) -> CheckResult {
     let (address, revision) = (&request.address, &request.boot.revision);
     let is_named = *revision == state.revision
         || state.last_good.revisions().any(|good| good == revision)
-        || state.intent(address).is_some_and(|intent| intent.revision == revision)
+        || state.intent(address).is_some_and(|intent| intent.revision == *revision)
         // A recovery knows only the cluster state before the loss of the quorum.
         || (sent.call.authority == Authority::Recovery && state.history.contains(revision));
     if !is_named {

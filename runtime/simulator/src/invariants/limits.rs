@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, Authority, Availability, Batch, ClusterState, GroupSpec, MachineId,
-    MachineRequest, MachineState, Node, NodeState, OperationKind, Role, Spec, WaveStage, Workload,
+    MachineRequest, MachineState, Node, NodeState, OperationKind, Phase, Role, Spec, Workload,
 };
 use kit_sim::SimMachine;
 
@@ -101,7 +101,7 @@ fn check_surge(
 ) -> CheckResult {
     for wave in new
         .waves()
-        .filter(|wave| wave.stage == Some(WaveStage::Surge) && stage_in(old, wave).is_none())
+        .filter(|wave| wave.phase == Phase::Surge && phase_in(old, wave).is_none())
     {
         let Some(group) = spec.groups.get(&wave.group) else {
             continue;
@@ -125,12 +125,12 @@ fn check_surge(
     Ok(())
 }
 
-/// Returns the stage that a wave had in an earlier cluster state.
-fn stage_in(state: Option<&ClusterState>, wave: &Batch) -> Option<WaveStage> {
+/// Returns the phase that a wave had in an earlier cluster state.
+fn phase_in(state: Option<&ClusterState>, wave: &Batch) -> Option<Phase> {
     state?
         .waves()
-        .find(|other| other.group == wave.group && other.generation == wave.generation)?
-        .stage
+        .find(|other| other.group == wave.group && other.generation == wave.generation)
+        .map(|wave| wave.phase)
 }
 
 /// Checks that a node was drained before an update or its removal.
@@ -152,9 +152,7 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     match &input.history.tasks {
         // The only manager is not drained.
         Some(_) if is_approved(Approval::Outage) => return Ok(()),
-        // Neither is a node that Kit cannot attribute to the member, and whose state an operator
-        // has given up.
-        Some(_) if is_approved(Approval::Rejoin) => return Ok(()),
+
         // The first services were deployed after the observation.
         Some(_)
             if view_of(input, sent).swarm.as_ref().is_some_and(
@@ -274,7 +272,7 @@ fn slots_without_successors(
     group: &GroupSpec,
 ) -> Vec<Address> {
     let begins =
-        |wave: &&Batch| wave.stage == Some(WaveStage::Drain) && stage_in(old, wave) != wave.stage;
+        |wave: &&Batch| wave.phase == Phase::Drain && phase_in(old, wave) != Some(wave.phase);
     let Some(wave) = new
         .waves()
         .filter(begins)

@@ -11,7 +11,7 @@ mod services;
 
 use std::sync::Arc;
 
-use kit_model::{Action, Address, ClusterState, ClusterUid, MachineId, Spec, Timestamp, WaveStage};
+use kit_model::{Action, Address, ClusterState, ClusterUid, MachineId, Phase, Spec, Timestamp};
 use kit_sim::{SimCloud, SimNode};
 
 use crate::history::{Event, History, SentCall};
@@ -91,6 +91,8 @@ invariants! {
     "I27" "a worker that Kit made a voter" quorum::i27;
     "I28" "a stateful service split in two, or stopped by Kit" services::i28;
     "I29" "the data of a service deleted or left behind by Kit without consent" i29;
+    "I30" "a command of an operator that no fault justifies" i30;
+    "I31" "a paused member stopped, or a voter stopped while another one is paused" quorum::i31;
 }
 
 /// Condition that I14 forbids.
@@ -137,6 +139,14 @@ fn i29(input: &CheckInput<'_>) -> CheckResult {
     }
 }
 
+/// `simulation/justification.rs` knows which faults need an operator.
+fn i30(input: &CheckInput<'_>) -> CheckResult {
+    match input.event {
+        Event::NeedlessCommand(what) => Err(what.to_owned()),
+        _ => Ok(()),
+    }
+}
+
 /// True if this is not an ID of the simulated cloud, but the description of an unmanaged resource.
 fn is_unmanaged(machine: &MachineId) -> bool {
     !machine.as_str().starts_with("i-")
@@ -179,7 +189,7 @@ impl CheckInput<'_> {
                     .is_some_and(|operation| operation.pending_termination.contains(id))
                     || state
                         .wave_of(address)
-                        .is_some_and(|wave| wave.stage == Some(WaveStage::Terminate))
+                        .is_some_and(|wave| wave.phase == Phase::Terminate)
             }
         }
     }

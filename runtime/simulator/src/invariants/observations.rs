@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, ClusterState, Inventory, Machine, MachineId, MachineState, Node,
-    NodeState, Operation, OperationKind, Outcome, Timestamp, WaveStage,
+    NodeState, Operation, OperationKind, Outcome, Phase, Timestamp,
 };
 use kit_sim::SimMachine;
 
@@ -32,8 +32,7 @@ fn other_live_machine<'a>(input: &'a CheckInput<'_>, sent: &SentCall) -> Option<
     // I15 limits the surge.
     let is_leaving = |machine: &SimMachine| {
         machine.state == MachineState::ShuttingDown
-            || wave.and_then(|wave| wave.stage_of_former(&machine.ownership))
-                == Some(WaveStage::Surge)
+            || wave.and_then(|wave| wave.phase_of_former(&machine.ownership)) == Some(Phase::Surge)
             || operation
                 .is_some_and(|operation| operation.pending_termination.contains(&machine.id))
     };
@@ -368,11 +367,12 @@ impl Decision<'_> {
         } = self;
         let history = input.history;
         let inventory = write.view.inventory.as_deref();
-        let is_rebooted = operation.rebooted && !self.former.is_some_and(|former| former.rebooted);
+        let is_rebooted =
+            operation.reboots() && !self.former.is_some_and(|former| former.reboots());
         let terminated = self.terminated().next();
         let runs = terminated
             .is_some_and(|machine| write.view.state_of(machine) == Some(MachineState::Running));
-        if !is_rebooted && (!runs || operation.rebooted) {
+        if !is_rebooted && (!runs || operation.reboots()) {
             return Ok(());
         }
         // An approved or proven loss of the volume does not depend on the node.
@@ -390,7 +390,7 @@ impl Decision<'_> {
         }
         if let Some(former) = self
             .former
-            .filter(|former| former.rebooted && !operation.rebooted)
+            .filter(|former| former.reboots() && !operation.reboots())
             && let Some(machine) = terminated.and_then(|id| input.cloud.machine(id))
             && machine.ownership.generation < former.generation
             && !history
@@ -469,8 +469,8 @@ impl Decision<'_> {
             old.and_then(|old| old.intent(address))
                 .is_some_and(|it| it.kind == OperationKind::Update)
         };
-        // A failed update is rolled back, regardless of the other members.
-        if is_updated(address) {
+        // The failed new machine of an update is rolled back, regardless of the other members.
+        if is_updated(address) && !self.operation.reboots() {
             return Ok(());
         }
         let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.contains(address));

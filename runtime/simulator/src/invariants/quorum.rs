@@ -205,7 +205,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
         *other != address && leader == Some(other.group()) && is_manager(other) && must_wait(other)
     };
     for (other, operation) in operations.filter(|(other, _)| is_other(other)) {
-        if is_down && (what == "demoted" || operation.rebooted) {
+        if is_down && (what == "demoted" || operation.reboots()) {
             continue;
         }
         // After its termination, the disruption below counts until the member is healthy and stable
@@ -214,8 +214,8 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
             let mut live = input.cloud.live_machines_at(other);
             live.any(|machine| operation.pending_termination.contains(&machine.id))
         };
-        if operation.rebooted || is_pending(operation) {
-            let done = if operation.rebooted {
+        if operation.reboots() || is_pending(operation) {
+            let done = if operation.reboots() {
                 "rebooted"
             } else {
                 "pending termination"
@@ -338,6 +338,37 @@ pub(super) fn i27(input: &CheckInput<'_>) -> CheckResult {
         .find(|voter| is_worker(voter) && !input.history.promoted.contains(&voter.address))
     {
         Some(worker) => Err(format!("{} of {} votes", worker.id, worker.address)),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn i31(input: &CheckInput<'_>) -> CheckResult {
+    let Some((sent, Action::TerminateMachine { machine } | Action::RebootMachine { machine })) =
+        input.request()
+    else {
+        return Ok(());
+    };
+    let Some(state) = input.history.leased_state(sent.call.authority) else {
+        return Ok(());
+    };
+    let (address, view) = (&sent.call.address, view_of(input, sent));
+    let votes = || {
+        let report = view
+            .swarm
+            .as_ref()
+            .and_then(|swarm| swarm.services.get(address));
+        view.nodes_of(address).any(Node::is_healthy_voter)
+            || (report.is_some_and(|report| report.failure.is_none())
+                && input.cloud.service_of(address).is_some())
+    };
+    match state
+        .paused_members
+        .keys()
+        .find(|paused| *paused == address || (paused.group() == address.group() && votes()))
+    {
+        Some(paused) => Err(format!(
+            "{machine} of {address} is stopped while {paused} is paused"
+        )),
         None => Ok(()),
     }
 }

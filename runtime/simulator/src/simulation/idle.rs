@@ -56,7 +56,7 @@ impl Polling {
 
 /// True if the run of a seed skips the observations of idle controllers.
 pub(super) const fn skips_observations(seed: u64) -> bool {
-    !seed.is_multiple_of(CHECK_EVERY)
+    seed == 0 || !seed.is_multiple_of(CHECK_EVERY)
 }
 
 impl Simulation {
@@ -86,11 +86,9 @@ impl Simulation {
         if self.next_change.0 != self.cloud.changes() || self.next_change.1 <= self.at {
             self.next_change = (self.cloud.changes(), self.cloud.next_change_at());
         }
-        let changes = |task: &Task| {
-            matches!(
-                task,
-                Task::StartFault(_) | Task::EndFault(_) | Task::Execute { .. }
-            )
+        let changes = |task: &Task| match task {
+            Task::StartFault(_) | Task::EndFault(_) => self.foresees_faults,
+            _ => matches!(task, Task::Execute { .. }),
         };
         let login = self
             .hosts

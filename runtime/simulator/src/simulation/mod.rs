@@ -5,6 +5,7 @@ mod false_reports;
 mod faults;
 mod hosts;
 mod idle;
+mod justification;
 mod operator;
 mod queue;
 mod requests;
@@ -29,6 +30,7 @@ use crate::history::{self, History, SentCall};
 use crate::invariants::{self, CheckInput, InvariantViolation};
 use crate::random::{Random, Stream};
 use crate::run::{CONVERGENCE_BOUND, Timeline, TimelineActor};
+use crate::search::Moment;
 use controller::{Controller, Running, StateVolume};
 use hosts::{Hosts, use_host_settings};
 use operator::{Operator, operator_call};
@@ -156,6 +158,9 @@ pub(crate) struct Simulation {
     requests_in_flight: usize,
     has_partial_listings: bool,
     skips_observations: bool,
+    /// False for seed 0. A fault then has no effect on the run before it, which the search relies on.
+    foresees_faults: bool,
+    moments: Vec<Moment>,
     /// [`SimCloud::changes`], and [`SimCloud::next_change_at`] after them.
     next_change: (u64, Timestamp),
     /// Version of the cluster state and [`SimCloud::changes`] when stateful services last got their
@@ -216,6 +221,8 @@ impl Simulation {
             requests_in_flight: 0,
             has_partial_listings: false,
             skips_observations: idle::skips_observations(seed),
+            foresees_faults: seed != 0,
+            moments: Vec::new(),
             next_change: (0, Timestamp::ZERO),
             services_ordered: None,
             liars: BTreeSet::new(),
@@ -231,6 +238,7 @@ impl Simulation {
         self.random = Random::new(seed, Stream::Latencies);
         self.cloud.reseed(seed);
         self.skips_observations = idle::skips_observations(seed);
+        self.foresees_faults = seed != 0;
     }
 
     /// Chooses the settings of the cloud for a seed. Seed 0 has those of the file.
@@ -373,9 +381,8 @@ impl Simulation {
             .map(|service| service.stop_time + service.start_time)
             .max();
         let nodes: u32 = spec.groups.values().map(|group| group.count).sum();
-        let until = self.faults_over_at
-            + spec.time_for_starts(CONVERGENCE_BOUND)
-            + slowest.unwrap_or_default() * nodes;
+        let bound = spec.time_for_starts(CONVERGENCE_BOUND) + slowest.unwrap_or_default() * nodes;
+        let (mut until, mut windows) = (self.faults_over_at + bound, 0);
         while self.violation.is_none() && self.steps < MAX_STEPS {
             self.steps += 1;
             let next_task = self.tasks.next();
@@ -383,6 +390,14 @@ impl Simulation {
             let Some(next) = [next_task, next_change].into_iter().flatten().min() else {
                 break;
             };
+            // An update may wait for days, and each window may have time for one machine only.
+            if next > until
+                && windows <= nodes
+                && let Some(left) = self.time_to_window()
+            {
+                until = next + left + left / 50 + bound;
+                windows += 1;
+            }
             if next > until {
                 self.at = until;
                 break;
@@ -408,6 +423,27 @@ impl Simulation {
             );
             self.report_violation("I21", invariants::I21_END, what);
         }
+    }
+
+    /// Returns the time until the next maintenance window that an update waits for.
+    fn time_to_window(&self) -> Option<Duration> {
+        let waits = self
+            .blocked()
+            .iter()
+            .filter_map(|blocked| match blocked.reason {
+                kit_model::Condition::OutsideWindow { left } => Some(left),
+                _ => None,
+            });
+        waits.min()
+    }
+
+    /// Records that a controller commits, or sends a request for `subject`.
+    fn note_moment(&mut self, actor: &Address, subject: Option<&Address>) {
+        self.moments.push(Moment {
+            at: self.at,
+            actor: actor.clone(),
+            subject: subject.cloned(),
+        });
     }
 
     fn execute_in_controller(&mut self, member: &Address, process: u64, task: ControllerTask) {

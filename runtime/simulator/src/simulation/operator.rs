@@ -18,7 +18,7 @@ use kit_sim::{NodeChange, Sender};
 use super::{Simulation, Task};
 use crate::cluster::ClusterChanges;
 use crate::fault::FaultKind;
-use crate::history::{Actor, Purpose, SentCall, View};
+use crate::history::{Actor, Event, Purpose, SentCall, View};
 use crate::run::TimelineActor;
 
 /// Interval of the checks while the cluster is created.
@@ -81,6 +81,7 @@ pub(super) struct Operator {
     /// Number of checks without a leader.
     leaderless: u32,
     is_recovering: bool,
+    has_reason_to_recover: bool,
     /// Last cluster state with the only manager's machine as pending termination.
     outage: Option<Box<ClusterState>>,
     /// Promoted worker on which Docker is being restarted.
@@ -495,6 +496,25 @@ impl Simulation {
             .blocked()
             .iter()
             .any(|blocked| matches!(blocked.reason, Condition::ServiceHarmed(_)));
+        let is_due = |blocked: &&BlockedCondition| {
+            is_held(blocked)
+                || problem(blocked).is_some_and(|problem| {
+                    self.operator.problems.get(&problem) == Some(&(CHECKS_BEFORE_ACTING - 1))
+                })
+        };
+        if let Some(blocked) = self
+            .blocked()
+            .iter()
+            .filter(is_due)
+            .find(|blocked| !self.is_justified(blocked))
+        {
+            let subject = blocked
+                .address
+                .as_ref()
+                .map_or("the cluster", Address::as_str);
+            let what = format!("{subject} needs an operator: {}", blocked.reason);
+            return self.check_invariants(Event::NeedlessCommand(&what));
+        }
         let operator = &mut self.operator;
         if has_stopped && is_harmful && operator.changes.is_empty() {
             operator.change(|edition| edition.image = 0);
@@ -668,6 +688,7 @@ impl Simulation {
         };
         if is_asked.unwrap_or(self.operator.leaderless >= needed) && !self.operator.is_recovering {
             self.operator.is_recovering = true;
+            self.operator.has_reason_to_recover = self.needs_recovery_by_hand();
             self.log(TimelineActor::Operator, "recover", None, || {
                 "runs `kitc recover`, because the Swarm has no leader".to_owned()
             });
@@ -684,7 +705,7 @@ impl Simulation {
             .history
             .state
             .as_ref()
-            .and_then(|state| specs.with_removed_voters(state, &inventory, None));
+            .and_then(|state| specs.with_removed_voters(state, &inventory));
         let spec = voting.unwrap_or_else(|| {
             Arc::clone(self.history.spec().unwrap_or_else(|| self.cluster.spec()))
         });
@@ -697,6 +718,18 @@ impl Simulation {
             &mut self.operator.retries,
             now,
         );
+        if let Some(step) = plan
+            .steps
+            .first()
+            .filter(|_| !self.operator.has_reason_to_recover)
+        {
+            let what = format!(
+                "`kitc recover` has to {} for {}, although a voter runs its controller",
+                step.action.verb(),
+                step.address
+            );
+            self.check_invariants(Event::NeedlessCommand(&what));
+        }
         self.send_as_operator(plan, &inventory, Purpose::Recover);
     }
 }

@@ -353,6 +353,7 @@ impl Simulation {
     /// Executes a write, even if the controller has ended since.
     pub(super) fn execute_write(&mut self, write: PendingWrite) {
         let PendingWrite { member, state, .. } = &write;
+        self.note_moment(member, None);
         let mut result = match write.base {
             None => self.cloud.create_state(member, state, self.at),
             Some(base) => self.cloud.update_state(member, base, state, self.at),
@@ -432,6 +433,7 @@ impl Simulation {
             view: running.view(),
         };
         self.note_sent(&sent);
+        self.note_moment(member, Some(&sent.call.address));
 
         let timeout = at + self.policy.call_timeout;
         let is_for_swarm = sent.call.action.is_for_swarm();

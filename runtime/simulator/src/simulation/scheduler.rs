@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Amount, Availability, Constraint, DrainHazard, ErrorClass, NODE_LABELS, Node,
-    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, ServiceChange,
-    ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, WaveStage, Workload,
+    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, Phase, ServiceChange,
+    ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, Workload,
 };
 use kit_sim::{Sender, SimNode};
 
@@ -447,7 +447,7 @@ impl Simulation {
             state.operations.get(address).is_some_and(is_planned)
                 || state
                     .wave_of(address)
-                    .is_some_and(|wave| wave.stage == Some(WaveStage::Drain))
+                    .is_some_and(|wave| wave.phase == Phase::Drain)
         };
         let drained = || hosts.values().filter(|host| host.is_drained());
         let is_new = |host: &&Host| !self.scheduler.drained.contains(&host.listed.id);

@@ -176,10 +176,11 @@ impl Simulation {
         // A fault that damaged a disk shows only when the machine has booted.
         let has_lost_state = |address: &Address| {
             let mut conditions = reports.iter().flat_map(|report| &report.status.blocked);
-            conditions.any(|it| {
-                it.address.as_ref() == Some(address)
-                    && matches!(it.reason, Condition::NewNode { .. })
-            })
+            self.may_have_lost_state(address)
+                && conditions.any(|it| {
+                    it.address.as_ref() == Some(address)
+                        && matches!(it.reason, Condition::NewNode { .. })
+                })
         };
         promises.retain(|open| match &open.promise.address {
             Some(address) => !self.is_ready(address) && !has_lost_state(address),

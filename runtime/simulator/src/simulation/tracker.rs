@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Call, ControllerIdentity, Event, MachineId, MachineState, NodeId, Outcome,
-    Role, Timestamp, VolumeId,
+    Action, Address, Call, ClusterState, ControllerIdentity, Event, MachineId, MachineState,
+    NodeId, Outcome, Phase, Role, Timestamp, VolumeId,
 };
 use kit_planner::Reconciler;
 use kit_sim::{SimMachine, SimNode};
@@ -281,27 +281,15 @@ impl Simulation {
             let healthy = voters.iter().filter(|voter| voter.healthy).count();
             let has_quorum =
                 present > managers.len().max(voters.len()) / 2 && voting > voters.len() / 2;
-            // A recovery cannot know the vote of a manager whose volume is not tagged yet, that
-            // joins as a new node, or that a revision removes: it may not know the later cluster
+            // A recovery cannot know a vote that is changing, or that has changed since its last cluster
             // state. It is right if the Swarm really has no quorum.
-            let is_removed = |voter: &SimNode| {
-                history
-                    .specs
-                    .values()
-                    .any(|spec| !spec.contains(&voter.address))
-            };
-            let is_untagged = |voter: &SimNode| {
-                cloud
-                    .volumes_at(&voter.address)
-                    .any(|volume| !volume.formed)
-            };
-            let is_uncertain = |voter: &SimNode| {
-                is_untagged(voter)
-                    || is_removed(voter)
-                    || history.ordered_to_rejoin.contains(&voter.address)
-            };
-            let has_quorum =
-                has_quorum && (healthy > voters.len() / 2 || !voters.iter().any(is_uncertain));
+            let mut cached = self
+                .controllers
+                .keys()
+                .filter_map(|member| self.volumes.get(member)?.state.as_ref());
+            let has_quorum = has_quorum
+                && (healthy > voters.len() / 2
+                    || cached.all(|state| proves_voters(&state.value, voters)));
             // A new machine without its volume has no vote, and no listing may show it yet.
             let has_state = |voter: &&SimNode| {
                 cloud
@@ -634,7 +622,12 @@ impl Simulation {
         if let Some(why) = &state.paused {
             return Some(format!("the cluster is paused: {why}"));
         }
-        if let Some(target) = state.maintenance.keys().next() {
+        // The order of a window stays until the window closes.
+        if let Some((target, _)) = state
+            .maintenance
+            .iter()
+            .find(|(_, order)| matches!(order.cause, kit_model::MaintenanceCause::Operator(_)))
+        {
             return Some(format!("{target} waits for its reboot"));
         }
         if let Some(address) = state.operations.keys().next() {
@@ -751,6 +744,7 @@ impl Simulation {
             recoveries: recoveries.collect(),
             lines: self.timeline.into_lines(),
             steps: self.steps,
+            moments: self.moments,
             totals,
             outages: self.scheduler.into_outages(),
         }
@@ -768,6 +762,25 @@ fn note_span(span: &mut Option<Span>, holds: bool, at: Timestamp, unnoticed: Dur
         None | Some((_, Some(_))) if holds => *span = Some((at, None)),
         _ => {}
     }
+}
+
+/// True if a cluster state records exactly these voters, and no change of one of them.
+fn proves_voters(state: &ClusterState, voters: &[SimNode]) -> bool {
+    let recorded = &state.voters.members;
+    let is_manager = |address: &Address| {
+        recorded
+            .first()
+            .is_some_and(|first| first.group() == address.group())
+    };
+    voters.len() == recorded.len()
+        && voters.iter().all(|voter| recorded.contains(&voter.address))
+        && !state
+            .approvals
+            .iter()
+            .any(|order| order.discards_swarm_state() && recorded.contains(order.address()))
+        && state.operations.iter().all(|(address, operation)| {
+            operation.phase != Phase::Demote && (recorded.contains(address) || !is_manager(address))
+        })
 }
 
 #[cfg(test)]

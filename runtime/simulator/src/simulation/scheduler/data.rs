@@ -173,7 +173,9 @@ impl Simulation {
                     .for_each(|outage| outage.data_outcome = DataOutcome::NeedsConsent);
                 continue;
             }
-            let Some(write) = self.history.write_of(new) else {
+            // The plan that has used a consent may also end it.
+            let had_consent = old.is_some_and(|old| old.guard.may_lose_data_of(name));
+            let Some(write) = self.history.write_of(new).filter(|_| !had_consent) else {
                 continue;
             };
             let is_deleted = |(id, (node, since)): &(&MachineId, &(NodeId, Timestamp))| {

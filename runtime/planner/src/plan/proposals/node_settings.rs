@@ -2,94 +2,58 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{Action, Address, Availability, GroupSpec, MEMBER_LABEL, Node, Operation};
+use kit_model::{Address, Availability, GroupSpec, MEMBER_LABEL, Node, SwarmService};
 
-use super::{MemberContext, Planner, StepResult};
 use crate::placement::may_stay;
+use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::plan::{MemberContext, Planner, Progress, StepResult};
 
 impl<'s> Planner<'s> {
-    /// Records the member or slot of a node in the Swarm.
-    pub(super) fn record_node(&mut self, address: &Address, node: &Node) -> StepResult {
-        let mut labels = BTreeMap::clone(&node.labels);
-        labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
-        let action = Action::SetLabels {
-            node: node.id.clone(),
-            version: node.version,
-            labels,
-        };
-        self.add_step(address, action, "set the member of this node in the Swarm")
-    }
-
-    /// Corrects labels and availability of a node. Returns false if they are right.
-    pub(super) fn change_node(
+    /// Gives a node the labels and the availability of the file.
+    pub(crate) fn change_node(
         &mut self,
-        it: &MemberContext<'s>,
-        operation: Option<&Operation>,
+        member: &MemberContext<'s>,
         node: &'s Node,
-    ) -> StepResult<bool> {
-        let address = &it.address;
-        if let Some(former) = operation.and_then(|operation| operation.availability)
-            && node.availability != former
-        {
-            self.restore_availability(address, node, former, "restore its availability")?;
-            return Ok(true);
+    ) -> StepResult<Progress> {
+        let (input, address) = (self.input, &member.address);
+        if has_wanted_settings(member.group, address, node) {
+            return Ok(Progress::Done);
         }
-        let (id, version) = (node.id.clone(), node.version);
-        let (action, why) = if let Some(labels) = wanted_labels(it.group, address, node) {
-            (
-                Action::SetLabels {
-                    node: id,
-                    version,
-                    labels,
-                },
-                "labels are outdated",
-            )
-        } else if let Some(availability) = wanted_availability(it.group, address, node) {
-            let why = match availability {
-                _ if it.group.nodes.contains_key(address) => "the file sets its availability",
-                Availability::Active => "its group runs services",
-                Availability::Drain | Availability::Pause => "its group runs no services",
+        let mut permit =
+            self.admit(Disruption::new(Harm::Settings, Cause::Update, member).of_node(node));
+        if permit.is_ok() && self.evicts_tasks(member, node) {
+            // A service that is left without a node returns to this one after a rollback.
+            let is_evicted = |service: &SwarmService| {
+                !may_stay(service, node, input.spec)
+                    && !input.state.guard.may_lose_data_of(&service.name)
             };
-            (
-                Action::SetAvailability {
-                    node: id,
-                    version,
-                    availability,
-                },
-                why,
-            )
-        } else {
-            return Ok(false);
-        };
-        if let Err(condition) = self.protect_evicted_tasks(it, node) {
-            // A repair of this node ends without its settings.
-            self.wait(Some(address), condition);
-            return Ok(false);
+            permit = self.pin_services(address, node, is_evicted).and(permit);
         }
-        self.start_repair(address)?;
-        self.add_step(address, action, why)?;
-        Ok(true)
+        match permit {
+            Ok(permit) => {
+                self.start_repair(address)?;
+                self.apply_settings(permit).map(Progress::sent)
+            }
+            // A repair of this node ends without its settings.
+            Err(condition) => {
+                self.wait(Some(address), condition);
+                Ok(Progress::Done)
+            }
+        }
     }
 
-    /// Checks that the settings of the file start no service away from its data. A service that they
-    /// leave without a node is pinned, so that it returns to this one after a rollback.
-    fn protect_evicted_tasks(&mut self, member: &MemberContext<'s>, node: &Node) -> StepResult {
-        let (input, address) = (self.input, &member.address);
+    /// True if the settings of the file may stop tasks on `node`.
+    pub(crate) fn evicts_tasks(&self, member: &MemberContext<'s>, node: &Node) -> bool {
+        let address = &member.address;
         let is_new = !node.is_recorded_as(address)
-            && input
+            && self
+                .input
                 .state
                 .intent(address)
                 .is_some_and(|intent| node.generation == Some(intent.generation));
         let evicts = !has_labels(member.group.labels_of(address), node)
             || member.group.availability_of(address) == Availability::Drain;
-        if is_new || !evicts || node.availability == Availability::Drain {
-            return Ok(());
-        }
-        input.check_data(node, false)?;
-        self.pin_services(address, node, |service| {
-            !may_stay(service, node, input.spec)
-                && !input.state.guard.may_lose_data_of(&service.name)
-        })
+        evicts && !is_new && node.availability != Availability::Drain
     }
 }
 
@@ -102,7 +66,7 @@ const OWN_LABELS: &str = "kit.labels";
 const NO_TASKS: &str = "kit.no-tasks";
 
 /// Returns true if a node has the labels and the availability of its group.
-pub(super) fn has_wanted_settings(group: &GroupSpec, address: &Address, node: &Node) -> bool {
+pub(crate) fn has_wanted_settings(group: &GroupSpec, address: &Address, node: &Node) -> bool {
     wanted_labels(group, address, node).is_none()
         && wanted_availability(group, address, node).is_none()
 }

@@ -8,17 +8,18 @@ use kit_model::{
     OperationKind, Role, ServiceStage, Token, Volume, VolumeSource, VolumeSpec,
 };
 
-use super::service::former_volume;
-use super::{MemberContext, Planner, StepResult, outcome_unknown};
+use crate::plan::gate::Cause;
+use crate::plan::proposals::service::former_volume;
+use crate::plan::{MemberContext, Planner, Progress, StepResult, outcome_unknown};
 use crate::repair::{self, leader_request, with_boot};
 
 impl<'s> Planner<'s> {
-    /// Prepares the volume for a new machine. Returns true once it is free.
-    pub(super) fn prepare_volume(
+    /// Prepares the volume for a new machine. Done once it is free.
+    pub(crate) fn prepare_volume(
         &mut self,
         it: &MemberContext<'s>,
         operation: &Operation,
-    ) -> StepResult<bool> {
+    ) -> StepResult<Progress> {
         let input = self.input;
         let address = &it.address;
         let mut restore = self.restore_order(address);
@@ -26,15 +27,14 @@ impl<'s> Planner<'s> {
             .as_ref()
             .is_some_and(|(_, after)| operation.generation < *after)
         {
-            let left = self.confirmation_wait(&it.address);
+            let left = self.input.creation_left(&it.address);
             let has_volume = it.observed.volume().is_some();
             if left.is_zero() || (operation.request_hash.is_none() && has_volume) {
                 // With the generation of this operation, a new volume would look like one from
                 // before the order.
                 return self
-                    .next_state
-                    .start(address, operation.kind, &operation.revision, 0)
-                    .map(|()| false);
+                    .restart(address, operation.kind, &operation.revision)
+                    .map(Progress::sent);
             }
             if !has_volume {
                 return Err(outcome_unknown("create volume", left));
@@ -61,15 +61,15 @@ impl<'s> Planner<'s> {
                     }
                     return Err(it.volume_deleted());
                 }
-                if !self.remove_nodes(it)? {
-                    return Ok(false);
+                if self.remove_nodes(it)?.is_sent() {
+                    return Ok(Progress::Sent);
                 }
                 if restore.is_none() {
                     self.join_service(it, operation.generation);
                 }
             }
             self.create_volume(it, operation)?;
-            return Ok(false);
+            return Ok(Progress::Sent);
         };
         let is_former = match (&restore, joined) {
             (Some((source, after)), _) => !source.is_restored(volume, *after),
@@ -80,8 +80,10 @@ impl<'s> Planner<'s> {
             return Err(former_volume(volume));
         }
         let is_new_node = is_former || self.is_approved(&Approval::Rejoin(address.clone()));
-        if (is_new_node && !self.remove_nodes(it)?) || !self.free_volume(it, volume)? {
-            return Ok(false);
+        if (is_new_node && self.remove_nodes(it)?.is_sent())
+            || self.free_volume(it, volume)?.is_sent()
+        {
+            return Ok(Progress::Sent);
         }
         if is_former {
             self.add_step(
@@ -92,7 +94,10 @@ impl<'s> Planner<'s> {
                 if restore.is_some() {
                     "an operator restores another one"
                 } else {
-                    "replacing the volume was approved"
+                    self.input.words(
+                        "replacing the volume was approved",
+                        "joining as a new node was approved",
+                    )
                 },
             )?;
         } else if restore.is_some() {
@@ -104,13 +109,17 @@ impl<'s> Planner<'s> {
             self.next_state
                 .withdraw(&Approval::ReplaceVolume(address.clone()));
         }
-        Ok(!is_former)
+        Ok(if is_former {
+            Progress::Sent
+        } else {
+            Progress::Done
+        })
     }
 
     /// Withdraws the approval to replace a volume once the operation has created the new one, so
     /// that it never retires that one, too. Only if a machine refuses the new volume, an approval
     /// can be meant for it.
-    pub(super) fn use_volume_approval(
+    pub(crate) fn use_volume_approval(
         &mut self,
         it: &MemberContext<'s>,
         operation: Option<&Operation>,
@@ -128,44 +137,34 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Detaches a volume from a terminated machine. Returns true once it is free.
-    pub(super) fn free_volume(
+    /// Detaches a volume from a terminated machine. Done once it is free.
+    pub(crate) fn free_volume(
         &mut self,
         it: &MemberContext<'s>,
         volume: &Volume,
-    ) -> StepResult<bool> {
+    ) -> StepResult<Progress> {
         let Some((action, why)) = repair::volume_step(volume, None, self.input.inventory)? else {
-            return Ok(true);
+            return Ok(Progress::Done);
         };
         self.start_repair(&it.address)?;
         self.add_step(&it.address, action, why)?;
-        Ok(false)
+        Ok(Progress::Sent)
     }
 
     fn create_volume(&mut self, it: &MemberContext<'s>, operation: &Operation) -> StepResult {
         let input = self.input;
-        let Some(wanted) = input.spec.volume(&it.address) else {
+        let Some(wanted) = input
+            .specs
+            .get(self.revision_of(&it.address))
+            .and_then(|spec| spec.volume(&it.address))
+        else {
             return Ok(());
         };
         if operation.request_hash.is_some() {
             // The volume existed when the machine was requested, so the token of this generation
             // may be used.
-            let left = self.confirmation_wait(&it.address);
-            if !left.is_zero()
-                && it
-                    .observed
-                    .machines
-                    .iter()
-                    .all(|it| it.ownership.generation < operation.generation)
-            {
-                return Err(outcome_unknown("create machine", left));
-            }
-            return self.count_failure(
-                it,
-                operation,
-                "its volume was deleted before it was ready",
-                None,
-            );
+            self.check_creation_is_known(&it.address, operation.generation)?;
+            return self.count_failure(it, operation, "its volume was deleted before it was ready");
         }
         let token = Token::of_volume(&input.state.uid, &it.address, operation.generation);
         if input
@@ -173,12 +172,7 @@ impl<'s> Planner<'s> {
             .retries
             .is_lost(&it.address, &token, input.inventory.at)
         {
-            return self.count_failure(
-                it,
-                operation,
-                "the provider does not list the new volume",
-                None,
-            );
+            return self.count_failure(it, operation, "the provider does not list the new volume");
         }
         if self.restore_order(&it.address).is_some() {
             // Its Swarm state is as old as its data: a manager with an old Raft log could break the
@@ -186,11 +180,17 @@ impl<'s> Planner<'s> {
             self.next_state
                 .approve(Approval::Rejoin(it.address.clone()));
         }
-        self.add_volume_step(it, &wanted, operation, token, "none exists")
+        self.add_volume_step(
+            it,
+            &wanted,
+            operation,
+            token,
+            self.input.words("none exists", "it is new in the cluster"),
+        )
     }
 
     /// Requests a missing volume: the retired one if an operator wants it back, or else a new one.
-    pub(super) fn add_volume_step(
+    pub(crate) fn add_volume_step(
         &mut self,
         it: &MemberContext<'s>,
         wanted: &VolumeSpec<'_>,
@@ -220,52 +220,11 @@ impl<'s> Planner<'s> {
 
     /// Returns the data that an operator wants for a member, and the first generation of its new
     /// volume.
-    pub(super) fn restore_order(&self, address: &Address) -> Option<(VolumeSource, Generation)> {
+    pub(crate) fn restore_order(&self, address: &Address) -> Option<(VolumeSource, Generation)> {
         let approvals = self.next_state.state().approvals.iter();
         approvals
             .filter(|approval| approval.address() == address)
             .find_map(Approval::restoration)
-    }
-
-    /// Takes due snapshots of healthy members. Others wait, so that no request of a repair is lost
-    /// among them.
-    pub(super) fn take_snapshots(&mut self) {
-        let input = self.input;
-        for wanted in input.spec.volumes() {
-            let (address, member) = (&wanted.address, &wanted.member.address);
-            let Some(policy) = wanted.snapshots else {
-                continue;
-            };
-            let Some(volume) = input.observed.member(address).volume() else {
-                continue;
-            };
-            let since = input.now.wall - policy.every;
-            let is_due = input
-                .inventory
-                .snapshots
-                .get(&volume.id)
-                .is_some_and(|last| {
-                    input
-                        .timer(last.since_epoch(), since.since_epoch())
-                        .is_zero()
-                });
-            let is_idle =
-                self.next_state.state().intent(member).is_none() && !self.has_step(address);
-            // An old snapshot may be the one that is wanted.
-            if is_due
-                && is_idle
-                && self.restore_order(address).is_none()
-                && input.observed.is_healthy(member)
-            {
-                let action = Action::TakeSnapshot {
-                    volume: volume.id.clone(),
-                    since,
-                    keep: policy.keep,
-                };
-                let result = self.add_step(address, action, "it is due");
-                self.report(address, result);
-            }
-        }
     }
 
     /// True if a member without a volume had one with state: the Swarm, the provider or the cluster
@@ -280,25 +239,25 @@ impl<'s> Planner<'s> {
     }
 
     /// True if the member was healthy with a volume in the last good revision of its group.
-    pub(super) fn had_volume(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn had_volume(&self, it: &MemberContext<'s>) -> bool {
         self.input
             .last_good(&it.group.name)
             .is_some_and(|spec| spec.has_volume(&it.address))
     }
 
-    /// Removes the nodes of a member that lost its state, after the demotion of managers. Returns
-    /// true once none is left.
-    fn remove_nodes(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
+    /// Removes the nodes of a member that lost its state, after the demotion of managers. Done
+    /// once none is left.
+    fn remove_nodes(&mut self, it: &MemberContext<'s>) -> StepResult<Progress> {
         let nodes = &it.observed.nodes;
         if let Some(voter) = nodes.iter().find(|node| node.manager.is_some()) {
-            self.demote(it, voter)?;
-            return Ok(false);
+            self.demote_lost(it, voter)?;
+            return Ok(Progress::Sent);
         }
         let Some(first) = nodes.first() else {
             // A manager that a person demoted before Kit had recorded it counts as the member's
             // node only once it is down.
             let unrecorded = self.input.swarm.nodes_of(&it.address).next();
-            return unrecorded.map_or(Ok(true), |node| {
+            return unrecorded.map_or(Ok(Progress::Done), |node| {
                 Err(Condition::NodeStillReady {
                     node: node.id.clone(),
                 })
@@ -313,31 +272,26 @@ impl<'s> Planner<'s> {
             node,
             format!("node {} cannot come back", node.id),
         )?;
-        Ok(false)
+        Ok(Progress::Sent)
     }
 
     /// Creates the missing volume of a running machine.
-    pub(super) fn replace_missing_volume(
-        &mut self,
-        it: &MemberContext<'s>,
-        machine: &Machine,
-    ) -> StepResult {
+    pub(crate) fn replace_missing_volume(&mut self, it: &MemberContext<'s>) -> StepResult {
         self.input
             .check_absence(self.input.reconcile_state.volume_absence(&it.address))?;
         if self.has_lost_volume(it) {
-            return self.replace_lost_state(it, machine, it.volume_deleted());
+            return self.replace_lost_state(it, it.volume_deleted());
         }
         self.start_repair(&it.address)?;
-        let operation = self.next_state.state().operation(&it.address);
+        let operation = self.operation(&it.address).cloned();
         operation.map_or(Ok(()), |operation| self.create_volume(it, &operation))
     }
 
     /// Replaces a member that lost its Swarm state by a new node, after an operator approved
     /// `loss`.
-    pub(super) fn replace_lost_state(
+    pub(crate) fn replace_lost_state(
         &mut self,
         it: &MemberContext<'s>,
-        machine: &Machine,
         loss: Condition,
     ) -> StepResult {
         let address = &it.address;
@@ -354,20 +308,18 @@ impl<'s> Planner<'s> {
         if !is_approved {
             return Err(loss);
         }
-        self.check_failures(address)?;
-        if it.is_manager() {
-            self.may_repair(it)?;
-        }
-        let revision = self.repair_revision(it.group, address, Some(machine));
-        self.next_state
-            .start(address, OperationKind::Repair, revision, 0)?;
-        self.mark_and_terminate(it, machine, "replacing it was approved")
+        self.replace(
+            it,
+            Cause::Broken,
+            OperationKind::Repair,
+            "replacing it was approved",
+        )
     }
 
     /// True if a new machine must discard the Swarm state on its volume. Only the cluster state
     /// orders that: an operator approved it, or Kit itself removed the member's node. A missing
     /// node is no order.
-    pub(super) fn joins_as_new_node(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn joins_as_new_node(&self, it: &MemberContext<'s>) -> bool {
         it.has_volume()
             && matches!(it.group.role, Role::Manager | Role::Worker)
             && it.observed.nodes.is_empty()
@@ -376,7 +328,7 @@ impl<'s> Planner<'s> {
 
     /// Withdraws the order to discard the Swarm state once `operation` has a new node. The order
     /// was for the former node.
-    pub(super) fn use_rejoin_order(
+    pub(crate) fn use_rejoin_order(
         &mut self,
         it: &MemberContext<'s>,
         operation: Option<&Operation>,
@@ -398,7 +350,7 @@ impl<'s> Planner<'s> {
 
     /// True if `operation` created `machine` with the order to discard the Swarm state on its
     /// volume.
-    pub(super) fn is_rejoining(
+    pub(crate) fn is_rejoining(
         &self,
         it: &MemberContext<'s>,
         operation: Option<&Operation>,

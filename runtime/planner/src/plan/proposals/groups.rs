@@ -1,39 +1,39 @@
 //! Rolling updates, and the slots of groups with a count.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use kit_model::{
     Address, Approval, Availability, Batch, BootReport, Condition, GroupSpec, Inventory, Machine,
-    MachineState, OperationKind, RevisionId, Role, Spec,
+    MachineState, Operation, OperationKind, Phase, RevisionId, Role, Spec,
 };
 
-use super::node_settings::has_wanted_settings;
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
-use crate::budget::saturating_count;
 use crate::observed::ObservedState;
+use crate::plan::gate::data::works;
+use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::plan::proposals::node_settings::has_wanted_settings;
+use crate::plan::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::reconcile_state::ReconcileState;
 use crate::repair::leader_request;
 
 /// Number of slots of a group that report their own conditions. For more of them, the group reports
 /// how many are ready.
-pub(super) const MAX_REPORTED_SLOTS: usize = 16;
+pub(crate) const MAX_REPORTED_SLOTS: usize = 16;
 
 /// Maximum number of ranges of slots in a new batch, so that it fits into the cluster state.
-pub(super) const MAX_RANGES: usize = 64;
+pub(crate) const MAX_RANGES: usize = 64;
 
 impl<'s> Planner<'s> {
-    /// Plans the next step of each member. Members with an open operation come first, in the order
-    /// of their turns.
-    pub(super) fn repair_members(&mut self, group: &'s GroupSpec) {
+    /// Plans the next step of each member. Open operations come first, and of those the ones
+    /// without a machine: the gate must know whether they are held up.
+    pub(crate) fn repair_members(&mut self, group: &'s GroupSpec) {
         let members = group
             .members
             .iter()
             .map(|address| MemberContext::new(self.input, group, address));
         let mut members: Vec<_> = members.collect();
         members.sort_by_cached_key(|it| {
-            let priority = self.priority(&it.address);
-            (priority.is_none(), priority)
+            self.operation(&it.address)
+                .map_or((true, true), |_| (false, it.observed.newest().is_some()))
         });
         for it in &members {
             self.plan_member(it);
@@ -42,7 +42,7 @@ impl<'s> Planner<'s> {
 
     /// True if the machine does not match the revision or uses the IP address of another member, or
     /// an operator or the provider wants a new one.
-    pub(super) fn is_outdated(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn is_outdated(&self, it: &MemberContext<'s>) -> bool {
         let wanted = it
             .member
             .map_or(&it.group.content, |member| &member.content);
@@ -53,22 +53,9 @@ impl<'s> Planner<'s> {
             || self.needs_maintenance(it)
     }
 
-    /// Checks that the group's window lets the update of a machine start. An order, a machine that
-    /// the provider will take away, and a member that waits for its IP address need none.
-    pub(super) fn check_may_update(&self, it: &MemberContext<'s>) -> StepResult {
-        self.check_window(it.group).or_else(|condition| {
-            let mut live = it.observed.live();
-            let is_urgent = self.is_ordered(it)
-                || self.needs_maintenance(it)
-                || self.must_rebalance(it)
-                || live.any(|machine| self.input.uses_ip_of_another(machine));
-            if is_urgent { Ok(()) } else { Err(condition) }
-        })
-    }
-
     /// True if a spot worker reported a rebalance recommendation. Nothing confirms the report, so
     /// it only starts an update, within the group's budget.
-    fn must_rebalance(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn must_rebalance(&self, it: &MemberContext<'s>) -> bool {
         let Some(BootReport::Rebalance(generation)) =
             self.input.reconcile_state.boot_report(&it.address)
         else {
@@ -84,7 +71,7 @@ impl<'s> Planner<'s> {
 
     /// True if an operator wants a new machine or another volume, and the member still has the old
     /// one.
-    fn is_ordered(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn is_ordered(&self, it: &MemberContext<'s>) -> bool {
         self.next_state
             .state()
             .approvals
@@ -107,37 +94,27 @@ impl<'s> Planner<'s> {
             })
     }
 
-    /// Revision for the new machine of an update. While the update to the committed one is stopped,
-    /// only an order replaces machines.
-    pub(super) fn update_revision(&self, it: &MemberContext<'s>) -> StepResult<&'s RevisionId> {
-        // Without its network, the new machine could not be created.
-        self.input.check_resources()?;
-        // An earlier step of this plan may have stopped it.
-        let stopped = self.next_state.state().stopped_updates.get(&it.group.name);
-        match stopped.filter(|stopped| stopped.revision == self.input.state.revision) {
-            Some(stopped) if !self.is_ordered(it) => Err(Condition::UpdateStopped {
-                because: stopped.because.clone(),
-                why: stopped.why.clone(),
-            }),
-            Some(_) => Ok(self.repair_revision(it.group, &it.address, None)),
-            None => self
-                .check_may_update(it)
-                .map(|()| &self.input.spec.revision),
-        }
-    }
-
     /// Returns why the machine of an update is replaced.
-    pub(super) fn update_reason(&self, it: &MemberContext<'s>, machine: &Machine) -> String {
+    pub(crate) fn update_reason(&self, it: &MemberContext<'s>, machine: &Machine) -> String {
         match machine.ip {
             Some(ip) if self.input.uses_ip_of_another(machine) => {
                 format!("its IP address {ip} now belongs to another member")
             }
-            _ if self.is_ordered(it) => "an operator wants a new one".to_owned(),
+            _ if self.is_ordered(it) => self
+                .input
+                .words(
+                    "an operator wants a new one",
+                    "an operator wants it set up again",
+                )
+                .to_owned(),
             _ if self.must_rebalance(it) => {
                 "the provider recommends replacing this spot instance".to_owned()
             }
             _ if self.needs_maintenance(it) => "its maintenance is due".to_owned(),
-            _ => "machine is outdated".to_owned(),
+            _ => self
+                .input
+                .words("machine is outdated", "its setup is outdated")
+                .to_owned(),
         }
     }
 
@@ -148,7 +125,7 @@ impl<'s> Planner<'s> {
             .iter()
             .map(|address| MemberContext::new(self.input, group, address));
         let is_idle = |it: &MemberContext<'s>| {
-            self.next_state.state().intent(&it.address).is_none()
+            self.operation(&it.address).is_none()
                 && self.input.observed.is_healthy(&it.address)
                 && self.check_not_paused(&it.address).is_ok()
         };
@@ -161,10 +138,10 @@ impl<'s> Planner<'s> {
     }
 
     /// Replaces outdated managers one at a time, the leader last.
-    pub(super) fn update_managers(&mut self, group: &'s GroupSpec) {
+    pub(crate) fn update_managers(&mut self, group: &'s GroupSpec) {
         let mut outdated = self.outdated_members(group);
-        outdated.retain(|it| match self.update_revision(it) {
-            Ok(_) => true,
+        outdated.retain(|it| match self.check_update_is_due(it) {
+            Ok(()) => true,
             Err(condition) => {
                 self.wait(Some(&it.address), condition);
                 false
@@ -186,110 +163,92 @@ impl<'s> Planner<'s> {
                 },
             );
         }
-        let result = self.update_manager(next);
-        self.report(&next.address, result);
+        let result = self.start_update(next);
+        self.finish_step(next, result);
     }
 
-    fn update_manager(&mut self, it: &MemberContext<'s>) -> StepResult {
-        if it.address == *self.input.me {
-            return Err(self.replace_leader(it));
-        }
-        self.may_disrupt(it)?;
-        self.check_failures(&it.address)?;
-        let revision = self.update_revision(it)?;
-        self.join_wave_with_own_node(it)?;
-        self.start(&it.address, OperationKind::Update, revision, 0)?;
-        self.check_deregistered(it)?;
-        if !self.drain_for_update(it)? {
-            return Ok(());
-        }
-        let machine = it.observed.live().next();
-        machine.map_or(Ok(()), |machine| {
-            self.mark_and_terminate(it, machine, &self.update_reason(it, machine))
-        })
+    /// Opens the update of a member or slot, and plans its first step.
+    fn start_update(&mut self, member: &MemberContext<'s>) -> StepResult {
+        let permit = self.admit(Disruption::new(Harm::Begin, Cause::Update, member))?;
+        self.begin(permit)?;
+        // While the update to the committed revision is stopped, an order gets the last good one.
+        let revision = match self.stopped_update(member.group) {
+            Some(_) => self.repair_revision(member.group, &member.address, None),
+            None => &self.input.spec.revision,
+        };
+        self.start(
+            &member.address,
+            OperationKind::Update,
+            revision,
+            RESERVED_OPERATIONS,
+        )?;
+        self.plan_member(member);
+        Ok(())
     }
 
     /// Replaces outdated members of a group without managers.
-    pub(super) fn update_members(&mut self, group: &'s GroupSpec) {
-        let outdated = self.outdated_members(group);
-        let is_unavailable = |address: &&Address| {
-            self.next_state.state().intent(address).is_some()
-                || !self.input.observed.is_healthy(address)
-        };
-        let unavailable = group.members.iter().filter(is_unavailable).count();
-        self.update_within_budget(group, outdated, unavailable);
+    pub(crate) fn update_members(&mut self, group: &'s GroupSpec) {
+        self.start_updates(&self.outdated_members(group));
     }
 
-    /// Replaces outdated members as long as the group may have more unavailable ones.
-    fn update_within_budget(
-        &mut self,
-        group: &'s GroupSpec,
-        outdated: Vec<MemberContext<'s>>,
-        unavailable: usize,
-    ) {
-        let mut unavailable = saturating_count(unavailable);
-        let allowed = group.max_unavailable.of(group.count);
+    /// Opens updates until the gate refuses one for a reason that holds for the others, too.
+    fn start_updates(&mut self, outdated: &[MemberContext<'s>]) {
         let reported = self.blocked.len();
-        for it in outdated {
-            let address = &it.address;
-            let revision = match self.update_revision(&it) {
-                Ok(revision) => revision,
-                Err(condition) => {
-                    self.wait(Some(address), condition);
-                    continue;
-                }
+        for member in outdated {
+            let Err(condition) = self.start_update(member) else {
+                continue;
             };
-            if unavailable >= allowed {
-                // The others wait for the same.
-                return self.wait(
-                    Some(address),
-                    Condition::Budget {
-                        unavailable,
-                        allowed,
-                    },
-                );
-            } else if let Err(condition) = self.check_failures(address) {
-                self.wait(Some(address), condition);
-            } else if let Err(condition) = self.join_wave_with_own_node(&it) {
-                // Another node may fit the budgets of services.
-                let is_own = matches!(
-                    condition,
-                    Condition::ServiceBudget { .. }
-                        | Condition::ServiceWouldEnd { .. }
-                        | Condition::DataAtRisk { .. }
-                );
-                if self.blocked.len() - reported < MAX_REPORTED_SLOTS {
-                    self.wait(Some(address), condition);
-                }
-                if !is_own {
-                    return;
-                }
-            } else {
-                if let Err(condition) = self.start(
-                    address,
-                    OperationKind::Update,
-                    revision,
-                    RESERVED_OPERATIONS,
-                ) {
-                    return self.wait(Some(address), condition);
-                }
-                unavailable = unavailable.saturating_add(1);
-                self.plan_member(&it);
+            let is_own = concerns_one_member(&condition);
+            self.wait(Some(&member.address), condition);
+            if !is_own {
+                break;
+            }
+        }
+        self.limit_conditions(reported);
+    }
+
+    /// True if this plan changes the slots of a group. The next one creates and removes machines.
+    pub(crate) fn has_new_slots(&self, group: &str) -> bool {
+        self.next_state.state().skipped.get(group) != self.input.state.skipped.get(group)
+    }
+
+    /// Forgets the kept machines that work again or are gone, and chooses the slots of each group.
+    pub(crate) fn update_slots_and_kept_machines(&mut self) {
+        let input = self.input;
+        if !input.inventory.complete {
+            return;
+        }
+        for id in input.state.guard.kept.keys() {
+            let has_failed = |machine: &Machine| {
+                let address = &machine.ownership.address;
+                !works(&input.member(address), machine)
+            };
+            if !input
+                .inventory
+                .live_machines()
+                .any(|machine| machine.id == *id && has_failed(machine))
+            {
+                self.next_state.forget_machine(id);
+            }
+        }
+        for group in input.spec.groups.values() {
+            if let Some(skipped) = input.data().better_slots(group, self.next_state.state()) {
+                self.next_state.set_slots(&group.name, skipped);
             }
         }
     }
 
     /// Repairs, creates and updates the slots of a group with a count.
-    pub(super) fn repair_and_update_slots(&mut self, group: &'s GroupSpec) {
+    pub(crate) fn repair_and_update_slots(&mut self, group: &'s GroupSpec) {
         let input = self.input;
         let state = input.state;
-        let (mut healthy, mut in_wave, mut additional) = (0, 0, 0);
+        let (mut healthy, mut in_wave) = (0, 0);
         let mut unfinished = BTreeSet::new();
         let (mut outdated, mut empty, mut broken) = (Vec::new(), Vec::new(), Vec::new());
         for address in group.addresses() {
             let is_single = state.operations.contains_key(&address);
             let batch = state.batch_of(&address).filter(|_| !is_single);
-            if batch.is_some_and(|batch| batch.stage.is_some()) {
+            if batch.is_some_and(|batch| batch.is_wave()) {
                 in_wave += 1;
                 continue;
             }
@@ -309,7 +268,7 @@ impl<'s> Planner<'s> {
                 continue;
             }
             unfinished.extend(batch.map(|batch| batch.generation));
-            additional += u32::from(it.observed.live().nth(1).is_some());
+
             let is_empty = is_idle
                 && it.observed.live().next().is_none()
                 && !state.failures.contains_key(&address);
@@ -317,7 +276,7 @@ impl<'s> Planner<'s> {
         }
         self.next_state.retain_batches(|batch| {
             batch.group != group.name
-                || batch.stage.is_some()
+                || batch.is_wave()
                 || unfinished.contains(&batch.generation)
                 // The removal of these slots decides when they leave the batch.
                 || batch.addresses().any(|slot| !input.spec.contains(&slot))
@@ -355,23 +314,24 @@ impl<'s> Planner<'s> {
         if let Some(wave) = state.waves().find(|wave| wave.group == group.name) {
             self.continue_wave(group, wave, missing);
         } else if !outdated.is_empty() {
-            let result = self.update_slots(group, outdated, missing, additional);
+            let result = self.update_slots(group, outdated);
             self.report(&group_address, result);
         }
     }
 
-    /// Starts to update `outdated` slots. `unavailable` slots are not healthy, and `additional`
-    /// ones have a second machine.
+    /// Starts to update `outdated` slots.
     fn update_slots(
         &mut self,
         group: &'s GroupSpec,
         mut outdated: Vec<MemberContext<'s>>,
-        unavailable: u32,
-        additional: u32,
     ) -> StepResult {
-        outdated.retain(|it| self.check_may_update(it).is_ok());
+        let mut window = Ok(());
+        outdated.retain(|slot| {
+            window = self.check_update_is_due(slot);
+            !matches!(window, Err(Condition::OutsideWindow { .. }))
+        });
         if outdated.is_empty() {
-            return self.check_window(group);
+            return window;
         }
         if let Some(surplus) = self.surplus(group) {
             // A replaced machine could not be created again before that.
@@ -379,13 +339,7 @@ impl<'s> Planner<'s> {
                 surplus: surplus.clone(),
             });
         }
-        let operations = self
-            .next_state
-            .state()
-            .operations
-            .keys()
-            .filter(|address| address.group() == group.name);
-        let unavailable = unavailable.max(saturating_count(operations.count()));
+
         let (ordinary, mut others): (Vec<_>, Vec<_>) =
             outdated.into_iter().partition(|it| self.fits_wave(it));
         if self.stopped_update(group).is_some() && others.len() > MAX_REPORTED_SLOTS {
@@ -393,16 +347,16 @@ impl<'s> Planner<'s> {
             others.truncate(1);
         }
         let before = self.next_state.state().operations.len();
-        self.update_within_budget(group, others, unavailable as usize);
+        self.start_updates(&others);
         if ordinary.is_empty() || self.next_state.state().operations.len() > before {
             return Ok(());
         }
-        self.start_wave(group, ordinary, unavailable, additional)
+        self.start_wave(group, &ordinary)
     }
 
     /// Shortens the conditions from the index `first` on, so that a wave of thousands of slots has
     /// a readable status.
-    pub(super) fn limit_conditions(&mut self, first: usize) {
+    pub(crate) fn limit_conditions(&mut self, first: usize) {
         let excess = self
             .blocked
             .split_off(self.blocked.len().min(first + MAX_REPORTED_SLOTS));
@@ -416,7 +370,7 @@ impl<'s> Planner<'s> {
 
     /// Returns a batch of this plan's generation for `slots`, in ascending order. `None` without
     /// any.
-    pub(super) fn new_batch(
+    pub(crate) fn new_batch(
         &self,
         group: &GroupSpec,
         kind: OperationKind,
@@ -426,12 +380,16 @@ impl<'s> Planner<'s> {
         let (input, first) = (self.input, &slots.first()?.address);
         let generation = self.next_state.generation();
         Some(Batch {
-            kind,
-            stage: None,
+            operation: Operation::new(
+                kind,
+                Phase::Join,
+                generation,
+                revision.clone(),
+                input.now.wall,
+            ),
             group: group.name.clone(),
             slots: ranges(slots.iter().filter_map(|it| it.address.slot())),
-            generation,
-            revision: revision.clone(),
+
             request: leader_request(
                 &input.state.uid,
                 input.specs.get(revision)?,
@@ -440,7 +398,6 @@ impl<'s> Planner<'s> {
             )?
             .hash,
             request_slot: first.slot()?,
-            begun_at: input.now.wall,
         })
     }
 
@@ -461,16 +418,12 @@ impl<'s> Planner<'s> {
             {
                 break;
             }
-            let is_unconfirmed = input.reconcile_state.is_unconfirmed(&it.address);
-            let wait = is_unconfirmed.then(|| self.confirmation_wait(&it.address));
-            match (self.may_create_slot(it), wait) {
-                (Ok(()), None | Some(Duration::ZERO)) => chosen.push(it),
-                (Ok(()), Some(left)) => {
-                    let what = "create machine".to_owned();
-                    self.wait(Some(&it.address), Condition::OutcomeUnknown { what, left });
-                }
-                (result, _) => self.report(&it.address, result),
+            let mut result = self.may_create_slot(it);
+            if input.reconcile_state.is_unconfirmed(&it.address) {
+                result = result.and_then(|()| input.check_no_late_machine(&it.address));
             }
+            chosen.extend(result.is_ok().then_some(it));
+            self.report(&it.address, result);
         }
         limit_ranges(&mut chosen);
         let (Some(first), Some(last)) = (chosen.first(), chosen.last()) else {
@@ -528,7 +481,7 @@ impl<'s> Planner<'s> {
 
     /// True if this controller renders the same requests as the one that started the batch of
     /// `address`.
-    pub(super) fn reproduces_batch(&self, address: &Address, spec: &Spec) -> bool {
+    pub(crate) fn reproduces_batch(&self, address: &Address, spec: &Spec) -> bool {
         let state = self.input.state;
         let batch = state
             .batch_of(address)
@@ -541,7 +494,7 @@ impl<'s> Planner<'s> {
     }
 
     /// A machine of `group` that the revision removes and that still runs.
-    pub(super) fn surplus(&self, group: &GroupSpec) -> Option<&'s Address> {
+    pub(crate) fn surplus(&self, group: &GroupSpec) -> Option<&'s Address> {
         let observed = &self.input.observed;
         let is_surplus = |address: &&&Address| {
             address.group() == group.name && observed.member(address).live().any(counts)
@@ -591,7 +544,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Checks that a machine may be created for the slot `address`.
-    pub(super) fn check_surplus(&self, address: &Address, group: &GroupSpec) -> StepResult {
+    pub(crate) fn check_surplus(&self, address: &Address, group: &GroupSpec) -> StepResult {
         self.free_slots(
             group,
             usize::from(self.input.reconcile_state.is_unconfirmed(address)),
@@ -601,7 +554,7 @@ impl<'s> Planner<'s> {
 }
 
 /// Returns the number of machines in each group, with requested ones that no listing shows yet.
-pub(super) fn group_sizes<'a>(
+pub(crate) fn group_sizes<'a>(
     inventory: &'a Inventory,
     reconcile_state: &'a ReconcileState,
     observed: &ObservedState<'_>,
@@ -631,7 +584,7 @@ fn counts(machine: &Machine) -> bool {
 }
 
 /// True if a slot has one machine, and its node is ready with the settings of the group.
-pub(super) fn is_healthy_slot(it: &MemberContext<'_>) -> bool {
+pub(crate) fn is_healthy_slot(it: &MemberContext<'_>) -> bool {
     let is_settled = match it.observed.nodes[..] {
         _ if it.group.role == Role::Plain => true,
         [node] => {
@@ -644,7 +597,7 @@ pub(super) fn is_healthy_slot(it: &MemberContext<'_>) -> bool {
 }
 
 /// Keeps the slots of the first [`MAX_RANGES`] ranges.
-pub(super) fn limit_ranges(slots: &mut Vec<&MemberContext<'_>>) {
+pub(crate) fn limit_ranges(slots: &mut Vec<&MemberContext<'_>>) {
     if let Some(&(first, _)) =
         ranges(slots.iter().filter_map(|it| it.address.slot())).get(MAX_RANGES)
     {
@@ -653,7 +606,7 @@ pub(super) fn limit_ranges(slots: &mut Vec<&MemberContext<'_>>) {
 }
 
 /// Returns ascending numbers as ranges that include both ends.
-pub(super) fn ranges(slots: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
+pub(crate) fn ranges(slots: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
     let mut ranges: Vec<(u32, u32)> = Vec::new();
     for slot in slots {
         match ranges.last_mut() {
@@ -662,6 +615,14 @@ pub(super) fn ranges(slots: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
         }
     }
     ranges
+}
+
+/// True if the gate may admit another member of the group although it has refused one for this.
+pub(crate) const fn concerns_one_member(condition: &Condition) -> bool {
+    !matches!(condition, Condition::ServiceHarmed(_))
+        && (condition.needs_action()
+            || condition.is_postponed()
+            || matches!(condition, Condition::ServiceBudget { .. }))
 }
 
 #[cfg(test)]

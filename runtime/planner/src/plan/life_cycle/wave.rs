@@ -3,10 +3,10 @@
 //!
 //! ```text
 //! Surge ──► Drain ──► Terminate ──► end       a group with `max_surge = 0` begins at Drain
-//!   └─────────┴─────► Cancel ─────► end       after a failure, a harmed service or another revision
+//!   └─────────┴─────► Undo ───────► end       after a failure, a harmed service or another revision
 //! ```
 //!
-//! The slots of a wave pass its stages together. One with a problem of its own leaves the wave, and
+//! The slots of a wave pass its phases together. One with a problem of its own leaves the wave, and
 //! the steps for single slots take over: they repair it, or remove one of its two machines.
 
 use std::collections::BTreeSet;
@@ -14,13 +14,17 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, Batch, Condition, GroupSpec, Machine, MachineState, Node,
-    NodeState, OperationKind, Role, Token, WaveStage,
+    NodeState, OperationKind, Phase, Role, Token,
 };
 
-use super::groups::{MAX_RANGES, is_healthy_slot, limit_ranges, ranges};
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult, outcome_unknown};
 use crate::budget::saturating_count;
+use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::plan::proposals::groups::{
+    MAX_RANGES, concerns_one_member, is_healthy_slot, limit_ranges, ranges,
+};
+use crate::plan::{MemberContext, Planner, Progress, RESERVED_OPERATIONS, StepResult};
 use crate::repair::{self, machine_request};
+use crate::timers::Timer;
 
 /// Slot of a wave with its machines that are not terminated.
 struct WaveSlot<'s> {
@@ -31,7 +35,7 @@ struct WaveSlot<'s> {
     is_ending: bool,
 }
 
-/// State of a successor in [`WaveStage::Surge`], other than a wait.
+/// State of a successor in [`Phase::Surge`], other than a wait.
 enum Successor {
     Ready,
     /// This plan has a request for it.
@@ -63,57 +67,35 @@ impl<'s> WaveSlot<'s> {
 impl<'s> Planner<'s> {
     /// True if a wave can update this healthy slot. Others need an operation of their own, which
     /// records more.
-    pub(super) fn fits_wave(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn fits_wave(&self, it: &MemberContext<'s>) -> bool {
         it.observed.nodes.iter().all(|node| node.availability == Availability::Active && !node.may_vote())
             // A member waits for that IP address.
-            && !it.observed.live().any(|machine| self.input.uses_ip_of_another(machine))
+            && !self.input.is_in_the_way(it)
             && self.stopped_update(it.group).is_none()
     }
 
-    /// Starts a wave with as many `outdated` slots as the group and the services allow.
-    /// `unavailable` slots are not healthy, and `additional` ones have a second machine.
-    pub(super) fn start_wave(
+    /// Starts a wave with as many `outdated` slots as the gate allows.
+    pub(crate) fn start_wave(
         &mut self,
         group: &'s GroupSpec,
-        outdated: Vec<MemberContext<'s>>,
-        unavailable: u32,
-        additional: u32,
+        outdated: &[MemberContext<'s>],
     ) -> StepResult {
         let input = self.input;
-        let (allowed, surge) = (
-            group.max_unavailable.of(group.count),
-            group.max_surge.of(group.count),
-        );
-        let size = match surge {
-            0 => allowed.saturating_sub(unavailable),
-            _ => surge
-                .saturating_sub(additional)
-                .min(surge.max(allowed).saturating_sub(unavailable)),
-        };
-        if size == 0 || unavailable >= allowed {
-            return Err(Condition::Budget {
-                unavailable,
-                allowed,
-            });
-        }
         input.check_listing()?;
         input.check_resources()?;
         self.next_state.check_space_for_wave()?;
         let reported = self.blocked.len();
         let mut chosen: Vec<&MemberContext<'s>> = Vec::new();
-        for it in &outdated {
-            if chosen.len() >= size as usize {
-                break;
-            }
-            match self
-                .check_failures(&it.address)
-                .and_then(|()| self.join_wave_with_own_node(it))
-            {
-                Ok(()) => chosen.push(it),
+        for slot in outdated {
+            let disruption = Disruption::new(Harm::Begin, Cause::Update, slot)
+                .in_wave(saturating_count(chosen.len()));
+            match self.admit(disruption).and_then(|permit| self.begin(permit)) {
+                Ok(()) => chosen.push(slot),
+                Err(Condition::Budget { .. }) if !chosen.is_empty() => break,
+                Err(condition @ Condition::Budget { .. }) => return Err(condition),
                 Err(condition) => {
-                    let is_own = condition.needs_action()
-                        || matches!(condition, Condition::ServiceBudget { .. });
-                    self.wait(Some(&it.address), condition);
+                    let is_own = concerns_one_member(&condition);
+                    self.wait(Some(&slot.address), condition);
                     if !is_own {
                         break;
                     }
@@ -122,22 +104,23 @@ impl<'s> Planner<'s> {
         }
         self.limit_conditions(reported);
         limit_ranges(&mut chosen);
-        let stage = if surge > 0 {
-            WaveStage::Surge
-        } else {
-            WaveStage::Drain
-        };
-        match self.new_batch(group, OperationKind::Update, &input.spec.revision, &chosen) {
-            Some(batch) => self.next_state.start_batch(Batch {
-                stage: Some(stage),
-                ..batch
-            }),
-            None => Ok(()),
+        if let Some(batch) =
+            self.new_batch(group, OperationKind::Update, &input.spec.revision, &chosen)
+        {
+            self.next_state.start_batch(batch)?;
+            self.next_state.set_wave_phase(
+                &group.name,
+                match group.max_surge.of(group.count) {
+                    0 => Phase::Drain,
+                    _ => Phase::Surge,
+                },
+            );
         }
+        Ok(())
     }
 
     /// Plans the next steps of the waves whose group no longer has a count.
-    pub(super) fn continue_removed_waves(&mut self) {
+    pub(crate) fn continue_removed_waves(&mut self) {
         let input = self.input;
         for wave in input.state.waves() {
             if !input
@@ -152,7 +135,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Plans the next steps of a wave. `unavailable` other slots of its group are not healthy.
-    pub(super) fn continue_wave(
+    pub(crate) fn continue_wave(
         &mut self,
         group: &'s GroupSpec,
         wave: &'s Batch,
@@ -183,16 +166,22 @@ impl<'s> Planner<'s> {
             .map(slot)
             .collect();
         let reported = self.blocked.len();
-        let result = match wave.stage {
-            Some(WaveStage::Terminate) => self.finish_wave(group, wave, &slots),
+        let result = match wave.phase {
+            Phase::Terminate => self.finish_wave(group, wave, &slots),
             _ if self.repair_wave_slots(&slots) || self.drain_ending(&slots) => Ok(()),
-            Some(WaveStage::Cancel) | None => self.cancel_wave(wave, &slots),
+            // Only single slots pass through the other phases.
+            Phase::Undo
+            | Phase::Demote
+            | Phase::Reboot
+            | Phase::Rebooted
+            | Phase::Create
+            | Phase::Join => self.cancel_wave(wave, &slots),
             _ if self.must_cancel(group, wave, &slots) => {
-                self.next_state.set_stage(&wave.group, WaveStage::Cancel);
+                self.next_state.set_wave_phase(&wave.group, Phase::Undo);
                 Ok(())
             }
-            Some(WaveStage::Surge) => self.surge(group, wave, &slots, unavailable),
-            Some(WaveStage::Drain) => self.drain_wave(group, wave, &slots),
+            Phase::Surge => self.surge(group, wave, &slots, unavailable),
+            Phase::Drain => self.drain_wave(group, wave, &slots),
         };
         self.limit_conditions(reported);
         self.report(&Address::from(wave.group.as_str()), result);
@@ -215,7 +204,7 @@ impl<'s> Planner<'s> {
         has_changed
     }
 
-    /// Drains the former machines that the provider is about to end, in any stage and without a
+    /// Drains the former machines that the provider is about to end, in any phase and without a
     /// budget. Returns true if it has sent that.
     fn drain_ending(&mut self, slots: &[WaveSlot<'s>]) -> bool {
         let planned = self.steps.len();
@@ -223,8 +212,11 @@ impl<'s> Planner<'s> {
             let takes_tasks = |node: &&Node| {
                 node.state == NodeState::Ready && node.availability != Availability::Drain
             };
-            if let Some(node) = slot.former_node().filter(takes_tasks) {
-                let result = self.drain(&slot.it.address, node, slot.it.group.drain_timeout);
+            if let Some(former) = slot
+                .former
+                .filter(|_| slot.former_node().iter().any(takes_tasks))
+            {
+                let result = self.drain_nodes(&slot.it, former, Cause::Decided);
                 self.report(&slot.it.address, result.map(drop));
             }
         }
@@ -233,7 +225,7 @@ impl<'s> Planner<'s> {
 
     /// Checks that the Swarm has noticed the end of the terminated machines of these slots. Until
     /// then, their nodes have no proven slot.
-    pub(super) fn check_nodes_noticed(
+    pub(crate) fn check_nodes_noticed(
         &self,
         group: &GroupSpec,
         is_own: impl Fn(&Address) -> bool,
@@ -247,16 +239,7 @@ impl<'s> Planner<'s> {
         for (node, claim) in unproven.filter_map(|node| Some((node, node.claim.as_ref()?))) {
             // Any node can make this claim, so the wait is limited.
             let limit = group.drain_timeout.saturating_add(group.service_timeout);
-            if is_own(&claim.address)
-                && !input
-                    .timer(
-                        limit,
-                        input
-                            .reconcile_state
-                            .operation_for(&claim.address, input.now),
-                    )
-                    .is_zero()
-            {
+            if is_own(&claim.address) && !input.operation_left(&claim.address, limit).is_zero() {
                 return Err(Condition::NodeStillReady {
                     node: node.id.clone(),
                 });
@@ -355,7 +338,7 @@ impl<'s> Planner<'s> {
         if let Some(slot) = slots.iter().rfind(|slot| slot.has_ready_successor()) {
             self.check_services_recovered(&slot.it)?;
         }
-        self.next_state.set_stage(&wave.group, WaveStage::Drain);
+        self.next_state.set_wave_phase(&wave.group, Phase::Drain);
         Ok(())
     }
 
@@ -368,7 +351,7 @@ impl<'s> Planner<'s> {
         let node = it.observed.node_of(machine);
         match (machine.state, node) {
             (MachineState::Running, Some(node)) if node.state == NodeState::Ready => {
-                if self.change_node(it, None, node)? {
+                if self.change_node(it, node)?.is_sent() {
                     return Ok(Successor::Requested);
                 }
                 input.check_stable(&it.address)?;
@@ -423,15 +406,12 @@ impl<'s> Planner<'s> {
                 "machine {ended} ended before it was ready"
             )));
         }
-        if retries.is_lost(address, &token, input.inventory.at) {
+        if input.is_creation_lost(address, &token)? {
             return Ok(Successor::Ended(
                 "the provider does not list the new machine".to_owned(),
             ));
         }
-        if retries.is_lost(address, &token, input.now) {
-            // The next listing is late enough to decide.
-            return Err(outcome_unknown("create machine", Duration::ZERO));
-        }
+
         if let Some(why) = retries.lacks_capacity(address) {
             return Ok(Successor::Refused(why.to_owned()));
         }
@@ -443,7 +423,7 @@ impl<'s> Planner<'s> {
             machine_request(&input.state.uid, spec, address, wave.generation, token)
         });
         let Some(request) = request else {
-            self.next_state.set_stage(&wave.group, WaveStage::Cancel);
+            self.next_state.set_wave_phase(&wave.group, Phase::Undo);
             return Err(Condition::CannotReproduce);
         };
         self.send_creation(
@@ -455,7 +435,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Counts a failed successor, and cancels its wave. The former machines stay.
-    pub(super) fn fail_wave(&mut self, wave: &Batch, address: &Address, why: &str) {
+    pub(crate) fn fail_wave(&mut self, wave: &Batch, address: &Address, why: &str) {
         let state = self.input.state;
         self.next_state.fail(address, why);
         // Without an earlier revision to stay at, only the failures limit the attempts.
@@ -466,7 +446,7 @@ impl<'s> Planner<'s> {
         if has_earlier && wave.revision == state.revision {
             self.next_state.stop_update(&wave.group, address);
         }
-        self.next_state.set_stage(&wave.group, WaveStage::Cancel);
+        self.next_state.set_wave_phase(&wave.group, Phase::Undo);
     }
 
     /// Takes slots that are not drained out of a wave. Cancels the wave instead if the rest would
@@ -477,7 +457,7 @@ impl<'s> Planner<'s> {
             .map(|slot| &slot.it.address)
             .filter(|address| !dropped.contains(address));
         if ranges(staying.filter_map(Address::slot)).len() > 2 * MAX_RANGES {
-            return self.next_state.set_stage(&wave.group, WaveStage::Cancel);
+            return self.next_state.set_wave_phase(&wave.group, Phase::Undo);
         }
         dropped
             .iter()
@@ -493,23 +473,26 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         let input = self.input;
         input.check_listing()?;
-        for slot in slots {
-            let node = slot
-                .former
-                .and_then(|former| slot.it.observed.node_of(former));
-            let result = node.map_or(Ok(()), |node| input.check_data(node, true));
-            if let Err(Condition::DataAtRisk { .. }) = result {
+        let (mut permits, mut is_empty) = (Vec::new(), true);
+        for (slot, former) in slots.iter().filter_map(|slot| Some((slot, slot.former?))) {
+            let termination =
+                Disruption::new(Harm::Terminate, Cause::Update, &slot.it).of_machine(former);
+            let result = match self.empty_slot(slot) {
+                Ok(Progress::Done) if former.state == MachineState::ShuttingDown => continue,
+                Ok(Progress::Done) => self.admit(termination).map(|permit| permits.push(permit)),
+                Ok(Progress::Sent) => {
+                    is_empty = false;
+                    continue;
+                }
+                Err(condition) => Err(condition),
+            };
+            if let Err(Condition::DataAtRisk { .. } | Condition::DataKept { .. }) = result {
                 // The data is newer than the wave.
-                self.next_state.set_stage(&wave.group, WaveStage::Cancel);
+                self.next_state.set_wave_phase(&wave.group, Phase::Undo);
                 return Ok(());
             }
-            result?;
-        }
-        let mut is_empty = true;
-        for slot in slots.iter().filter(|slot| slot.former.is_some()) {
-            let result = self.empty_slot(slot);
-            is_empty &= result == Ok(true);
-            self.report(&slot.it.address, result.map(drop));
+            is_empty &= result.is_ok();
+            self.report(&slot.it.address, result);
         }
         if !is_empty {
             return Ok(());
@@ -518,18 +501,16 @@ impl<'s> Planner<'s> {
             .iter()
             .filter_map(|slot| Some((&slot.it.address, slot.former_node()?)));
         let drained = drained.filter(|(_, node)| node.state == NodeState::Ready);
-        let last =
-            drained.min_by_key(|(_, node)| input.reconcile_state.emptied_for(node, input.now));
+        let last = drained.min_by_key(|(_, node)| input.elapsed(Timer::Emptied, node.id.as_str()));
         if let Some((address, node)) = last {
             let lacks_successors = !slots.iter().all(WaveSlot::has_ready_successor);
             self.check_tasks_moved(address, node, group, lacks_successors)?;
         }
-        self.next_state.set_stage(&wave.group, WaveStage::Terminate);
-        Ok(())
+        self.terminate_wave(wave, permits)
     }
 
-    /// Drains the former node of a slot. Returns true once its machine may be given up.
-    fn empty_slot(&mut self, slot: &WaveSlot<'s>) -> StepResult<bool> {
+    /// Drains the former node of a slot. Done once its machine may be given up.
+    fn empty_slot(&mut self, slot: &WaveSlot<'s>) -> StepResult<Progress> {
         let (input, it) = (self.input, &slot.it);
         it.check_machines_known()?;
         it.check_nodes_known()?;
@@ -541,7 +522,11 @@ impl<'s> Planner<'s> {
                 // It has failed, and its repair does not wait for the others.
                 self.plan_member(it);
             }
-            return Ok(self.next_state.state().wave_of(&it.address).is_some());
+            return Ok(self
+                .next_state
+                .state()
+                .wave_of(&it.address)
+                .map_or(Progress::Sent, |_| Progress::Done));
         };
         if slot.successor.is_some() && !slot.has_ready_successor() {
             // The former machine may be the better one now.
@@ -552,23 +537,16 @@ impl<'s> Planner<'s> {
                 revision,
                 RESERVED_OPERATIONS,
             )?;
-            return Ok(false);
+            return Ok(Progress::Sent);
         }
-        self.check_machine_deregistered(&it.address, former)?;
-        let Some(node) = slot.former_node() else {
-            return Ok(true);
-        };
-        input.services()?;
-        match self.empty_node(it, node, it.group) {
+        self.check_deregistered(former)?;
+        match self.drain_nodes(it, former, Cause::Update) {
             Err(Condition::ServiceBudget { shortage, budget }) => {
                 let limit = it
                     .group
                     .drain_timeout
                     .saturating_add(it.group.service_timeout);
-                match input.timer(
-                    limit,
-                    input.reconcile_state.operation_for(&it.address, input.now),
-                ) {
+                match input.operation_left(&it.address, limit) {
                     Duration::ZERO => Err(self.stop_disruptions(&it.address, shortage)),
                     _ => Err(Condition::ServiceBudget { shortage, budget }),
                 }
@@ -590,8 +568,13 @@ impl<'s> Planner<'s> {
             let address = &slot.it.address;
             match slot.former {
                 Some(former) => {
-                    let result = self.terminate_former(&slot.it, former);
-                    self.report(address, result);
+                    let result = self.end_machine(
+                        &slot.it,
+                        former,
+                        Cause::Decided,
+                        &self.update_reason(&slot.it, former),
+                    );
+                    self.finish_step(&slot.it, result);
                 }
                 None if !input.spec.contains(address) && input.inventory.complete => {
                     self.next_state.end(address)
@@ -627,35 +610,6 @@ impl<'s> Planner<'s> {
         Ok(())
     }
 
-    fn terminate_former(&mut self, it: &MemberContext<'s>, former: &Machine) -> StepResult {
-        if matches!(
-            former.state,
-            MachineState::ShuttingDown | MachineState::Unknown
-        ) {
-            return repair::check_running(former);
-        }
-        self.check_no_vote(it)?;
-        if let Some(node) = it.anonymous_node(former) {
-            return self.record_node(&it.address, node);
-        }
-        // A node that was down during the drain may have come back.
-        if let Some(node) = it
-            .observed
-            .node_of(former)
-            .filter(|node| node.state == NodeState::Ready)
-            && !self.drain(&it.address, node, it.group.drain_timeout)?
-        {
-            return Ok(());
-        }
-        self.add_step(
-            &it.address,
-            Action::TerminateMachine {
-                machine: former.id.clone(),
-            },
-            self.update_reason(it, former),
-        )
-    }
-
     /// Makes the former nodes active again, and ends the wave once none of its requests can arrive
     /// late.
     fn cancel_wave(&mut self, wave: &Batch, slots: &[WaveSlot<'s>]) -> StepResult {
@@ -666,9 +620,7 @@ impl<'s> Planner<'s> {
                 .former
                 .and_then(|former| slot.it.observed.node_of(former));
             if let Some(node) = node.filter(|node| node.availability != Availability::Active) {
-                let why = "its update is cancelled, so it takes tasks again";
-                let result =
-                    self.restore_availability(&slot.it.address, node, Availability::Active, why);
+                let result = self.restore_availability(&slot.it.address, node).map(drop);
                 self.report(&slot.it.address, result);
                 is_restored = false;
             }
@@ -695,13 +647,13 @@ impl<'s> Planner<'s> {
 
     /// Checks that a slot with a vote is in no wave that will be cancelled for it. Only that wave
     /// waits for its late requests.
-    pub(super) fn check_wave_is_final(&self, address: &Address) -> StepResult {
+    pub(crate) fn check_wave_is_final(&self, address: &Address) -> StepResult {
         let (input, left) = (self.input, self.input.settle_left());
         let is_settled = left.is_zero() && !input.reconcile_state.is_unconfirmed(address);
-        match input.state.wave_of(address).and_then(|wave| wave.stage) {
-            None | Some(WaveStage::Terminate) => Ok(()),
-            Some(WaveStage::Cancel) if is_settled => Ok(()),
-            Some(_) => Err(Condition::WaveCancelled { left }),
+        match input.state.wave_of(address).map(|wave| wave.phase) {
+            None | Some(Phase::Terminate) => Ok(()),
+            Some(Phase::Undo) if is_settled => Ok(()),
+            Some(_) => Err(Condition::LateRequest { left }),
         }
     }
 
@@ -711,11 +663,11 @@ impl<'s> Planner<'s> {
             .iter()
             .filter(|slot| self.input.reconcile_state.is_unconfirmed(&slot.it.address));
         match unconfirmed
-            .map(|slot| self.confirmation_wait(&slot.it.address))
+            .map(|slot| self.input.creation_left(&slot.it.address))
             .fold(self.input.settle_left(), Duration::max)
         {
             Duration::ZERO => Ok(()),
-            left => Err(Condition::WaveCancelled { left }),
+            left => Err(Condition::LateRequest { left }),
         }
     }
 }

@@ -1,15 +1,15 @@
-//! Holds each change that would lose data without consent, and keeps failed machines with data.
+//! Rule of the gate about data: no change loses any without consent (I29).
 
 use std::collections::BTreeSet;
 
-use kit_model::{Condition, Machine, MachineState, Node, NodeState, OperationKind, Role};
+use kit_model::{Availability, Condition, Machine, MachineState, Node, NodeState, Role};
 
-use super::member::is_former;
-use super::{MemberContext, PlanInput, Planner, StepResult};
 use crate::data::{DataEffect, DataFate, DataView};
+use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::plan::{MemberContext, PlanInput, Planner, StepResult};
 
 impl<'s> PlanInput<'s> {
-    pub(super) const fn data(&self) -> DataView<'s> {
+    pub(crate) const fn data(&self) -> DataView<'s> {
         DataView {
             observed: self.observed,
             specs: self.specs,
@@ -28,7 +28,7 @@ impl<'s> PlanInput<'s> {
     }
 
     /// Checks that the settings of `node` lose no data, nor the end of its machine if that `ends`.
-    pub(super) fn check_data(&'s self, node: &Node, ends: bool) -> StepResult {
+    fn check_data(&'s self, node: &Node, ends: bool) -> StepResult {
         self.services()?;
         if self
             .data()
@@ -56,13 +56,38 @@ impl<'s> PlanInput<'s> {
 }
 
 impl<'s> Planner<'s> {
-    /// Checks that the termination of `machine` loses no data. If its node is down, Kit records that it
-    /// keeps the machine, and ends its operation, so that no other member waits for it.
-    pub(super) fn keep_data(
-        &mut self,
-        member: &MemberContext<'s>,
-        machine: &Machine,
-    ) -> StepResult {
+    pub(super) fn data_survives(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let Disruption {
+            member,
+            node,
+            machine,
+            ..
+        } = *disruption;
+        let (node, ends) = match (disruption.harm, disruption.cause) {
+            (_, Cause::Decided) => return Ok(()),
+            (Harm::Terminate, _) | (Harm::Begin, Cause::Removal) => {
+                return machine.map_or(Ok(()), |machine| self.check_disk(member, machine));
+            }
+            (Harm::Settings, _) => (node.filter(|node| self.evicts_tasks(member, node)), false),
+            // A demotion stops the tasks that need a manager.
+            (Harm::Demote, Cause::Removal) => {
+                (node.filter(|node| node.state != NodeState::Down), true)
+            }
+            (Harm::Demote, _) => return Ok(()),
+            _ => (
+                node.filter(|node| {
+                    node.state == NodeState::Ready
+                        && (disruption.harm == Harm::Begin
+                            || node.availability != Availability::Drain)
+                }),
+                true,
+            ),
+        };
+        node.map_or(Ok(()), |node| self.input.check_data(node, ends))
+    }
+
+    /// Checks that the termination of `machine` loses no data.
+    pub(crate) fn check_disk(&self, member: &MemberContext<'s>, machine: &Machine) -> StepResult {
         let (input, address) = (self.input, &member.address);
         let is_restart = input.inventory.self_reported && input.spec.contains(address);
         if is_restart || input.is_given_up(machine) {
@@ -110,62 +135,16 @@ impl<'s> Planner<'s> {
         if owners.is_empty() {
             return Ok(());
         }
-        if input.spec.contains(address)
-            && input
-                .state
-                .operation(address)
-                .is_some_and(|operation| is_former(&operation, machine))
-        {
-            // It has failed during its update, and a reboot may bring it back.
-            self.reboot(member, machine, false)?;
-            self.next_state.operation(address)?.kind = OperationKind::Repair;
-            return Err(Condition::DataAtRisk { owners });
-        }
-        self.next_state.keep_machine(&machine.id, &owners);
-        self.give_up(address);
+
         Err(Condition::DataKept {
             machine: machine.id.clone(),
             owners,
         })
     }
-
-    /// True if this plan changes the slots of a group. The next one creates and removes machines.
-    pub(super) fn has_new_slots(&self, group: &str) -> bool {
-        self.next_state.state().skipped.get(group) != self.input.state.skipped.get(group)
-    }
-
-    /// Forgets the kept machines that work again or are gone, and chooses the slots of each group.
-    pub(super) fn update_slots_and_kept_machines(&mut self) {
-        let input = self.input;
-        if !input.inventory.complete {
-            return;
-        }
-        for id in input.state.guard.kept.keys() {
-            let has_failed = |machine: &Machine| {
-                let address = &machine.ownership.address;
-                !works(
-                    &MemberContext::new(input, input.group_or_removed(address.group()), address),
-                    machine,
-                )
-            };
-            if !input
-                .inventory
-                .live_machines()
-                .any(|machine| machine.id == *id && has_failed(machine))
-            {
-                self.next_state.forget_machine(id);
-            }
-        }
-        for group in input.spec.groups.values() {
-            if let Some(skipped) = input.data().better_slots(group, self.next_state.state()) {
-                self.next_state.set_slots(&group.name, skipped);
-            }
-        }
-    }
 }
 
 /// True if a machine runs with a ready node, which answers if it is a voter.
-fn works(member: &MemberContext<'_>, machine: &Machine) -> bool {
+pub(crate) fn works(member: &MemberContext<'_>, machine: &Machine) -> bool {
     let answers = |node: &Node| node.manager.is_none() || node.is_healthy_voter();
     member.observed.serves(machine, Role::Worker)
         && member.observed.node_of(machine).is_some_and(answers)

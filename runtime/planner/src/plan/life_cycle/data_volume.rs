@@ -7,35 +7,35 @@ use kit_model::{
     Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSpec,
 };
 
-use super::{MemberContext, Planner, StepResult, outcome_unknown};
+use crate::plan::{MemberContext, Planner, Progress, StepResult, outcome_unknown};
 use crate::repair;
 
 impl<'s> Planner<'s> {
-    /// Prepares the data volume for a new machine. Returns true once it is free.
-    pub(super) fn prepare_data_volume(
+    /// Prepares the data volume for a new machine. Done once it is free.
+    pub(crate) fn prepare_data_volume(
         &mut self,
         it: &MemberContext<'s>,
         wanted: &VolumeSpec<'_>,
         operation: &Operation,
-    ) -> StepResult<bool> {
+    ) -> StepResult<Progress> {
         let address = &wanted.address;
         let Some(volume) = self.input.observed.member(address).volume() else {
             return self
                 .create_data_volume(it, wanted, operation)
-                .map(|()| false);
+                .map(Progress::sent);
         };
-        if !self.free_volume(it, volume)? {
-            return Ok(false);
+        if self.free_volume(it, volume)?.is_sent() {
+            return Ok(Progress::Sent);
         }
         let approval = Approval::ReplaceVolume(address.clone());
         let is_former = match self.restore_order(address) {
             // A machine may exist that expects this volume.
-            _ if operation.request_hash.is_some() => return Ok(true),
+            _ if operation.request_hash.is_some() => return Ok(Progress::Done),
             Some((source, after)) => !source.is_restored(volume, after),
             None if self.is_approved(&approval) => {
                 volume.ownership.generation < operation.generation
             }
-            None => return Ok(true),
+            None => return Ok(Progress::Done),
         };
         if is_former {
             self.add_step(
@@ -45,11 +45,11 @@ impl<'s> Planner<'s> {
                 },
                 "an operator replaces it",
             )?;
-            return Ok(false);
+            return Ok(Progress::Sent);
         }
         self.next_state.end_order(address);
         self.next_state.withdraw(&approval);
-        Ok(true)
+        Ok(Progress::Done)
     }
 
     /// Creates the first data volume of a member. Another one needs an operator's approval or a
@@ -84,11 +84,8 @@ impl<'s> Planner<'s> {
                 .is_some_and(|(_, after)| operation.generation < *after)
         {
             // The tokens of this generation belong to the former volume.
-            return match self.confirmation_wait(&it.address) {
-                Duration::ZERO => {
-                    self.next_state
-                        .start(&it.address, operation.kind, &operation.revision, 0)
-                }
+            return match self.input.creation_left(&it.address) {
+                Duration::ZERO => self.restart(&it.address, operation.kind, &operation.revision),
                 left => Err(outcome_unknown("create volume", left)),
             };
         }
@@ -102,7 +99,6 @@ impl<'s> Planner<'s> {
                 it,
                 operation,
                 "the provider does not list the new data volume",
-                None,
             );
         }
         self.add_volume_step(it, wanted, operation, token, "it has no data volume")
@@ -123,7 +119,7 @@ impl<'s> Planner<'s> {
 
     /// True if the member uses a data volume that a machine of the `former` revision would not
     /// mount there.
-    pub(super) fn needs_new_data_volume(
+    pub(crate) fn needs_new_data_volume(
         &self,
         group: &GroupSpec,
         address: &Address,
@@ -154,13 +150,12 @@ impl<'s> Planner<'s> {
             && (is_in_use || self.restore_order(&wanted.address).is_some())
     }
 
-    /// Attaches the data volume to a running machine that was created with one. Returns false if
-    /// nothing is left to do.
-    pub(super) fn attach_data_volume(
+    /// Attaches the data volume to a running machine that was created with one.
+    pub(crate) fn attach_data_volume(
         &mut self,
         it: &MemberContext<'s>,
         machine: &Machine,
-    ) -> StepResult<bool> {
+    ) -> StepResult<Progress> {
         let input = self.input;
         let revision = input
             .state
@@ -173,17 +168,18 @@ impl<'s> Planner<'s> {
             .and_then(|spec| spec.members.get(&it.address));
         let member = member.filter(|member| member.content == machine.ownership.content);
         let Some(wanted) = member.and_then(|member| member.data_volume()) else {
-            return Ok(false);
+            return Ok(Progress::Done);
         };
         // Without it, the machine does not start Docker and is replaced.
         let Some(volume) = input.observed.member(&wanted.address).volume() else {
-            return Ok(false);
+            return Ok(Progress::Done);
         };
         let Some((action, why)) = repair::volume_step(volume, Some(machine), input.inventory)?
         else {
-            return Ok(false);
+            return Ok(Progress::Done);
         };
         self.start_repair(&it.address)?;
-        self.add_step(&wanted.address, action, why).map(|()| true)
+        self.add_step(&wanted.address, action, why)
+            .map(Progress::sent)
     }
 }

@@ -10,12 +10,14 @@ use kit_model::{
     MaintenanceCause, MaintenanceOrder, Operation, OperationKind, WindowState,
 };
 
-use super::{MemberContext, PlanInput, Planner, StepResult};
+use crate::plan::facts::wait_until;
+use crate::plan::{MemberContext, PlanInput, Planner, StepResult};
 use crate::repair::with_boot;
+use crate::timers::Timer;
 
 impl PlanInput<'_> {
     /// Returns the state of the group's window, and records the timer of its next change.
-    fn window_of(&self, group: &GroupSpec) -> Option<WindowState> {
+    pub(crate) fn window_of(&self, group: &GroupSpec) -> Option<WindowState> {
         let state = group.window.as_ref()?.at(self.now.wall);
         let (WindowState::Open { left, .. } | WindowState::Closed { left }) = state;
         self.timer(left, std::time::Duration::ZERO);
@@ -34,7 +36,7 @@ fn is_in_force(order: &MaintenanceOrder, window: Option<WindowState>) -> bool {
 
 impl<'s> Planner<'s> {
     /// Withdraws the orders that have ended, and records one for each window that has opened.
-    pub(super) fn update_maintenance_orders(&mut self) {
+    pub(crate) fn update_maintenance_orders(&mut self) {
         let input = self.input;
         for (target, order) in &input.state.maintenance {
             if !self.is_order_needed(target, order) {
@@ -89,7 +91,7 @@ impl<'s> Planner<'s> {
     }
 
     /// True if the member's host must be patched or rebooted now.
-    pub(super) fn needs_maintenance(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn needs_maintenance(&self, it: &MemberContext<'s>) -> bool {
         let (input, state) = (self.input, self.next_state.state());
         let applies = |order: &MaintenanceOrder| is_in_force(order, input.window_of(it.group));
         it.observed.live().any(|machine| {
@@ -98,7 +100,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the generation of the last maintenance, if the member's host reports it.
-    pub(super) fn last_maintenance(&self, it: &MemberContext<'s>) -> Option<Generation> {
+    pub(crate) fn last_maintenance(&self, it: &MemberContext<'s>) -> Option<Generation> {
         let reports = &self.input.inventory.maintenance;
         let machines = it.observed.machines.iter();
         machines
@@ -108,7 +110,7 @@ impl<'s> Planner<'s> {
 
     /// Returns the work for the boot that `operation` starts. Each update that began while an order
     /// was in force carries it out, unless the host has done so before.
-    pub(super) fn maintenance_of(
+    pub(crate) fn maintenance_of(
         &self,
         it: &MemberContext<'s>,
         operation: &Operation,
@@ -129,7 +131,7 @@ impl<'s> Planner<'s> {
 
     /// Adds the maintenance of `operation` to the request for its machine. A host that only needs
     /// that does not run its `setup` again.
-    pub(super) fn with_maintenance(
+    pub(crate) fn with_maintenance(
         &self,
         it: &MemberContext<'s>,
         operation: &Operation,
@@ -157,7 +159,7 @@ impl<'s> Planner<'s> {
 
     /// Checks that the host has ended its maintenance, before its node gets tasks again. A patch
     /// script may start Docker before the reboot.
-    pub(super) fn check_maintenance_is_over(
+    pub(crate) fn check_maintenance_is_over(
         &self,
         it: &MemberContext<'s>,
         machine: &Machine,
@@ -176,7 +178,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the error of the maintenance that `operation` has ordered.
-    pub(super) fn maintenance_failure(
+    pub(crate) fn maintenance_failure(
         &self,
         it: &MemberContext<'s>,
         operation: &Operation,
@@ -196,7 +198,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Waits for a host that does not answer during its maintenance, for as long as a boot may take.
-    pub(super) fn check_planned_reboot(
+    pub(crate) fn check_planned_reboot(
         &self,
         it: &MemberContext<'s>,
         operation: &Operation,
@@ -205,35 +207,12 @@ impl<'s> Planner<'s> {
         if operation.request_hash.is_none() || self.maintenance_of(it, operation).is_none() {
             return Ok(());
         }
-        let left = input.timer(
-            it.group
-                .at_least_start_timeout(input.policy.host_boot_timeout),
-            input
-                .reconcile_state
-                .unreachable_for(&it.address, input.now),
-        );
-        if left.is_zero() {
-            return Ok(());
-        }
-        Err(Condition::PlannedReboot { left })
-    }
-
-    /// Checks that the group's window lets an update start.
-    pub(super) fn check_window(&self, group: &GroupSpec) -> StepResult {
-        if !group.window.as_ref().is_some_and(|it| it.limits_updates) {
-            return Ok(());
-        }
-        match self.input.window_of(group) {
-            Some(WindowState::Closed { left }) => Err(Condition::OutsideWindow { left }),
-            _ => Ok(()),
-        }
-    }
-
-    /// Checks that no operator has paused the member.
-    pub(super) fn check_not_paused(&self, address: &Address) -> StepResult {
-        match self.next_state.state().paused_members.get(address) {
-            Some(why) => Err(Condition::MemberPaused { why: why.clone() }),
-            None => Ok(()),
-        }
+        let limit = it
+            .group
+            .at_least_start_timeout(input.policy.host_boot_timeout);
+        wait_until(
+            input.left(Timer::Unreachable, it.address.as_str(), limit),
+            |left| Condition::PlannedReboot { left },
+        )
     }
 }

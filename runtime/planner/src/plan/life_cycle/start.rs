@@ -5,22 +5,32 @@ use std::time::Duration;
 use kit_graph::format_duration;
 use kit_model::{BootReport, BootStage, Condition, HostProblem, Machine, RevisionId, Role};
 
-use super::{MemberContext, Planner, StepResult};
+use crate::plan::{MemberContext, Planner, StepResult};
 use crate::repair::is_from_recovery;
+use crate::timers::Timer;
 
 impl<'s> Planner<'s> {
     /// Returns the time that a new machine has left to start and join.
-    pub(super) fn start_left(&self, it: &MemberContext<'s>, machine: &Machine) -> Duration {
+    pub(crate) fn start_left(&self, it: &MemberContext<'s>, machine: &Machine) -> Duration {
         let input = self.input;
-        let joining_for = input
-            .reconcile_state
-            .joining_for(&it.address, &machine.id, input.now);
-        input.timer(input.policy.start_timeout(it.group), joining_for)
+        input.left(
+            Timer::Joining,
+            machine.id.as_str(),
+            input.policy.start_timeout(it.group),
+        )
     }
 
     /// Returns the condition of a running machine whose node has not joined yet.
-    pub(super) fn start_condition(&self, it: &MemberContext<'s>, machine: &Machine) -> Condition {
-        if let Some(why) = self.boot_error(it, machine) {
+    pub(crate) fn start_condition(&self, it: &MemberContext<'s>, machine: &Machine) -> Condition {
+        if it.group.role == Role::Stateful {
+            let why = it
+                .service_failure(machine)
+                .unwrap_or_else(|| "its machine has not reported yet".to_owned());
+            Condition::ServiceDown {
+                why,
+                grace_left: None,
+            }
+        } else if let Some(why) = self.boot_error(it, machine) {
             Condition::BootFailed {
                 why: why.to_owned(),
             }
@@ -38,7 +48,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the error of a running machine whose node has not joined in time.
-    pub(super) fn why_not_joined(&self, it: &MemberContext<'s>, machine: &Machine) -> String {
+    pub(crate) fn why_not_joined(&self, it: &MemberContext<'s>, machine: &Machine) -> String {
         match self.boot_error(it, machine) {
             Some(why) => why.to_owned(),
             None if self.is_in_setup(it, machine) => self.start_timed_out(it, "not set up"),
@@ -57,7 +67,7 @@ impl<'s> Planner<'s> {
 
     /// Returns the error of a start that took too long. It is short for a slot, of whose error the
     /// cluster state keeps only 40 characters.
-    pub(super) fn start_timed_out(&self, it: &MemberContext<'s>, state: &str) -> String {
+    pub(crate) fn start_timed_out(&self, it: &MemberContext<'s>, state: &str) -> String {
         let limit = format_duration(self.input.policy.start_timeout(it.group));
         match it.member {
             Some(_) => {
@@ -72,7 +82,7 @@ impl<'s> Planner<'s> {
 
     /// Waits until the group's `health` script has passed on a new machine of `revision`. Returns
     /// the failure once the time is over.
-    pub(super) fn health_failure(
+    pub(crate) fn health_failure(
         &self,
         it: &MemberContext<'s>,
         machine: &Machine,
@@ -111,7 +121,7 @@ impl<'s> Planner<'s> {
 
     /// Returns the time that the node of a running machine may be down. A machine of a quorum
     /// recovery has the node of the lost one, which is down while the machine starts.
-    pub(super) fn grace(&self, it: &MemberContext<'s>, machine: &Machine) -> Duration {
+    pub(crate) fn grace(&self, it: &MemberContext<'s>, machine: &Machine) -> Duration {
         let may_be_starting = it.is_manager()
             && it.group.start_timeout.is_some()
             && !self
@@ -126,20 +136,8 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Checks that the member's host runs nothing that a reboot or a stop would interrupt.
-    pub(super) fn check_host_is_idle(&self, it: &MemberContext<'s>) -> StepResult {
-        match it
-            .observed
-            .live()
-            .find_map(|machine| self.input.inventory.busy.get(&machine.id))
-        {
-            Some(work) => Err(Condition::HostBusy { work: *work }),
-            None => Ok(()),
-        }
-    }
-
     /// True if the machine reports that its `setup` script is running.
-    pub(super) fn is_in_setup(&self, it: &MemberContext<'s>, machine: &Machine) -> bool {
+    pub(crate) fn is_in_setup(&self, it: &MemberContext<'s>, machine: &Machine) -> bool {
         self.boot_stage(it, machine) == Some(&BootStage::Setup)
     }
 

@@ -4,28 +4,25 @@
 use std::cmp::Reverse;
 
 use kit_model::{
-    Action, Availability, Condition, Machine, MachineState, Node, NodeState, OperationKind,
+    Action, Condition, Machine, MachineState, NodeState, OperationKind, Phase, Role,
     UnfinishedMachine, Volume,
 };
 
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::plan::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::repair;
 
 impl<'s> Planner<'s> {
-    /// Terminates one of the `live` machines.
-    pub(super) fn terminate_surplus(
-        &mut self,
-        it: &MemberContext<'s>,
-        live: &[&'s Machine],
-    ) -> StepResult {
+    /// Removes one of the machines of a member or slot.
+    pub(crate) fn remove_surplus(&mut self, it: &MemberContext<'s>) -> StepResult {
         it.check_machines_known()?;
         self.input.check_listing()?;
         let Some(survivor) = self.kept_machine(it) else {
             return Ok(());
         };
         let others = || {
-            live.iter()
-                .copied()
+            it.observed
+                .live()
                 .filter(|machine| machine.id != survivor.id)
         };
         let Some(surplus) = others().find(|machine| machine.state != MachineState::ShuttingDown)
@@ -35,26 +32,29 @@ impl<'s> Planner<'s> {
         if it.member.is_none() {
             return self.remove_surplus_of_slot(it, survivor, surplus);
         }
-        let machines = live.iter().map(|machine| machine.id.clone()).collect();
+        let machines = it
+            .observed
+            .live()
+            .map(|machine| machine.id.clone())
+            .collect();
         self.wait(Some(&it.address), Condition::TwoMachines { machines });
         if it.address == *self.input.me {
             return Ok(());
         }
-        if it.is_manager() {
-            self.may_repair(it)?;
-        }
+        let permit =
+            self.admit(Disruption::new(Harm::Terminate, Cause::Broken, it).of_machine(surplus))?;
         self.start_repair(&it.address)?;
-        self.mark_and_terminate(it, surplus, &format!("machine {} replaced it", survivor.id))
+        self.terminate(permit, &format!("machine {} replaced it", survivor.id))
     }
 
     /// Discards the unfinished machines of members without an operation. An operation finishes its
     /// own one, and its creation discards the others.
-    pub(super) fn discard_unfinished_machines(&mut self) {
+    pub(crate) fn discard_unfinished_machines(&mut self) {
         let input = self.input;
         for machine in &input.inventory.unfinished {
             let address = &machine.address;
             let is_idle = input.state.intent(address).is_none()
-                && self.next_state.state().intent(address).is_none()
+                && self.operation(address).is_none()
                 && !self.has_step(address);
             if is_idle {
                 // No member waits for this, so a pause between two attempts is no condition.
@@ -63,7 +63,7 @@ impl<'s> Planner<'s> {
         }
     }
 
-    pub(super) fn discard(&mut self, machine: &UnfinishedMachine) -> StepResult {
+    pub(crate) fn discard(&mut self, machine: &UnfinishedMachine) -> StepResult {
         let action = Action::DiscardMachine {
             machine: machine.id.clone(),
         };
@@ -74,7 +74,7 @@ impl<'s> Planner<'s> {
     /// Returns the machine that stays: the one with the volume, with a ready node, and with the
     /// wanted configuration, in this order. Of two others the older one stays, because it has
     /// proven itself.
-    pub(super) fn kept_machine(&self, it: &MemberContext<'s>) -> Option<&'s Machine> {
+    pub(crate) fn kept_machine(&self, it: &MemberContext<'s>) -> Option<&'s Machine> {
         let holder = it
             .observed
             .volume()
@@ -106,40 +106,44 @@ impl<'s> Planner<'s> {
         &mut self,
         it: &MemberContext<'s>,
         survivor: &Machine,
-        surplus: &Machine,
+        surplus: &'s Machine,
     ) -> StepResult {
         let (input, address) = (self.input, &it.address);
         it.check_nodes_known()?;
-        let operation = input.state.operation(address);
+        let operation = input.state.intent(address);
         let node = it.observed.node_of(surplus);
-        let is_awaited = operation
-            .as_ref()
-            .is_some_and(|it| it.generation == surplus.ownership.generation);
+        let is_awaited = operation.is_some_and(|it| it.generation == surplus.ownership.generation);
         if is_awaited && node.is_none() && !self.start_left(it, surplus).is_zero() {
             return Err(self.start_condition(it, surplus));
         }
-        // The choice changes with a rollback, and when a node fails.
-        if let Some(former) = operation
-            .as_ref()
-            .and_then(|operation| operation.availability)
-            && let Some(node) = it
-                .observed
-                .node_of(survivor)
-                .filter(|node| node.availability != former)
+        if input
+            .state
+            .operations
+            .get(address)
+            .is_some_and(|operation| operation.phase == Phase::Undo)
         {
-            return self.restore_availability(address, node, former, "it stays after all");
+            return self.undo(it);
         }
-        let is_ready =
-            |node: &&Node| node.state == NodeState::Ready && surplus.state == MachineState::Running;
-        let ready = node.filter(is_ready);
-        match ready {
-            Some(node) if node.availability != Availability::Drain && operation.is_none() => {
-                self.join_wave(it, node)?
+        // The choice changes with a rollback, and when a node fails.
+        if let Some(node) = it.observed.node_of(survivor)
+            && self.restore_availability(address, node)?.is_sent()
+        {
+            return Ok(());
+        }
+        if node.is_some() && !it.observed.serves(surplus, Role::Worker) {
+            input.check_election()?;
+        }
+        if input
+            .state
+            .operations
+            .get(address)
+            .is_none_or(|operation| operation.kind == OperationKind::Repair)
+        {
+            if operation.is_none() {
+                self.begin(self.admit(
+                    Disruption::new(Harm::Begin, Cause::Removal, it).of_machine(surplus),
+                )?)?;
             }
-            None if node.is_some() => input.check_election()?,
-            _ => {}
-        }
-        if !input.state.operations.contains_key(address) {
             let revision = self.repair_revision(it.group, address, None);
             self.next_state.start(
                 address,
@@ -148,23 +152,14 @@ impl<'s> Planner<'s> {
                 RESERVED_OPERATIONS,
             )?;
         }
-        if let Some(node) = ready {
-            self.check_no_vote(it)?;
-            // Both machines are healthy, so nothing is left to repair.
-            let operation = self.next_state.operation(address)?;
-            if operation.kind == OperationKind::Repair {
-                operation.kind = OperationKind::Remove;
-            }
-            self.check_machine_deregistered(address, surplus)?;
-            if !self.empty_node(it, node, it.group)? {
-                return Ok(());
-            }
-            // A task may have found its place only because the slot had a second node.
-            self.check_tasks_moved(address, node, it.group, true)?;
+        self.next_state.advance(address, Some(Phase::Drain));
+        if self.vacate(it, surplus, Cause::Removal)?.is_sent() {
+            return Ok(());
         }
-        self.mark_and_terminate(
+        self.end_machine(
             it,
             surplus,
+            Cause::Removal,
             &format!(
                 "machine {} is not needed, because {} stays",
                 surplus.id, survivor.id

@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
-use kit_model::{Action, Condition, Machine, OperationKind};
+use kit_model::Condition;
 
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::plan::{MemberContext, Planner, StepResult};
 use crate::reconcile_state::Reboot;
+use crate::timers::Timer;
 
 fn host_restarts(why: &str, is_restarted: bool, left: Duration) -> Condition {
     Condition::HostRestarts {
@@ -26,10 +28,10 @@ fn host_unreachable(why: &str, because: &str) -> Condition {
 impl<'s> Planner<'s> {
     /// Runs the power command of a host after its node was down for the grace period. `why` is the
     /// error of the connection.
-    pub(super) fn restart_host(
+    pub(crate) fn restart_host(
         &mut self,
         it: &MemberContext<'s>,
-        machine: &Machine,
+
         why: &str,
         has_power: bool,
     ) -> StepResult {
@@ -37,7 +39,9 @@ impl<'s> Planner<'s> {
         let waits = |left| host_restarts(why, false, left);
         let stays = |because: &str| host_unreachable(why, because);
         self.end_host_operation(it, why)?;
-        let down_for = input.reconcile_state.unreachable_for(address, input.now);
+        let down_for = input
+            .elapsed(Timer::Unreachable, address.as_str())
+            .unwrap_or_default();
         let grace_left = input.timer(it.group.grace, down_for);
         let is_unknown = it.observed.nodes.iter().any(|node| node.is_unknown());
         if grace_left.is_zero() && !it.observed.has_only_down_nodes() && !is_unknown {
@@ -74,47 +78,30 @@ impl<'s> Planner<'s> {
             // for the next one.
             return Err(waits(Duration::ZERO));
         }
-        let may_restart = input
-            .check_election()
-            .and_then(|()| self.check_mass_failure(it))
-            .and_then(|()| self.may_stop(it));
-        may_restart.inspect_err(|_| self.wait(Some(address), waits(Duration::ZERO)))?;
-        let revision = self.repair_revision(it.group, address, None);
-        self.start(
-            address,
-            OperationKind::Repair,
-            revision,
-            RESERVED_OPERATIONS,
-        )?;
-        let action = Action::RebootMachine {
-            machine: machine.id.clone(),
-        };
-        let sent = self.add_step(
-            address,
-            action,
-            format!("host does not answer for {} s", down_for.as_secs()),
-        );
-        sent.inspect_err(|_| self.next_state.cancel(address))?;
-        self.next_state.operation(address)?.rebooted = true;
-        Ok(())
+        let permit = self
+            .admit(Disruption::new(Harm::Reboot, Cause::Down, it))
+            .inspect_err(|_| self.wait(Some(address), waits(Duration::ZERO)))?;
+        let why = format!("host does not answer for {} s", down_for.as_secs());
+        self.reboot(permit, why)
+            .inspect_err(|_| self.next_state.cancel(address))
     }
 
     /// Ends the open operation of a host that does not answer, unless it must still wait.
     fn end_host_operation(&mut self, it: &MemberContext<'s>, why: &str) -> StepResult {
         let (input, address) = (self.input, &it.address);
-        let Some(operation) = self.next_state.state().operation(address) else {
+        let Some(operation) = self.operation(address).cloned() else {
             return Ok(());
         };
         self.check_planned_reboot(it, &operation)?;
         let stays = |because: &str| host_unreachable(why, because);
-        let open_for = input.reconcile_state.operation_for(address, input.now);
+
         let boot_timeout = it
             .group
             .at_least_start_timeout(input.policy.host_boot_timeout);
-        let failure = match input.reconcile_state.reboot(address, input.now) {
-            _ if !operation.rebooted
+        let failure = match input.reboot(address) {
+            _ if !operation.reboots()
                 && !input
-                    .timer(input.policy.start_timeout(it.group), open_for)
+                    .operation_left(address, input.policy.start_timeout(it.group))
                     .is_zero() =>
             {
                 return Err(stays("Kit continues its work on the host when it answers"));
@@ -125,7 +112,7 @@ impl<'s> Planner<'s> {
             (Reboot::Done, _) => Some("no answer after a restart"),
             (Reboot::Refused(error), _) => Some(error.as_str()),
             (Reboot::Unconfirmed { .. }, _) => {
-                self.check_reboot_settled(address)?;
+                input.check_reboot_settled(address)?;
                 Some("its power command did not report a result")
             }
             (Reboot::Unsent, _) => None,

@@ -14,13 +14,13 @@ use std::net::IpAddr;
 
 use kit_model::{
     Address, Approval, BootReport, ClusterState, Condition, Generation, GroupSpec, Machine,
-    MachineState, Membership, Operation, OperationKind, ServiceMember, ServiceReport, ServiceStage,
-    Spec, Volume,
+    Membership, OperationKind, ServiceMember, ServiceReport, ServiceStage, Spec, Volume,
 };
 
-use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult, outcome_unknown};
-use crate::observed::NodeHealth;
-use crate::repair;
+use crate::plan::gate::{Cause, Disruption, Harm, wait_for};
+use crate::plan::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use crate::quorum::leaving_service_members;
+use crate::timers::Timer;
 
 /// Member that leaves a service.
 struct Removal {
@@ -175,7 +175,7 @@ fn stays(group: &GroupSpec, id: &str, member: &ServiceMember) -> bool {
 
 /// Returns the condition of a member that must join its service again, and has a volume from
 /// before.
-pub(super) fn former_volume(volume: &Volume) -> Condition {
+pub(crate) fn former_volume(volume: &Volume) -> Condition {
     let why = format!(
         "the member has left its service, and can join again only with an empty one. Kit keeps {}",
         volume.id
@@ -194,7 +194,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Plans the next steps of a stateful service.
-    pub(super) fn plan_service(&mut self, group: &'s GroupSpec) {
+    pub(crate) fn plan_service(&mut self, group: &'s GroupSpec) {
         self.record_members(group);
         self.order_removal(group);
         for address in &group.members {
@@ -206,6 +206,7 @@ impl<'s> Planner<'s> {
                 self.report(address, result);
             }
         }
+        self.repair_leaving_members(group);
         let members = self.members_of(group);
         let has_changed = members.is_none_or(|members| {
             let changes = |member: &ServiceMember| {
@@ -346,7 +347,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the record of a member in its service.
-    pub(super) fn service_member(&self, it: &MemberContext<'s>) -> Option<ServiceMember> {
+    pub(crate) fn service_member(&self, it: &MemberContext<'s>) -> Option<ServiceMember> {
         self.members_of(it.group)?
             .get(it.address.within_group()?)
             .copied()
@@ -354,7 +355,7 @@ impl<'s> Planner<'s> {
 
     /// Records that a member joins its service, or joins it again because its data is lost. If no
     /// other one has data, it starts the service.
-    pub(super) fn join_service(&mut self, it: &MemberContext<'s>, since: Generation) {
+    pub(crate) fn join_service(&mut self, it: &MemberContext<'s>, since: Generation) {
         let (Some(members), Some(id)) = (self.members_of(it.group), it.address.within_group())
         else {
             return;
@@ -383,7 +384,7 @@ impl<'s> Planner<'s> {
 
     /// Records that a member does not join its service, because an operator gave it a volume with
     /// data.
-    pub(super) fn keep_service_data(&mut self, it: &MemberContext<'s>) {
+    pub(crate) fn keep_service_data(&mut self, it: &MemberContext<'s>) {
         let Some(mut members) = self.members_of(it.group).cloned() else {
             return;
         };
@@ -395,10 +396,8 @@ impl<'s> Planner<'s> {
 
     /// True if another member has the data of the service.
     fn others_have_data(&self, it: &MemberContext<'s>) -> bool {
-        let mut members = self.members_of(it.group).into_iter().flatten();
-        members.any(|(id, member)| {
-            it.address.within_group() != Some(id) && member.stage == ServiceStage::Joined
-        })
+        self.service_peers(it)
+            .any(|(_, peer)| peer.stage == ServiceStage::Joined)
     }
 
     /// Creates the machine of a new member, if all others are healthy and none of them is being
@@ -418,37 +417,19 @@ impl<'s> Planner<'s> {
             .operations
             .get(&it.address)
             .is_some_and(|own| own.request_hash.is_some());
-        let left = self.confirmation_wait(&it.address);
-        if has_requested && !left.is_zero() && it.observed.live().next().is_none() {
-            return Err(outcome_unknown("create machine", left));
+        let former = it.observed.newest();
+        if has_requested && former.is_none() {
+            self.input.check_no_late_machine(&it.address)?;
         }
-        let is_busy = |(address, operation): &(&Address, &Operation)| {
-            // A member that must join again itself may still have an operation from before its
-            // removal.
-            let members = self.members_of(it.group);
-            let is_member = members
-                .zip(address.within_group())
-                .is_some_and(|(members, id)| members.contains_key(id));
-            **address != it.address
-                && it.group.members.contains(address)
-                && is_member
-                && operation.kind != OperationKind::Remove
-        };
         let busy = self
-            .next_state
-            .state()
-            .operations
-            .iter()
-            .find(is_busy)
-            .map(|(address, _)| address.clone());
-        if let Some(address) = busy.or_else(|| self.unhealthy_member(it)) {
-            return Err(Condition::AnotherDisrupted { address });
-        }
+            .service_peers(it)
+            .map(|(address, _)| address)
+            .find(|peer| it.group.members.contains(peer) && self.operation(peer).is_some());
+        wait_for(busy.or_else(|| self.unhealthy_member(it)).as_ref())?;
         // One commit must record the new member and mark its former machine for termination.
-        let former = it.observed.live().next();
-        if let Some(machine) = former.filter(|it| it.state == MachineState::Unknown) {
-            return repair::check_running(machine);
-        }
+        let permit = former
+            .map(|_| self.admit(Disruption::new(Harm::Terminate, Cause::Broken, it)))
+            .transpose()?;
         let revision = &self.input.spec.revision;
         self.next_state.start(
             &it.address,
@@ -457,10 +438,8 @@ impl<'s> Planner<'s> {
             RESERVED_OPERATIONS,
         )?;
         self.join_service(it, self.next_state.generation());
-        match former {
-            Some(machine) => {
-                self.mark_and_terminate(it, machine, "it has left the service, and joins again")
-            }
+        match permit {
+            Some(permit) => self.terminate(permit, "it has left the service, and joins again"),
             None => {
                 self.plan_member(it);
                 Ok(())
@@ -468,56 +447,64 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Checks that the machine of a member may be stopped: its service reported that it is down, or
-    /// is healthy on all other members.
-    pub(super) fn may_stop_service(&self, it: &MemberContext<'s>) -> StepResult {
-        let is_down = it.observed.assess(it.group.role, it.has_volume()).node == NodeHealth::Down;
-        match self.unhealthy_member(it).filter(|_| !is_down) {
-            Some(address) => Err(Condition::AnotherDisrupted { address }),
-            None => Ok(()),
-        }
-    }
-
     /// True if a member reports a failure, and no member's report has changed for a while. After a
     /// slow boot, the first reports come from a service that is still starting, and a member that
     /// starts late may complete the quorum of the others.
-    pub(super) fn has_failed_lastingly(&self, it: &MemberContext<'s>) -> bool {
-        let (input, timers) = (self.input, self.input.reconcile_state);
-        let is_stable = |time| input.timer(input.policy.stable_for, time).is_zero();
-        let unchanged_for = |address| {
-            let down_for = timers.down_for(address, input.now);
-            down_for.or_else(|| timers.healthy_for(address, input.now))
+    pub(crate) fn has_failed_lastingly(&self, it: &MemberContext<'s>) -> bool {
+        let input = self.input;
+        let has_lasted = |timer, address: &Address| {
+            input
+                .left(timer, address.as_str(), input.policy.stable_for)
+                .is_zero()
         };
-        let mut times = it.group.members.iter().filter_map(unchanged_for);
-        let down_for = timers.down_for(&it.address, input.now);
-        down_for.is_some_and(is_stable) && times.all(is_stable)
+        let is_unchanged = |address: &Address| {
+            [Timer::Down, Timer::Healthy].into_iter().all(|timer| {
+                input.elapsed(timer, address.as_str()).is_none() || has_lasted(timer, address)
+            })
+        };
+        has_lasted(Timer::Down, &it.address) && it.group.members.iter().all(is_unchanged)
+    }
+
+    /// Returns the other members of a member's service.
+    pub(crate) fn service_peers(
+        &self,
+        member: &MemberContext<'s>,
+    ) -> impl Iterator<Item = (Address, ServiceMember)> {
+        let all = self.members_of(member.group).into_iter().flatten();
+        all.map(|(id, peer)| (Address::new(format!("{}.{id}", member.group.name)), *peer))
+            .filter(|(address, _)| *address != member.address)
     }
 
     /// Another member of the service that is not healthy, or is paused: its operator may stop it.
-    fn unhealthy_member(&self, it: &MemberContext<'s>) -> Option<Address> {
-        let members = self.members_of(it.group)?;
-        let mut others = members
-            .keys()
-            .map(|id| Address::new(format!("{}.{id}", it.group.name)));
-        let is_reliable = |address: &Address| {
-            self.input.observed.is_healthy(address)
-                && !self.input.state.paused_members.contains_key(address)
-        };
-        others.find(|address| *address != it.address && !is_reliable(address))
+    pub(crate) fn unhealthy_member(&self, member: &MemberContext<'s>) -> Option<Address> {
+        let mut peers = self.service_peers(member).map(|(address, _)| address);
+        peers.find(|peer| {
+            !self.input.observed.is_healthy(peer) || self.check_not_paused(peer).is_err()
+        })
     }
 
-    /// Checks that a member that the revision no longer has left its service.
-    pub(super) fn has_left_service(&self, it: &MemberContext<'s>) -> StepResult {
-        if it.group.service.is_none() || self.service_member(it).is_none() {
-            return Ok(());
-        }
-        let removal = next_removal(
-            self.next_state.state(),
-            it.group,
-            &self.input.swarm.services,
+    /// Repairs the members that the revision removes, as long as no other member can take them out of
+    /// the service. Those that stay may need their votes.
+    fn repair_leaving_members(&mut self, group: &'s GroupSpec) {
+        let (input, state) = (self.input, self.next_state.state());
+        let by = next_removal(state, group, &input.swarm.services).map(|removal| removal.by);
+        let leaving = Vec::from_iter(
+            leaving_service_members(state, input.spec)
+                .filter(|address| address.group() == group.name),
         );
-        Err(Condition::LeavingService {
-            by: removal.map(|removal| removal.by),
-        })
+        for address in &leaving {
+            let former = input.specs.with_member(input.state, address);
+            let member = MemberContext {
+                member: former.and_then(|spec| spec.members.get(address)),
+                ..input.member(address)
+            };
+            let needs_work =
+                !input.observed.is_healthy(address) || self.operation(address).is_some();
+            if by.is_none() && member.member.is_some() && needs_work {
+                self.plan_member(&member);
+            } else {
+                self.wait(Some(address), Condition::LeavingService { by: by.clone() });
+            }
+        }
     }
 }

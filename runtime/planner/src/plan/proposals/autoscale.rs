@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use kit_model::{Address, Autoscale, Condition, GroupSpec, HOOK_TIMEOUT, Scaling};
 
-use super::Planner;
 use crate::budget::saturating_count;
+use crate::plan::Planner;
 
 impl<'s> Planner<'s> {
     /// Changes the counts in the cluster state. The next plan creates or removes the machines.
-    pub(super) fn autoscale(&mut self) {
+    pub(crate) fn autoscale(&mut self) {
         for group in self.input.spec.groups.values() {
             if let Some(autoscale) = &group.autoscale {
                 // The cool-down depends on the wall clock, which may jump.

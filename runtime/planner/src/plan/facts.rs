@@ -1,0 +1,420 @@
+//! Facts about one observation. The gate and the life cycle read no clock: they ask here whether a
+//! limit is over, and get the rest of it only for their conditions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit_model::{
+    Address, Amount, Condition, ContentHash, GroupSpec, Machine, MachineState, Node, NodeId,
+    NodeRole, Role, SERVICE_TIMEOUT, SkippedSlots, Spec, Token, Workload,
+};
+
+use crate::budget::{ServiceHealth, service_health};
+use crate::plan::{MemberContext, PlanInput, StepResult, outcome_unknown};
+use crate::reconcile_state::{Absence, Reboot};
+use crate::timers::Timer;
+
+impl<'s> PlanInput<'s> {
+    /// Returns the time that is left of `duration`, and records it for [`Plan::next_timer`].
+    pub(crate) fn timer(&self, duration: Duration, elapsed: Duration) -> Duration {
+        let left = duration.saturating_sub(elapsed);
+        if !left.is_zero() && self.next_timer.get().is_none_or(|next| left < next) {
+            self.next_timer.set(Some(left));
+        }
+        left
+    }
+
+    /// Returns the text for the platform: `machines` in a cloud, and `hosts` on existing hosts.
+    pub(crate) fn words<'t>(&self, machines: &'t str, hosts: &'t str) -> &'t str {
+        self.inventory.wording().choose(machines, hosts)
+    }
+
+    /// Returns the time for which a timer has run, if it runs.
+    pub(crate) fn elapsed(&self, timer: Timer, subject: &str) -> Option<Duration> {
+        Some(
+            self.now
+                .since(self.reconcile_state.timers.get(timer, subject)?.since),
+        )
+    }
+
+    /// Returns the time until a timer reaches `limit`. All of it is left if the timer does not run.
+    pub(crate) fn left(&self, timer: Timer, subject: &str, limit: Duration) -> Duration {
+        self.elapsed(timer, subject)
+            .map_or(limit, |elapsed| self.timer(limit, elapsed))
+    }
+
+    pub(crate) fn healthy_left(&self, address: &Address, limit: Duration) -> Duration {
+        self.left(Timer::Healthy, address.as_str(), limit)
+    }
+
+    /// [`Self::left`] from the start of an operation, or of the present phase of a wave.
+    pub(crate) fn operation_left(&self, address: &Address, limit: Duration) -> Duration {
+        let subject = self
+            .state
+            .wave_of(address)
+            .map_or(address.as_str(), |wave| &wave.group);
+        self.left(Timer::Operation, subject, limit)
+    }
+
+    /// Progress of the reboot of `address`, and the time since then.
+    pub(crate) fn reboot(&self, address: &Address) -> (&'s Reboot, Duration) {
+        self.reconcile_state.reboot(address, self.now)
+    }
+
+    /// Checks that no reboot, drain or demotion of a member can still take effect. Its operation stays
+    /// open until then, because nothing else would take it back.
+    pub(crate) fn check_settled(&self, member: &MemberContext<'_>) -> StepResult {
+        self.check_reboot_settled(&member.address)?;
+        for node in member.observed.nodes.iter() {
+            if let Some(elapsed) = self.reconcile_state.node_request_for(&node.id, self.now) {
+                return Err(Condition::LateRequest {
+                    left: self.timer(self.policy.settle_time, elapsed),
+                });
+            }
+            if is_being_demoted(node) && member.is_manager() {
+                return Err(Condition::Demoting {
+                    node: node.id.clone(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_reboot_settled(&self, address: &Address) -> StepResult {
+        match self.reboot(address) {
+            (Reboot::Unconfirmed { .. }, elapsed) if elapsed < self.policy.settle_time => {
+                Err(outcome_unknown(
+                    self.words("reboot machine", "reboot host"),
+                    self.timer(self.policy.settle_time, elapsed),
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the time for which an earlier request may still give `address` a running machine.
+    pub(crate) fn creation_left(&self, address: &Address) -> Duration {
+        let mut unfinished = self.inventory.unfinished.iter();
+        if self.inventory.creates_in_steps
+            && self.inventory.complete
+            && !unfinished.any(|machine| machine.address == *address)
+        {
+            return Duration::ZERO;
+        }
+        self.timer(
+            self.policy.settle_time,
+            self.reconcile_state.unconfirmed_for(address, self.now),
+        )
+    }
+
+    /// Checks that [`Self::creation_left`] is over.
+    pub(crate) fn check_no_late_machine(&self, address: &Address) -> StepResult {
+        wait_until(self.creation_left(address), |left| {
+            outcome_unknown(self.words("create machine", "set up host"), left)
+        })
+    }
+
+    /// True if the provider has confirmed a creation, and still does not list its machine.
+    ///
+    /// # Errors
+    /// If only the next listing is late enough to decide that.
+    pub(crate) fn is_creation_lost(&self, address: &Address, token: &Token) -> StepResult<bool> {
+        match [self.inventory.at, self.now]
+            .map(|at| self.reconcile_state.retries.is_lost(address, token, at))
+        {
+            [false, true] => Err(outcome_unknown(
+                self.words("create machine", "set up host"),
+                Duration::ZERO,
+            )),
+            [is_lost, _] => Ok(is_lost),
+        }
+    }
+
+    /// True for a manager of the revision, and for a removed one as long as it may vote.
+    pub(crate) fn is_manager(&self, address: &Address) -> bool {
+        self.spec.leader.as_deref() == Some(address.group())
+            && (self.spec.members.contains_key(address) || self.observed.member(address).may_vote())
+    }
+
+    /// True if no other manager exists or is wanted, so that only an operator can replace this one.
+    pub(crate) fn is_only_manager(&self, address: &Address) -> bool {
+        self.voters.entries() <= 1 && address == self.me && self.spec.managers().len() == 1
+    }
+
+    /// True if a machine of the member has the IP address that another member waits for.
+    pub(crate) fn is_in_the_way(&self, member: &MemberContext<'_>) -> bool {
+        member
+            .observed
+            .live()
+            .any(|machine| self.uses_ip_of_another(machine))
+    }
+
+    /// Returns the nodes that may run on `machine`. A member that has lost its disk may have two, and
+    /// a manager that a person demoted before Kit had recorded it has one that does not count as its own.
+    pub(crate) fn nodes_on(&self, member: &MemberContext<'s>, machine: &Machine) -> Vec<&'s Node> {
+        let address = &member.address;
+        if member.is_manager() {
+            return self
+                .swarm
+                .nodes
+                .iter()
+                .filter(|node| node.address.as_ref() == Some(address))
+                .collect();
+        }
+        let nodes = member.observed.nodes.iter().copied();
+        nodes
+            .filter(|node| {
+                address.slot().is_none() || node.generation == Some(machine.ownership.generation)
+            })
+            .collect()
+    }
+
+    /// Returns the time until the Swarm's node states are reliable after the last election.
+    pub(crate) fn election_left(&self) -> Duration {
+        self.timer(
+            self.policy.after_election,
+            self.reconcile_state.elected_for(self.now),
+        )
+    }
+
+    /// Returns the time until no request of this leader or an earlier one can arrive without an
+    /// answer.
+    pub(crate) fn settle_left(&self) -> Duration {
+        self.timer(
+            self.policy.settle_time,
+            self.reconcile_state.answered_for(self.now),
+        )
+    }
+
+    /// Checks that a healthy member has been so for long enough to disrupt another one.
+    pub(crate) fn check_stable(&self, address: &Address) -> StepResult {
+        wait_until(self.healthy_left(address, self.policy.stable_for), |left| {
+            Condition::Stabilizing { left }
+        })
+    }
+
+    /// True if the Swarm was initialized. Several voters prove it even if the first volume is lost.
+    pub(crate) fn is_formed(&self) -> bool {
+        let leader = self.spec.leader.as_deref();
+        let is_formed = |volume: &kit_model::Volume| {
+            volume.formed && leader == Some(volume.ownership.address.group())
+        };
+        self.inventory.volumes.iter().any(is_formed) || self.voters.entries() > 1
+    }
+
+    /// Checks that the declared resources that machines need are ready.
+    pub(crate) fn check_resources(&self) -> StepResult {
+        let is_ready = |address: &Address| {
+            self.inventory
+                .resources
+                .iter()
+                .any(|it| it.address == *address && it.ready)
+        };
+        match self
+            .spec
+            .resources
+            .iter()
+            .find(|it| !it.is_load_balancer() && !is_ready(&it.address))
+        {
+            Some(resource) => Err(Condition::DependsOn {
+                address: resource.address.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn pinned_ips(&self) -> &Arc<BTreeSet<IpAddr>> {
+        self.pinned_ips.get_or_init(|| self.spec.pinned_ips())
+    }
+
+    /// True if a machine uses the IP address of another member.
+    pub(crate) fn uses_ip_of_another(&self, machine: &Machine) -> bool {
+        let own = self.spec.ip_of(&machine.ownership.address);
+        machine
+            .ip
+            .is_some_and(|ip| own != Some(ip) && self.pinned_ips().contains(&ip))
+    }
+
+    /// True if the member has been healthy for long enough to disrupt another one.
+    pub(crate) fn is_stable(&self, address: &Address) -> bool {
+        self.check_stable(address).is_ok()
+    }
+
+    /// Checks that a machine or volume is gone: one complete listing proves it if listings are
+    /// strongly consistent, else two.
+    pub(crate) fn check_absence(&self, absence: Option<Absence>) -> StepResult {
+        if !self.inventory.complete {
+            return Err(Condition::PartialListing);
+        }
+        if self.inventory.strong || absence.is_some_and(|absence| absence.confirmed) {
+            return Ok(());
+        }
+        let seen_at = absence.map_or(self.now.boot, |absence| absence.first_at);
+        let until = seen_at + self.policy.absence_interval;
+        Err(Condition::ConfirmingAbsence { seen_at, until })
+    }
+
+    /// Checks that the Swarm's node states are reliable after the last election.
+    pub(crate) fn check_election(&self) -> StepResult {
+        wait_until(self.election_left(), |left| Condition::AfterElection {
+            left,
+        })
+    }
+
+    pub(crate) fn check_listing(&self) -> StepResult {
+        if self.inventory.complete {
+            Ok(())
+        } else {
+            Err(Condition::PartialListing)
+        }
+    }
+
+    /// Checks that a member or slot provably has no machine.
+    pub(crate) fn check_machine_absence(&self, address: &Address) -> StepResult {
+        self.check_absence(self.reconcile_state.absence(address))
+    }
+
+    /// Returns the last revision that `group` completely ran.
+    pub(crate) fn last_good(&self, group: &str) -> Option<&Spec> {
+        self.specs
+            .get(self.state.last_good.get(group)?)
+            .map(Arc::as_ref)
+    }
+
+    /// Returns the health of the Swarm's services, and asks the next observation to read them, too.
+    pub(crate) fn services(&'s self) -> StepResult<&'s [ServiceHealth<'s>]> {
+        self.reads_tasks.set(true);
+        match &self.swarm.workload {
+            Workload::NotRead => Err(Condition::TasksUnknown { why: None }),
+            Workload::Unreadable(why) => Err(Condition::TasksUnknown {
+                why: Some(why.clone()),
+            }),
+            Workload::Services(services) => Ok(self
+                .services
+                .get_or_init(|| service_health(self.swarm, services, |node| self.is_lost(node)))),
+        }
+    }
+
+    /// True if the provider lists the machine of a node as stopped or gone. The Swarm needs half a
+    /// minute to notice that.
+    fn is_lost(&self, node: &Node) -> bool {
+        let Some(address) = &node.address else {
+            return false;
+        };
+        let (member, address_has_one_node) =
+            (self.observed.member(address), address.slot().is_none());
+        let may_run = |state| {
+            matches!(
+                state,
+                MachineState::Pending | MachineState::Running | MachineState::Unknown
+            )
+        };
+        // A slot may have another machine, for another node.
+        let own = || {
+            member.machines.iter().filter(|it| {
+                address_has_one_node || node.generation == Some(it.ownership.generation)
+            })
+        };
+        own().next().is_some() && !own().any(|machine| may_run(machine.state))
+    }
+
+    /// True if the running update has given a member or slot its new machine.
+    pub(crate) fn is_updated(&self, address: &Address) -> bool {
+        let former = self.last_good(address.group());
+        let wanted = self.spec.content_of(address);
+        former.is_some_and(|former| former.content_of(address) != wanted)
+            && self
+                .observed
+                .member(address)
+                .live()
+                .any(|machine| Some(&machine.ownership.content) == wanted)
+    }
+
+    /// Returns the addresses of updated nodes by node ID.
+    pub(crate) fn updated_nodes(&self) -> &BTreeMap<&'s NodeId, &'s Address> {
+        let is_current = |node: &Node, address: &Address| {
+            let member = self.observed.member(address);
+            let mut updated = member
+                .live()
+                .filter(|it| Some(&it.ownership.content) == self.spec.content_of(address));
+            updated.any(|machine| member.node_of(machine).is_some_and(|own| own.id == node.id))
+        };
+        self.updated_nodes.get_or_init(|| {
+            let nodes = self
+                .swarm
+                .nodes
+                .iter()
+                .filter_map(|node| Some((node, node.address.as_ref()?)));
+            let updated = nodes
+                .filter(|(node, address)| self.is_updated(address) && is_current(node, address));
+            updated.map(|(node, address)| (&node.id, address)).collect()
+        })
+    }
+
+    /// Returns the settings of a group. If the revision no longer has it, they are its last good ones,
+    /// or the defaults.
+    pub(crate) fn group_or_removed(&self, name: &str) -> &GroupSpec {
+        let known = self
+            .spec
+            .groups
+            .get(name)
+            .or_else(|| self.last_good(name)?.groups.get(name));
+        known.unwrap_or_else(|| self.removed_workers.get_or_init(group_without_spec))
+    }
+
+    /// Returns a member or slot, which the revision may have removed.
+    pub(crate) fn member(&'s self, address: &Address) -> MemberContext<'s> {
+        MemberContext::new(self, self.group_or_removed(address.group()), address)
+    }
+}
+
+/// Time for the tasks of a node to move, if its group no longer exists.
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// Returns the configuration for members of a group that no longer exists.
+fn group_without_spec() -> GroupSpec {
+    GroupSpec {
+        name: String::new(),
+        role: Role::Worker,
+        machine: Arc::new(kit_graph::Instance {
+            kind: String::new(),
+            properties: kit_graph::Properties::new(),
+        }),
+        content: ContentHash::new(""),
+        count: 0,
+        skipped: SkippedSlots::default(),
+        members: Vec::new(),
+        max_unavailable: Amount::Count(0),
+        max_surge: Amount::Count(0),
+        health: None,
+        drain_timeout: DRAIN_TIMEOUT,
+        service_timeout: SERVICE_TIMEOUT,
+        grace: Duration::ZERO,
+        start_timeout: None,
+        labels: BTreeMap::new(),
+        tasks: true,
+        nodes: BTreeMap::new(),
+        window: None,
+        service: None,
+        autoscale: None,
+    }
+}
+
+/// Returns `condition` as long as time is `left`.
+pub(crate) fn wait_until(
+    left: Duration,
+    condition: impl FnOnce(Duration) -> Condition,
+) -> StepResult {
+    if left.is_zero() {
+        Ok(())
+    } else {
+        Err(condition(left))
+    }
+}
+
+/// True if Docker has accepted the demotion of a node, which still votes.
+pub(crate) fn is_being_demoted(node: &Node) -> bool {
+    node.manager.is_some() && node.role == NodeRole::Worker
+}

@@ -1,0 +1,477 @@
+//! The gate: all rules about harm. [`Planner::admit`] gives a [`Permit`] or the reason to wait, and
+//! only `gate/permit.rs` builds the requests that need one.
+//!
+//! Kit may terminate a manager if each row of the table that has `Terminate` passes. In short:
+//!
+//! - The other managers keep a majority of all voters.
+//! - If it answers: no other voter has an operation, is paused, or was down in the last 30 s. Its
+//!   tasks have left, and no data is lost without consent.
+//! - If it is down: it has the turn among the managers under repair, the last election is a minute
+//!   old, and not most of the group is down.
+//! - It is not the leader, which hands over first. The only manager needs an operator's approval.
+//!
+//! This file has the table and the rules about voters. `gate/` has those about groups, services
+//! and data. No rule changes anything.
+
+pub(crate) mod data;
+pub(crate) mod groups;
+pub(crate) mod permit;
+pub(crate) mod services;
+
+use std::collections::BTreeSet;
+
+use kit_model::{
+    Address, Approval, Condition, Machine, MachineState, Node, NodeId, NodeState, Operation, Role,
+    ServiceStage,
+};
+
+use crate::budget::saturating_count;
+use crate::observed::{MemberHealth, NodeHealth};
+use crate::plan::facts::{is_being_demoted, wait_until};
+use crate::plan::{MemberContext, Planner, StepResult};
+use crate::quorum::{check_majority, majority};
+use crate::repair::check_running;
+
+/// What Kit wants to do to a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Harm {
+    /// Open an update or a removal, which takes the machine out of its load balancers.
+    Begin,
+    /// Pause or drain its node.
+    Drain,
+    /// Give its node the labels and the availability of the file.
+    Settings,
+    Demote,
+    Reboot,
+    Terminate,
+    /// Leave the leader's own machine to another manager, or to the operator.
+    HandOver,
+}
+
+/// Why Kit wants it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// It is outdated, its maintenance is due, or an operator wants a new machine.
+    Update,
+    /// The revision does not have this member, or a slot has a second machine.
+    Removal,
+    /// Its node is down or has not joined. The network may be the reason.
+    Down,
+    /// It cannot serve again, for example because its Swarm state is lost.
+    Broken,
+    /// The machine is already pending termination, or the provider will end it.
+    Decided,
+}
+
+/// A proposal to the gate.
+#[derive(Clone, Copy)]
+pub(crate) struct Disruption<'m, 's> {
+    harm: Harm,
+    cause: Cause,
+    member: &'m MemberContext<'s>,
+    machine: Option<&'s Machine>,
+    node: Option<&'s Node>,
+    /// Number of slots that a new wave has so far.
+    wave_size: Option<u32>,
+}
+
+/// Proof that all rules allow a disruption in this plan.
+#[must_use]
+pub(crate) struct Permit<'m, 's>(Disruption<'m, 's>);
+
+impl<'m, 's> Disruption<'m, 's> {
+    /// Proposes it for the member's newest machine and its node.
+    pub(crate) fn new(harm: Harm, cause: Cause, member: &'m MemberContext<'s>) -> Self {
+        let disruption = Self {
+            harm,
+            cause,
+            member,
+            machine: None,
+            node: None,
+            wave_size: None,
+        };
+        member
+            .observed
+            .newest()
+            .map_or(disruption, |machine| disruption.of_machine(machine))
+    }
+
+    pub(crate) fn of_machine(self, machine: &'s Machine) -> Self {
+        Self {
+            machine: Some(machine),
+            node: self.member.observed.node_of(machine),
+            ..self
+        }
+    }
+
+    pub(crate) const fn of_node(self, node: &'s Node) -> Self {
+        Self {
+            node: Some(node),
+            ..self
+        }
+    }
+
+    pub(crate) const fn in_wave(self, size: u32) -> Self {
+        Self {
+            wave_size: Some(size),
+            ..self
+        }
+    }
+
+    /// True if it takes away a voter that may answer. An unknown state is never down.
+    fn stops_voter(&self) -> bool {
+        let may_answer = |node: &Node| {
+            node.may_vote()
+                && (node.is_healthy_voter()
+                    || node.is_unknown()
+                    || (node.state == NodeState::Ready && node.manager.is_none()))
+        };
+        match self.harm {
+            Harm::Demote => self.node.is_some_and(may_answer),
+            _ => self
+                .member
+                .observed
+                .nodes
+                .iter()
+                .any(|node| may_answer(node)),
+        }
+    }
+}
+
+impl<'s> Planner<'s> {
+    /// Applies each rule whose row matches the harm and the cause.
+    ///
+    /// # Errors
+    /// The condition of the first rule that refuses.
+    pub(crate) fn admit<'m>(&self, disruption: Disruption<'m, 's>) -> StepResult<Permit<'m, 's>> {
+        use Cause::{Broken, Decided, Down, Removal, Update};
+        use Harm::{Begin, Demote, Drain, HandOver, Reboot, Settings, Terminate};
+        macro_rules! rules {
+            ($($rule:ident: $harms:pat, $causes:pat,)*) => {$(
+                if matches!((disruption.harm, disruption.cause), ($harms, $causes)) {
+                    self.$rule(&disruption)?;
+                }
+            )*};
+        }
+        if (disruption.harm, disruption.cause) == (Drain, Decided) {
+            // The machine ends in any case, and its tasks are better off with a drain.
+            return Ok(Permit(disruption));
+        }
+        rules! {
+            state_is_known:      Terminate,                     _,
+            member_is_unpaused:  Begin,                         _,
+            update_may_start:    Begin,                         Update,
+            successors_serve:    Begin,                         Removal,
+            group_has_room:      Begin,                         Update | Removal,
+            failures_are_few:    Begin | Reboot | Terminate,    Update | Down | Broken,
+            failure_is_local:    Reboot | Terminate,            Down,
+            host_is_idle:        Drain | Reboot | Terminate,    _,
+            quorum_survives:     Begin | Drain | Demote | Reboot | Terminate | HandOver, _,
+            one_voter_at_a_time: Begin | Drain | Demote | Reboot | Terminate | HandOver, _,
+            election_is_over:    Reboot | Terminate,            Down,
+            only_managers_vote:  Begin | Drain | Demote | Reboot | Terminate | HandOver, _,
+            join_is_over:        Terminate,                     Removal | Decided,
+            no_service_harmed:   Begin | Drain,                 Update | Removal,
+            data_survives:       Begin | Drain | Demote | Settings | Terminate, _,
+            one_wave_at_a_time:  Begin | Drain,                 Update | Removal,
+            services_have_room:  Begin | Drain,                 Update | Removal,
+            services_survive:    Begin | Drain,                 Update | Removal,
+            node_is_drained:     Terminate,                     Update | Removal | Decided,
+            machine_is_not_own:  Reboot | Terminate,            _,
+        }
+        Ok(Permit(disruption))
+    }
+
+    /// Unknown is never dead (I22), and a machine that is shutting down needs no request.
+    fn state_is_known(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let machine = disruption.machine.filter(|machine| {
+            matches!(
+                machine.state,
+                MachineState::Unknown | MachineState::ShuttingDown
+            )
+        });
+        machine.map_or(Ok(()), check_running)
+    }
+
+    /// After an election, the Swarm needs a minute to tell which nodes are down (I22).
+    fn election_is_over(&self, _: &Disruption<'_, 's>) -> StepResult {
+        self.input.check_election()
+    }
+
+    /// A controller never stops the machine on which it runs (I20).
+    fn machine_is_not_own(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        refuse(
+            (disruption.member.address == *self.input.me)
+                .then_some(Condition::TransferringLeadership),
+        )
+    }
+
+    /// A majority remains, of the Swarm's voters (I1) or of a stateful service (I28).
+    fn quorum_survives(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (input, member) = (self.input, disruption.member);
+        let (address, voters) = (&member.address, &input.voters);
+        if member.group.role == Role::Stateful {
+            return self.check_service_quorum(disruption);
+        }
+        if !self.concerns_voter(disruption) {
+            return Ok(());
+        }
+        if input.is_only_manager(address) {
+            let is_approved = disruption.cause == Cause::Decided
+                || self.is_approved(&Approval::Outage(address.clone()));
+            return refuse((!is_approved).then_some(Condition::NeedsOutage));
+        }
+        let is_own = |id: &NodeId| member.observed.nodes.iter().any(|node| node.id == *id);
+        if disruption.stops_voter()
+            || (disruption.harm != Harm::Demote && !voters.stale().iter().all(is_own))
+        {
+            voters.check_stale()?;
+        }
+        let result = match disruption.harm {
+            Harm::Demote => voters.may_demote(disruption.stops_voter().then_some(address)),
+            _ => voters.may_stop(address),
+        };
+        if result.is_err()
+            && input
+                .swarm
+                .nodes
+                .iter()
+                .any(|node| node.may_vote() && node.is_unknown())
+        {
+            input.check_election()?;
+        }
+        result
+    }
+
+    /// A worker with a vote is demoted before anything else happens to it.
+    fn concerns_voter(&self, disruption: &Disruption<'_, 's>) -> bool {
+        disruption.harm == Harm::Demote || self.input.is_manager(&disruption.member.address)
+    }
+
+    fn check_service_quorum(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (input, member) = (self.input, disruption.member);
+        if !self.votes_in_service(member) {
+            return Ok(());
+        }
+        let peers = || {
+            self.service_peers(member)
+                .filter(|(_, peer)| peer.stage != ServiceStage::Joining)
+        };
+        let entries = saturating_count(peers().count()) + 1;
+        let count = |holds: fn(&MemberHealth) -> bool| {
+            saturating_count(
+                peers()
+                    .filter_map(|(address, _)| input.observed.health_of(&address))
+                    .filter(holds)
+                    .count(),
+            )
+        };
+        if member.node_health() == NodeHealth::Down {
+            // Without a majority of machines, its failure says nothing about its own one.
+            return check_majority(Role::Stateful, count(MemberHealth::may_run) + 1, entries);
+        }
+        // A service that the file makes this small stops with each replacement.
+        if entries <= 2 && entries == member.group.count {
+            return Ok(());
+        }
+        check_majority(Role::Stateful, count(MemberHealth::is_healthy), entries)
+    }
+
+    fn votes_in_service(&self, member: &MemberContext<'s>) -> bool {
+        self.service_member(member)
+            .is_some_and(|own| own.stage != ServiceStage::Joining)
+    }
+
+    /// A voter that answers waits until all others are at rest. Those that are down take turns (I2).
+    fn one_voter_at_a_time(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let member = disruption.member;
+        if self.votes_in_service(member) && member.node_health() != NodeHealth::Down {
+            let changing = self
+                .service_peers(member)
+                .find(|(_, peer)| peer.stage == ServiceStage::Joining || peer.removed_by.is_some());
+            return wait_for(
+                self.unhealthy_member(member)
+                    .or(changing.map(|(address, _)| address))
+                    .as_ref(),
+            );
+        }
+        if !self.concerns_voter(disruption) {
+            return Ok(());
+        }
+        if disruption.stops_voter() {
+            return self.check_others_at_rest(member);
+        }
+        // A stale voter, and a promoted worker that is down, only raise the majority.
+        if !member.is_manager() || member.observed.has_healthy_voter() {
+            return Ok(());
+        }
+        wait_for(
+            self.manager_in_turn()
+                .filter(|first| **first != member.address),
+        )
+    }
+
+    /// Checks that no other voter has an operation or is paused, and that each has been healthy for
+    /// a while.
+    fn check_others_at_rest(&self, member: &MemberContext<'s>) -> StepResult {
+        let (input, state) = (self.input, self.next_state.state());
+        let voters = input.swarm.nodes.iter().filter(|node| node.may_vote());
+        // A removed manager without a node may join at any time until its machine has stopped.
+        let may_join = |address: &&Address| {
+            let other = input.member(address);
+            other.is_manager()
+                && other.observed.nodes.is_empty()
+                && other.observed.live().any(|machine| {
+                    matches!(machine.state, MachineState::Pending | MachineState::Running)
+                })
+        };
+        // A new manager may need the IP address of this worker.
+        let wanted = input
+            .spec
+            .managers()
+            .iter()
+            .filter(|_| !input.is_in_the_way(member));
+        let mut others = BTreeSet::from_iter(
+            wanted
+                .chain(voters.clone().filter_map(|node| node.address.as_ref()))
+                .chain(input.observed.removed.iter().copied().filter(may_join)),
+        );
+        others.remove(&member.address);
+        let others = || others.iter().copied();
+        // Two promoted workers with operations would wait for each other.
+        wait_for(others().find(|other| {
+            state.operations.contains_key(*other)
+                && (member.is_manager() || input.is_manager(other) || self.has_step(other))
+        }))?;
+        wait_for(others().find(|other| {
+            state.paused_members.contains_key(*other)
+                || !input.observed.member(other).has_healthy_voter()
+                || (input.is_manager(other) && !input.observed.is_healthy(other))
+        }))?;
+        let mut demoted = voters.filter(|node| is_being_demoted(node));
+        refuse(demoted.next().map(|node| Condition::Demoting {
+            node: node.id.clone(),
+        }))?;
+        others()
+            .filter(|other| input.is_manager(other))
+            .try_for_each(|other| input.check_stable(other))
+    }
+
+    /// Returns the manager whose operation continues while others are down.
+    pub(crate) fn manager_in_turn(&self) -> Option<&Address> {
+        let (input, state) = (self.input, self.next_state.state());
+        let is_terminating =
+            |address: &Address| self.pending_machine(&input.member(address)).is_some();
+        let is_at_work = |(address, operation): &(&Address, &Operation)| {
+            let nodes = &input.observed.member(address).nodes;
+            // Docker delays a demotion while the quorum needs the vote.
+            let is_demoted = nodes.iter().any(|node| is_being_demoted(node))
+                && input.voters.may_demote(Some(address)).is_ok();
+            input.is_manager(address)
+                && !self.is_held_up(address)
+                && (is_terminating(address)
+                    || is_demoted
+                    || operation.reboots()
+                    || !input.is_stable(address))
+        };
+        let mut open = Vec::from_iter(state.operations.iter().filter(is_at_work));
+        open.sort_by_key(|(_, operation)| operation.generation);
+        // A termination may be on its way, and a repair that has begun ends before the next one.
+        let first = open
+            .iter()
+            .find(|(address, _)| is_terminating(address))
+            .or_else(|| {
+                open.iter()
+                    .find(|(address, _)| state.voters.turn.as_ref() == Some(address))
+            })
+            .or_else(|| open.iter().find(|(_, operation)| operation.stops_machine()));
+        first.or(open.first()).map(|(address, _)| *address)
+    }
+
+    /// True if a member has no machine, and this plan could not request one. That may last for days,
+    /// so other members do not wait for it.
+    fn is_held_up(&self, address: &Address) -> bool {
+        self.input.inventory.complete
+            && self.input.observed.member(address).live().next().is_none()
+            && !self.input.reconcile_state.is_unconfirmed(address)
+            && !self.has_step(address)
+            && self
+                .blocked
+                .iter()
+                .any(|blocked| blocked.address.as_ref() == Some(address))
+    }
+
+    /// A worker that a person has promoted loses its vote before it is stopped. It also does before
+    /// the leadership moves, because it has no controller, and before a manager is removed.
+    fn only_managers_vote(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (input, member) = (self.input, disruption.member);
+        let promoted = match (member.is_manager(), disruption.harm) {
+            (false, Harm::Begin | Harm::Demote) => None,
+            (false, _) => member
+                .observed
+                .nodes
+                .iter()
+                .copied()
+                .find(|node| node.may_vote()),
+            (true, harm)
+                if member.address == *input.me
+                    || (harm == Harm::Demote && disruption.stops_voter()) =>
+            {
+                input.swarm.nodes.iter().find(|node| {
+                    node.may_vote()
+                        && node
+                            .address
+                            .iter()
+                            .any(|address| !input.is_manager(address))
+                })
+            }
+            (true, _) => None,
+        };
+        refuse(promoted.map(|node| Condition::PromotedByHand {
+            node: node.id.clone(),
+        }))
+    }
+
+    /// A manager without a node must not get a vote while it is terminated. The new generation of
+    /// its operation voids its ticket, and a join that has begun gets time to end.
+    fn join_is_over(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (input, member) = (self.input, disruption.member);
+        let address = &member.address;
+        let may_join = member.is_manager()
+            && member.observed.nodes.is_empty()
+            && disruption
+                .machine
+                .is_some_and(|machine| machine.state == MachineState::Running);
+        let matters = match member.member {
+            Some(_) => input.voters.healthy() < majority(input.voters.entries() + 1),
+            None => input.state.operations.contains_key(address),
+        };
+        if !may_join || !matters {
+            return Ok(());
+        }
+        let is_new = self
+            .operation(address)
+            .is_some_and(|operation| operation.generation == self.next_state.generation());
+        let limit = input.policy.stable_for;
+        wait_until(
+            if is_new {
+                limit
+            } else {
+                input.operation_left(address, limit)
+            },
+            |left| Condition::LateRequest { left },
+        )
+    }
+}
+
+/// Fails with the condition, if there is one.
+pub(crate) fn refuse(condition: Option<Condition>) -> StepResult {
+    condition.map_or(Ok(()), Err)
+}
+
+/// Fails if there is another member or group to wait for.
+pub(crate) fn wait_for(other: Option<&Address>) -> StepResult {
+    refuse(other.map(|other| Condition::AnotherDisrupted {
+        address: other.clone(),
+    }))
+}

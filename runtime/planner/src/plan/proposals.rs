@@ -1,0 +1,10 @@
+//! What the revision and the orders of operators ask for. A proposal chooses members and their
+//! order; the gate decides, and the life cycle does the work.
+
+pub(crate) mod autoscale;
+pub(crate) mod groups;
+pub(crate) mod maintenance;
+pub(crate) mod node_settings;
+pub(crate) mod removal;
+pub(crate) mod service;
+pub(crate) mod surplus;

@@ -1,0 +1,112 @@
+//! Faults that justify each command of the simulated operator (I30). Without this check, the
+//! operator would hide a repair that never starts, or a needless request to discard data.
+
+use kit_model::{Address, BlockedCondition, Condition, Role};
+
+use super::Simulation;
+use crate::FaultKind;
+
+impl Simulation {
+    /// True if a fault or a change explains why a condition needs an operator.
+    pub(super) fn is_justified(&self, blocked: &BlockedCondition) -> bool {
+        let has = |holds: fn(FaultKind) -> bool| self.faults.iter().any(|fault| holds(fault.kind));
+        match &blocked.reason {
+            Condition::NewNode { .. } | Condition::VolumeDeleted { .. } => blocked
+                .address
+                .iter()
+                .all(|address| self.may_have_lost_state(address)),
+            Condition::NeedsOutage => {
+                self.cluster.managers().len() == 1 || self.has_fault(FaultKind::Resize)
+            }
+            Condition::Paused { .. } => self.has_fault(FaultKind::Pause),
+            Condition::ServiceWouldEnd { .. }
+            | Condition::DataAtRisk { .. }
+            | Condition::DataKept { .. } => {
+                has(FaultKind::is_change) || has(FaultKind::breaks_machines)
+            }
+            // A user's service may need more time than its group allows, or more nodes than are left.
+            Condition::ServiceHarmed(_)
+                if !self.cluster.stack().is_empty()
+                    || self.cluster.workers().len() < 2
+                        && self.faults.iter().any(|fault| {
+                            matches!(fault.kind, FaultKind::Deploy | FaultKind::DeployData)
+                                && !fault.at.is_zero()
+                        })
+                    || self.has_fault(FaultKind::Scale)
+                    || self.has_fault(FaultKind::Resize) =>
+            {
+                true
+            }
+            // A new machine cannot join during a pause.
+            _ => {
+                has(FaultKind::breaks_machines)
+                    || self.has_fault(FaultKind::Pause)
+                    || self.has_short_start_timeout()
+            }
+        }
+    }
+
+    fn has_short_start_timeout(&self) -> bool {
+        let settings = self.cloud.settings();
+        self.wanted.groups.values().any(|group| {
+            self.policy.start_timeout(group) <= settings.pending_time + settings.boot_time
+        })
+    }
+
+    /// True if a fault has damaged the state on the member's volume, or lets its machine say so.
+    pub(super) fn may_have_lost_state(&self, address: &Address) -> bool {
+        let is_stateful = self
+            .cluster
+            .spec()
+            .group_of(address)
+            .is_some_and(|group| group.role == Role::Stateful);
+        // A host that did not answer during its removal still has the state of its former node.
+        let may_miss_removal = self.hosts.is_some() && self.has_fault(FaultKind::Resize);
+        self.faults
+            .iter()
+            .enumerate()
+            .any(|(index, fault)| match fault.kind {
+                FaultKind::RotateCa => true,
+                // A member that has left its service can return only with an empty volume.
+                FaultKind::Rollback => is_stateful,
+                kind => {
+                    (kind.loses_state()
+                        || kind == FaultKind::FalseReport
+                        || (may_miss_removal
+                            && (kind.breaks_machines() || kind == FaultKind::UnknownState)))
+                        && self.tracker.target_of(index) == Some(address)
+                }
+            })
+    }
+
+    /// True if no controller could have restored the quorum.
+    pub(super) fn needs_recovery_by_hand(&self) -> bool {
+        let voters = self.cloud.voters();
+        let is_able = |voter: &kit_sim::SimNode| {
+            let Some(reconciler) = self
+                .running(&voter.address)
+                .map(|running| &running.reconciler)
+            else {
+                return false;
+            };
+            let has_given_up = reconciler
+                .blocked()
+                .iter()
+                .any(|blocked| matches!(blocked.reason, Condition::RecoveryFailed { .. }));
+            // A manager that has never seen a leader has no cluster state.
+            !has_given_up
+                && reconciler
+                    .cluster_state()
+                    .is_some_and(|state| state.value.paused.is_none())
+        };
+        let has_foreign_votes = self.faults.iter().any(|fault| {
+            fault.kind.loses_state()
+                || matches!(fault.kind, FaultKind::Promote | FaultKind::RotateCa)
+        });
+        // No controller can switch on a host without a leader, or end a fault that still lasts.
+        let is_beyond_kit = (self.hosts.is_some()
+            && self.faults.iter().any(|fault| fault.kind.breaks_machines()))
+            || self.at < self.faults_over_at + 4 * self.policy.recovery_stagger;
+        has_foreign_votes || is_beyond_kit || !voters.iter().any(is_able)
+    }
+}
