@@ -201,3 +201,71 @@ pub(crate) fn add_phases(state: &mut Value) {
         batch.insert("operation".to_owned(), operation.into());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{ClusterState, STATE_FORMAT};
+
+    /// Reads a cluster state with these fields, as the versions before format 12 wrote it.
+    fn former_state(fields: Value) -> ClusterState {
+        let state = json!({"format": 8, "uid": "u", "epoch": 5, "permit": "open", "revision": "r"});
+        ClusterState::from_bytes(merged(state, fields).to_string().as_bytes()).unwrap()
+    }
+
+    fn merged(mut base: Value, fields: Value) -> Value {
+        base.as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
+        base
+    }
+
+    fn update(fields: Value) -> Value {
+        merged(
+            json!({"kind": "roll", "generation": 5, "revision": "r", "begun_wall_ms": 1}),
+            fields,
+        )
+    }
+
+    #[test]
+    fn open_operation_of_the_former_format_gets_its_phase() {
+        for (fields, phase) in [
+            (json!({"availability": "active"}), Phase::Drain),
+            (json!({"condemned": ["i-1"]}), Phase::Terminate),
+            (json!({"condemned": ["i-1"], "request": "h"}), Phase::Join),
+            (json!({"kind": "repair", "rebooted": true}), Phase::Reboot),
+            (
+                json!({"rebooted": true, "reboot_confirmed": true}),
+                Phase::Rebooted,
+            ),
+        ] {
+            let state = former_state(json!({"operations": {"db.a": update(fields)}}));
+            assert_eq!(state.intent(&"db.a".into()).unwrap().phase, phase);
+        }
+    }
+
+    #[test]
+    fn cancelled_wave_of_the_former_format_gives_its_nodes_back() {
+        let wave = update(json!({
+            "stage": "cancel", "group": "web", "slots": [[1, 2]], "request": "h", "request_slot": 1,
+        }));
+        let state =
+            ClusterState::from_bytes(&former_state(json!({"waves": [wave]})).to_bytes().unwrap())
+                .unwrap();
+        let operation = state.intent(&"web.2".into()).unwrap();
+        assert_eq!(
+            (state.format, operation.phase, operation.availability),
+            (STATE_FORMAT, Phase::Undo, Some(Availability::Active))
+        );
+    }
+
+    #[test]
+    fn pause_of_an_idle_cluster_keeps_the_former_format() {
+        let bytes = former_state(json!({"paused": "upgrade"}))
+            .to_bytes()
+            .unwrap();
+        assert_eq!(ClusterState::from_bytes(&bytes).unwrap().format, 8);
+    }
+}

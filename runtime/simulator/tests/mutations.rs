@@ -36,7 +36,7 @@ struct Mutation {
     invariants: Vec<&'static str>,
     /// Cluster and faults that show the mistake, if random schedules rarely do.
     schedule: Option<&'static str>,
-    /// Test of the planner that must fail instead.
+    /// Arguments of `cargo test` for a test of the planner that must fail instead.
     test: Option<&'static str>,
     edits: Vec<Edit>,
 }
@@ -142,6 +142,31 @@ fn mutations_match_the_source_once() {
 }
 
 #[test]
+fn each_rule_of_the_gate_has_a_mutation_and_a_row_in_the_architecture() {
+    let read = |path| fs::read_to_string(repository().join(path)).expect(path);
+    let (gate, page) = (
+        read("runtime/planner/src/plan/gate.rs"),
+        read("docs/architecture.md"),
+    );
+    let table = gate
+        .lines()
+        .skip_while(|line| line.trim() != "rules! {")
+        .skip(1);
+    let rules = Vec::from_iter(table.map_while(|row| Some((row, row.trim().split_once(':')?.0))));
+    assert!(!rules.is_empty());
+    for (row, rule) in rules {
+        assert!(
+            TABLE.contains(&format!("\n-{row}\n```")),
+            "no mutation removes {rule}"
+        );
+        assert!(
+            page.contains(&format!("| `{rule}` |")),
+            "the architecture lacks {rule}"
+        );
+    }
+}
+
+#[test]
 #[ignore = "builds the simulator once for each mutation"]
 fn mutations_break_their_invariants() {
     if let Ok(name) = std::env::var(MUTATED) {
@@ -207,22 +232,20 @@ fn is_caught(mutation: &Mutation, copy: &Path) -> bool {
         .collect();
     let (package, test) = match mutation.test {
         Some(test) => ("kit-planner", test),
-        None => ("kit-simulator", "mutations_break_their_invariants"),
+        None => (
+            "kit-simulator",
+            "--test mutations mutations_break -- --ignored --nocapture",
+        ),
     };
     let output = Command::new(env!("CARGO"))
         .args([
             "test",
-            "--release",
             "--offline",
-            "--no-default-features",
+            "--config=profile.dev.debug=false",
             "-p",
             package,
         ])
-        .args(
-            ["kit-planner", "kit-simulator"]
-                .map(|it| format!("--config=profile.release.package.{it}.opt-level=1")),
-        )
-        .args(["--", "--include-ignored", "--nocapture", test])
+        .args(test.split(' '))
         .env("CARGO_INCREMENTAL", "1")
         .env(MUTATED, mutation.name)
         .env("CARGO_TARGET_DIR", copy.join("target"))

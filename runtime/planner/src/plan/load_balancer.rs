@@ -144,7 +144,11 @@ impl<'s> Planner<'s> {
 
     /// Checks that the new machine of an update gets connections, before the next machine is
     /// deregistered.
-    pub(crate) fn check_registered(&self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
+    pub(crate) fn check_registered(
+        &self,
+        member: &MemberContext<'s>,
+        machine: &Machine,
+    ) -> StepResult {
         let input = self.input;
         for (address, balancer) in &input.inventory.load_balancers {
             let is_done = match balancer.targets.get(&machine.id) {
@@ -153,8 +157,8 @@ impl<'s> Planner<'s> {
                 Some(TargetState::Unhealthy) => balancer.healthy() == 0,
                 _ => false,
             };
-            let left = input.healthy_left(&it.address, REGISTER_TIMEOUT);
-            if !is_done && !left.is_zero() && input.spec.is_target_of(&it.address, address) {
+            let left = input.healthy_left(&member.address, REGISTER_TIMEOUT);
+            if !is_done && !left.is_zero() && input.spec.is_target_of(&member.address, address) {
                 return Err(Condition::JoiningLoadBalancer {
                     load_balancer: address.clone(),
                     left,

@@ -60,13 +60,14 @@ impl Simulation {
             .spec()
             .group_of(address)
             .is_some_and(|group| group.role == Role::Stateful);
-        // A host that did not answer during its removal still has the state of its former node.
+        // Kit orders nothing for a removed host that it cannot reach: it may be another one later.
         let may_miss_removal = self.hosts.is_some() && self.has_fault(FaultKind::Resize);
         self.faults
             .iter()
             .enumerate()
             .any(|(index, fault)| match fault.kind {
                 FaultKind::RotateCa => true,
+                FaultKind::Cut | FaultKind::Isolate if may_miss_removal => true,
                 // A member that has left its service can return only with an empty volume.
                 FaultKind::Rollback => is_stateful,
                 kind => {

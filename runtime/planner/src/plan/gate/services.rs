@@ -131,7 +131,15 @@ impl<'s> Planner<'s> {
     /// No drain ends a service permanently, unless an operator has allowed that.
     pub(super) fn services_survive(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let node = self.joining_node(disruption)?;
-        let Some(node) = node.filter(|_| !self.input.state.guard.may_end) else {
+        // A node that Kit has paused has passed this rule, and no longer counts as a place for tasks.
+        let former = self
+            .operation(&disruption.member.address)
+            .and_then(|operation| operation.availability);
+        let is_untouched = |node: &&Node| former.is_none_or(|former| former == node.availability);
+        let Some(node) = node
+            .filter(|_| !self.input.state.guard.may_end)
+            .filter(is_untouched)
+        else {
             return Ok(());
         };
         refuse(self.input.services()?.iter().find_map(|health| {

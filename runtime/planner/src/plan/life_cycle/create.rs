@@ -15,13 +15,13 @@ impl<'s> Planner<'s> {
     /// Replaces a machine that is terminated or no longer listed.
     pub(crate) fn replace_machine(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: Option<&Operation>,
     ) -> StepResult {
         let input = self.input;
-        let address = &it.address;
-        let dead = it.observed.dead();
-        let newest_node = it
+        let address = &member.address;
+        let dead = member.observed.dead();
+        let newest_node = member
             .observed
             .nodes
             .iter()
@@ -29,7 +29,7 @@ impl<'s> Planner<'s> {
             .max();
         let is_terminated = dead
             .is_some_and(|dead| newest_node.is_none_or(|node| node <= dead.ownership.generation))
-            && (it.group.role != Role::Plain || input.inventory.strong)
+            && (member.group.role != Role::Plain || input.inventory.strong)
             && input.inventory.complete;
         if !is_terminated {
             input.check_machine_absence(address)?;
@@ -37,9 +37,9 @@ impl<'s> Planner<'s> {
         self.give_up_after_failures(address)?;
         let Some(operation) = operation else {
             if !is_terminated {
-                self.check_mass_failure(it)?;
+                self.check_mass_failure(member)?;
             }
-            return self.start_creation(it, dead);
+            return self.start_creation(member, dead);
         };
         self.next_state.advance(
             address,
@@ -52,13 +52,13 @@ impl<'s> Planner<'s> {
             if operation.pending_termination.contains(&dead.id) {
                 // Kit terminated the machine of this operation, as after a removal that was taken
                 // back. Its token is used.
-                let wanted = self.wanted_revision(it, operation, Some(dead));
+                let wanted = self.wanted_revision(member, operation, Some(dead));
                 return self.restart(address, operation.kind, wanted);
             }
-            return self.restart_creation(it, operation, &dead.id);
+            return self.restart_creation(member, operation, &dead.id);
         }
-        let wanted = self.wanted_revision(it, operation, dead);
-        let is_new_volume = it.has_volume() && it.observed.volume().is_none();
+        let wanted = self.wanted_revision(member, operation, dead);
+        let is_new_volume = member.has_volume() && member.observed.volume().is_none();
         // Before a request is recorded, only a volume may have been requested.
         let is_unsent = operation.request_hash.is_none()
             && input.state.operations.contains_key(address)
@@ -78,33 +78,33 @@ impl<'s> Planner<'s> {
         {
             self.restart(address, operation.kind, wanted)?;
             let restarted = self.operation(address).cloned();
-            return restarted.map_or(Ok(()), |restarted| self.create_machine(it, &restarted));
+            return restarted.map_or(Ok(()), |restarted| self.create_machine(member, &restarted));
         }
-        self.create_machine(it, operation)
+        self.create_machine(member, operation)
     }
 
     /// Revision that the machine of an open operation should have now.
     fn wanted_revision(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: &Operation,
         dead: Option<&Machine>,
     ) -> &'s RevisionId {
-        let current = self.revision_of(&it.address);
+        let current = self.revision_of(&member.address);
         let is_update =
-            operation.kind == OperationKind::Update && self.stopped_update(it.group).is_none();
+            operation.kind == OperationKind::Update && self.stopped_update(member.group).is_none();
         if is_update || operation.revision == *current {
             current
         } else {
-            self.repair_revision(it.group, &it.address, dead)
+            self.repair_revision(member.group, &member.address, dead)
         }
     }
 
     /// Starts the operation that creates a machine.
-    fn start_creation(&mut self, it: &MemberContext<'s>, dead: Option<&Machine>) -> StepResult {
-        let address = &it.address;
-        let is_new = dead.is_none() && it.observed.nodes.is_empty();
-        if is_new && it.is_manager() {
+    fn start_creation(&mut self, member: &MemberContext<'s>, dead: Option<&Machine>) -> StepResult {
+        let address = &member.address;
+        let is_new = dead.is_none() && member.observed.nodes.is_empty();
+        if is_new && member.is_manager() {
             // New managers join one after another.
             wait_for(self.manager_in_turn())?;
         }
@@ -116,11 +116,11 @@ impl<'s> Planner<'s> {
         } else {
             OperationKind::Repair
         };
-        let revision = self.repair_revision(it.group, address, dead);
+        let revision = self.repair_revision(member.group, address, dead);
         let steps = self.steps.len();
         self.start(address, kind, revision, RESERVED_OPERATIONS)?;
         let operation = self.operation(address).cloned();
-        let result = operation.map_or(Ok(()), |operation| self.create_machine(it, &operation));
+        let result = operation.map_or(Ok(()), |operation| self.create_machine(member, &operation));
         if self.steps.len() == steps {
             // Other members do not wait for an operation that cannot send anything yet.
             self.next_state.cancel(address);
@@ -131,18 +131,18 @@ impl<'s> Planner<'s> {
     /// Creates the machine of an open operation, after its volume.
     pub(crate) fn create_machine(
         &mut self,
-        it: &MemberContext<'s>,
+        context: &MemberContext<'s>,
         operation: &Operation,
     ) -> StepResult {
         let input = self.input;
-        let address = &it.address;
-        repair::check_ip(it.member.and_then(|member| member.ip), input.inventory)?;
-        if it.has_volume() && self.prepare_volume(it, operation)?.is_sent() {
+        let address = &context.address;
+        repair::check_ip(context.member.and_then(|member| member.ip), input.inventory)?;
+        if context.has_volume() && self.prepare_volume(context, operation)?.is_sent() {
             return Ok(());
         }
         input.check_resources()?;
-        if it.member.is_none() {
-            self.check_surplus(address, it.group)?;
+        if context.member.is_none() {
+            self.check_surplus(address, context.group)?;
         }
         let Some(spec) = input.specs.get(&operation.revision) else {
             return Err(Condition::RevisionUnreadable {
@@ -153,7 +153,9 @@ impl<'s> Planner<'s> {
             .members
             .get(address)
             .and_then(|member| member.data_volume())
-            && self.prepare_data_volume(it, &volume, operation)?.is_sent()
+            && self
+                .prepare_data_volume(context, &volume, operation)?
+                .is_sent()
         {
             return Ok(());
         }
@@ -162,43 +164,47 @@ impl<'s> Planner<'s> {
         let Some(mut request) = request else {
             return Err(Condition::CannotReproduce);
         };
-        if self.joins_as_new_node(it) {
+        if self.joins_as_new_node(context) {
             request = with_boot(request, |boot| boot.new_node = true);
         }
-        let request = self.with_maintenance(it, operation, request);
+        let request = self.with_maintenance(context, operation, request);
         let is_recorded = match &operation.request_hash {
             Some(recorded) => *recorded == request.hash,
             None => self.reproduces_batch(address, spec),
         };
         if !is_recorded {
-            if self.input.creation_left(&it.address).is_zero() {
-                let revision = self.repair_revision(it.group, address, None);
+            if self.input.creation_left(&context.address).is_zero() {
+                let revision = self.repair_revision(context.group, address, None);
                 self.restart(address, operation.kind, revision)?;
             }
             return Err(Condition::CannotReproduce);
         }
         let retries = &input.reconcile_state.retries;
         if let Some(gone) = retries.created_machine(address, &request.token) {
-            if it.observed.machine(gone).is_none() {
+            if context.observed.machine(gone).is_none() {
                 // A listing may lack a new machine that an earlier one showed.
                 input.check_machine_absence(address)?;
             }
-            return self.restart_creation(it, operation, gone);
+            return self.restart_creation(context, operation, gone);
         }
         // A listing that lags may lack a machine whose node has just joined.
-        if input.inventory.strong && !it.has_volume() && has_former_node(it, operation) {
+        if input.inventory.strong && !context.has_volume() && has_former_node(context, operation) {
             // Another leader created its machine, and the provider has forgotten it. A second
             // machine of this generation could not join.
             input.check_machine_absence(address)?;
-            let wanted = self.wanted_revision(it, operation, it.observed.dead());
+            let wanted = self.wanted_revision(context, operation, context.observed.dead());
             return self.restart(address, operation.kind, wanted);
         }
         if input.is_creation_lost(address, &request.token)? {
-            return self.count_failure(it, operation, "the provider does not list the new machine");
+            return self.count_failure(
+                context,
+                operation,
+                "the provider does not list the new machine",
+            );
         }
 
         let hash = request.hash.clone();
-        let why = it.observed.dead().map_or(
+        let why = context.observed.dead().map_or(
             self.input
                 .words("none exists", "it is new in the cluster")
                 .to_owned(),
@@ -209,17 +215,17 @@ impl<'s> Planner<'s> {
             },
         );
         self.send_creation(address, request, why)?;
-        self.record_creation(it, operation, hash)
+        self.record_creation(context, operation, hash)
     }
 
     /// Updates the operation after the request for its machine was planned.
     fn record_creation(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: &Operation,
         hash: ContentHash,
     ) -> StepResult {
-        let (input, address) = (self.input, &it.address);
+        let (input, address) = (self.input, &member.address);
 
         let is_new = operation.generation == self.next_state.generation();
         if operation.request_hash.is_none()
@@ -227,7 +233,7 @@ impl<'s> Planner<'s> {
         {
             self.next_state.operation(address)?.request_hash = Some(hash);
             self.next_state.advance(address, Some(Phase::Join));
-            if self.has_stopped_by_itself(it, operation) {
+            if self.has_stopped_by_itself(member, operation) {
                 self.next_state.fail(
                     address,
                     "its host was found stopped, and no operation had stopped it",
@@ -240,9 +246,9 @@ impl<'s> Planner<'s> {
     /// True if a host says that its machine is gone, and `operation` did not terminate it. The next
     /// machine gets a join ticket and secrets, so each such claim counts as a failure, which limits
     /// them.
-    fn has_stopped_by_itself(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
+    fn has_stopped_by_itself(&self, member: &MemberContext<'s>, operation: &Operation) -> bool {
         self.input.inventory.self_reported
-            && match it.observed.dead() {
+            && match member.observed.dead() {
                 Some(dead) => !operation.pending_termination.contains(&dead.id),
                 None => operation.kind == OperationKind::Repair,
             }
@@ -268,7 +274,7 @@ impl<'s> Planner<'s> {
     /// terminated the machine.
     fn restart_creation(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: &Operation,
         machine: &MachineId,
     ) -> StepResult {
@@ -276,56 +282,60 @@ impl<'s> Planner<'s> {
         if !self
             .input
             .reconcile_state
-            .was_healthy_with(&it.address, machine)
-            && !self.has_stopped_by_itself(it, operation)
+            .was_healthy_with(&member.address, machine)
+            && !self.has_stopped_by_itself(member, operation)
         {
             let why = format!("machine {machine} ended before it was ready");
             let why = self
                 .input
                 .words(&why, "Docker was stopped before its node was ready");
-            let is_first = !self.next_state.state().failures.contains_key(&it.address);
+            let is_first = !self
+                .next_state
+                .state()
+                .failures
+                .contains_key(&member.address);
             if operation.kind != OperationKind::Update || !is_first {
-                return self.count_failure(it, operation, why);
+                return self.count_failure(member, operation, why);
             }
-            self.next_state.fail(&it.address, why);
+            self.next_state.fail(&member.address, why);
         }
-        let wanted = self.wanted_revision(it, operation, it.observed.dead());
-        self.restart(&it.address, operation.kind, wanted)
+        let wanted = self.wanted_revision(member, operation, member.observed.dead());
+        self.restart(&member.address, operation.kind, wanted)
     }
 
     /// Counts a failed creation. Then it is repeated, or paused after too many failures.
     pub(crate) fn count_failure(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: &Operation,
         why: &str,
     ) -> StepResult {
         let input = self.input;
-        let address = &it.address;
+        let address = &member.address;
         self.check_failures(address)?;
         // Only a machine that runs can be cut off from the Swarm.
         let cause = |machine: &Machine| match machine.state {
             MachineState::Running => Cause::Down,
             _ => Cause::Broken,
         };
-        let failed = it
+        let failed = member
             .observed
             .newest()
-            .map(|machine| Disruption::new(Harm::Terminate, cause(machine), it));
+            .map(|machine| Disruption::new(Harm::Terminate, cause(machine), member));
         let permit = failed
             .map(|disruption| self.admit(disruption))
             .transpose()?;
         // Without space for the next attempt, the same failure would be counted in each plan.
         self.next_state.operation(address)?;
         self.next_state.fail(address, why);
-        let last_good = input.state.last_good.get(&it.group.name);
+        let last_good = input.state.last_good.get(&member.group.name);
         let last_good = last_good.filter(|last_good| {
             operation.kind == OperationKind::Update
                 && operation.revision == input.state.revision
                 && **last_good != input.state.revision
         });
         if last_good.is_some() {
-            self.next_state.stop_update(&it.group.name, address);
+            self.next_state.stop_update(&member.group.name, address);
         }
         self.give_up_after_failures(address)?;
         let kind = if last_good.is_some() {
@@ -333,17 +343,18 @@ impl<'s> Planner<'s> {
         } else {
             operation.kind
         };
-        let revision = last_good.unwrap_or_else(|| self.repair_revision(it.group, address, None));
+        let revision =
+            last_good.unwrap_or_else(|| self.repair_revision(member.group, address, None));
         self.restart(address, kind, revision)?;
         permit.map_or(Ok(()), |permit| self.terminate(permit, why))
     }
 }
 
 /// True if a machine of `operation` has joined the Swarm, and its node is no longer ready.
-fn has_former_node(it: &MemberContext<'_>, operation: &Operation) -> bool {
-    it.observed.nodes.iter().any(|node| {
+fn has_former_node(member: &MemberContext<'_>, operation: &Operation) -> bool {
+    member.observed.nodes.iter().any(|node| {
         node.generation == Some(operation.generation)
-            && node.claims(&it.address)
+            && node.claims(&member.address)
             && node.state != NodeState::Ready
     })
 }

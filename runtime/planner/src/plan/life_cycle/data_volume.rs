@@ -14,17 +14,17 @@ impl<'s> Planner<'s> {
     /// Prepares the data volume for a new machine. Done once it is free.
     pub(crate) fn prepare_data_volume(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         wanted: &VolumeSpec<'_>,
         operation: &Operation,
     ) -> StepResult<Progress> {
         let address = &wanted.address;
         let Some(volume) = self.input.observed.member(address).volume() else {
             return self
-                .create_data_volume(it, wanted, operation)
+                .create_data_volume(member, wanted, operation)
                 .map(Progress::sent);
         };
-        if self.free_volume(it, volume)?.is_sent() {
+        if self.free_volume(member, volume)?.is_sent() {
             return Ok(Progress::Sent);
         }
         let approval = Approval::ReplaceVolume(address.clone());
@@ -39,7 +39,7 @@ impl<'s> Planner<'s> {
         };
         if is_former {
             self.add_step(
-                &it.address,
+                &member.address,
                 Action::RetireVolume {
                     volume: volume.id.clone(),
                 },
@@ -56,7 +56,7 @@ impl<'s> Planner<'s> {
     /// snapshot.
     fn create_data_volume(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         wanted: &VolumeSpec<'_>,
         operation: &Operation,
     ) -> StepResult {
@@ -67,7 +67,7 @@ impl<'s> Planner<'s> {
         input.check_absence(input.reconcile_state.volume_absence(address))?;
         let is_approved =
             restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
-        if !is_approved && self.had_data_volume(it, wanted) {
+        if !is_approved && self.had_data_volume(member, wanted) {
             self.wait(
                 Some(address),
                 Condition::VolumeDeleted {
@@ -84,8 +84,10 @@ impl<'s> Planner<'s> {
                 .is_some_and(|(_, after)| operation.generation < *after)
         {
             // The tokens of this generation belong to the former volume.
-            return match self.input.creation_left(&it.address) {
-                Duration::ZERO => self.restart(&it.address, operation.kind, &operation.revision),
+            return match self.input.creation_left(&member.address) {
+                Duration::ZERO => {
+                    self.restart(&member.address, operation.kind, &operation.revision)
+                }
                 left => Err(outcome_unknown("create volume", left)),
             };
         }
@@ -93,26 +95,27 @@ impl<'s> Planner<'s> {
         if input
             .reconcile_state
             .retries
-            .is_lost(&it.address, &token, input.inventory.at)
+            .is_lost(&member.address, &token, input.inventory.at)
         {
             return self.count_failure(
-                it,
+                member,
                 operation,
                 "the provider does not list the new data volume",
             );
         }
-        self.add_volume_step(it, wanted, operation, token, "it has no data volume")
+        self.add_volume_step(member, wanted, operation, token, "it has no data volume")
     }
 
     /// True if a former machine of the member had a data volume.
-    fn had_data_volume(&self, it: &MemberContext<'s>, wanted: &VolumeSpec<'_>) -> bool {
+    fn had_data_volume(&self, member: &MemberContext<'s>, wanted: &VolumeSpec<'_>) -> bool {
         let input = self.input;
-        let last_good = input.last_good(&it.group.name);
-        it.observed
+        let last_good = input.last_good(&member.group.name);
+        member
+            .observed
             .machines
             .iter()
             .any(|machine| machine.ownership.content == wanted.member.content)
-            || last_good.map_or(!it.observed.nodes.is_empty(), |spec| {
+            || last_good.map_or(!member.observed.nodes.is_empty(), |spec| {
                 spec.volume(&wanted.address).is_some()
             })
     }

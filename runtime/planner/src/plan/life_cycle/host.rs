@@ -30,21 +30,21 @@ impl<'s> Planner<'s> {
     /// error of the connection.
     pub(crate) fn restart_host(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
 
         why: &str,
         has_power: bool,
     ) -> StepResult {
-        let (input, address) = (self.input, &it.address);
+        let (input, address) = (self.input, &member.address);
         let waits = |left| host_restarts(why, false, left);
         let stays = |because: &str| host_unreachable(why, because);
-        self.end_host_operation(it, why)?;
+        self.end_host_operation(member, why)?;
         let down_for = input
             .elapsed(Timer::Unreachable, address.as_str())
             .unwrap_or_default();
-        let grace_left = input.timer(it.group.grace, down_for);
-        let is_unknown = it.observed.nodes.iter().any(|node| node.is_unknown());
-        if grace_left.is_zero() && !it.observed.has_only_down_nodes() && !is_unknown {
+        let grace_left = input.timer(member.group.grace, down_for);
+        let is_unknown = member.observed.nodes.iter().any(|node| node.is_unknown());
+        if grace_left.is_zero() && !member.observed.has_only_down_nodes() && !is_unknown {
             return Err(stays(
                 "the Swarm does not report its node as down, so check its SSH server",
             ));
@@ -60,18 +60,18 @@ impl<'s> Planner<'s> {
                 "{failures} restarts failed ({last}): repair it, or replace it in the file"
             )));
         }
-        if let Some(node) = it
+        if let Some(node) = member
             .observed
             .nodes
             .first()
-            .filter(|_| !it.observed.has_only_down_nodes())
+            .filter(|_| !member.observed.has_only_down_nodes())
         {
             return Err(Condition::NodeStillReady {
                 node: node.id.clone(),
             });
         }
         if !grace_left.is_zero() {
-            return Err(waits(self.time_to_repair(it, grace_left)?));
+            return Err(waits(self.time_to_repair(member, grace_left)?));
         }
         if input.state.operations.contains_key(address) {
             // The end of the former operation is committed first, so that its reboot does not count
@@ -79,7 +79,7 @@ impl<'s> Planner<'s> {
             return Err(waits(Duration::ZERO));
         }
         let permit = self
-            .admit(Disruption::new(Harm::Reboot, Cause::Down, it))
+            .admit(Disruption::new(Harm::Reboot, Cause::Down, member))
             .inspect_err(|_| self.wait(Some(address), waits(Duration::ZERO)))?;
         let why = format!("host does not answer for {} s", down_for.as_secs());
         self.reboot(permit, why)
@@ -87,21 +87,21 @@ impl<'s> Planner<'s> {
     }
 
     /// Ends the open operation of a host that does not answer, unless it must still wait.
-    fn end_host_operation(&mut self, it: &MemberContext<'s>, why: &str) -> StepResult {
-        let (input, address) = (self.input, &it.address);
+    fn end_host_operation(&mut self, member: &MemberContext<'s>, why: &str) -> StepResult {
+        let (input, address) = (self.input, &member.address);
         let Some(operation) = self.operation(address).cloned() else {
             return Ok(());
         };
-        self.check_planned_reboot(it, &operation)?;
+        self.check_planned_reboot(member, &operation)?;
         let stays = |because: &str| host_unreachable(why, because);
 
-        let boot_timeout = it
+        let boot_timeout = member
             .group
             .at_least_start_timeout(input.policy.host_boot_timeout);
         let failure = match input.reboot(address) {
             _ if !operation.reboots()
                 && !input
-                    .operation_left(address, input.policy.start_timeout(it.group))
+                    .operation_left(address, input.policy.start_timeout(member.group))
                     .is_zero() =>
             {
                 return Err(stays("Kit continues its work on the host when it answers"));

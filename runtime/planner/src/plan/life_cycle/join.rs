@@ -83,18 +83,18 @@ impl<'s> Planner<'s> {
     /// time to stabilize.
     pub(crate) fn finish_operation(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: Option<&Operation>,
         machine: &Machine,
     ) -> StepResult {
         let input = self.input;
-        let address = &it.address;
-        let node = it.observed.node_of(machine);
-        self.check_maintenance_is_over(it, machine)?;
+        let address = &member.address;
+        let node = member.observed.node_of(machine);
+        self.check_maintenance_is_over(member, machine)?;
         if let Some(node) = node
-            && (self.remove_former_node(it, node)?.is_sent()
+            && (self.remove_former_node(member, node)?.is_sent()
                 || self.restore_availability(address, node)?.is_sent()
-                || self.change_node(it, node)?.is_sent())
+                || self.change_node(member, node)?.is_sent())
         {
             return Ok(());
         }
@@ -108,28 +108,30 @@ impl<'s> Planner<'s> {
             // The wave checks all its slots together.
             return Ok(());
         }
-        input.check_settled(it)?;
-        if it.member.is_none() && operation.kind == OperationKind::Remove {
-            self.check_nodes_noticed(it.group, |claimed| claimed == address)?;
+        input.check_settled(member)?;
+        if member.member.is_none() && operation.kind == OperationKind::Remove {
+            self.check_nodes_noticed(member.group, |claimed| claimed == address)?;
         }
         // A new machine has Kit's engine labels. A node without them may be that of the former
         // machine, which is not reported as down yet.
         let may_be_former =
             operation.request_hash.is_some() && node.is_some_and(|node| !node.claims(address));
         let must_stabilize = operation.kind == OperationKind::Update
-            || (it.is_manager() && operation.kind != OperationKind::Create)
+            || (member.is_manager() && operation.kind != OperationKind::Create)
             || may_be_former;
         if must_stabilize {
             input.check_stable(address)?;
         }
         if operation.kind == OperationKind::Update {
-            self.check_registered(it, machine)?;
-            let failure = self.maintenance_failure(it, operation, machine);
-            if let Some(why) = failure.or(self.health_failure(it, machine, &operation.revision)?) {
+            self.check_registered(member, machine)?;
+            let failure = self.maintenance_failure(member, operation, machine);
+            if let Some(why) =
+                failure.or(self.health_failure(member, machine, &operation.revision)?)
+            {
                 self.next_state.fail(address, &why);
-                self.next_state.stop_update(&it.group.name, address);
+                self.next_state.stop_update(&member.group.name, address);
             }
-            self.check_tasks_returned(it)?;
+            self.check_tasks_returned(member)?;
         }
         if input.state.operations.contains_key(address) {
             self.end(address);
@@ -139,18 +141,22 @@ impl<'s> Planner<'s> {
     }
 
     /// Removes the node of a former machine.
-    fn remove_former_node(&mut self, it: &MemberContext<'s>, own: &Node) -> StepResult<Progress> {
+    fn remove_former_node(
+        &mut self,
+        member: &MemberContext<'s>,
+        own: &Node,
+    ) -> StepResult<Progress> {
         let is_removable = |node: &&&Node| {
-            node.id != own.id && node.manager.is_none() && it.observed.is_gone(node)
+            node.id != own.id && node.manager.is_none() && member.observed.is_gone(node)
         };
-        let former = it.observed.nodes.iter().find(is_removable);
+        let former = member.observed.nodes.iter().find(is_removable);
         // An incomplete listing may lack the machine that returns as this node.
         let Some(node) = former.filter(|_| self.input.inventory.complete) else {
             return Ok(Progress::Done);
         };
-        self.start_repair(&it.address)?;
+        self.start_repair(&member.address)?;
         self.remove_node(
-            &it.address,
+            &member.address,
             node,
             format!("node {} cannot come back", node.id),
         )?;

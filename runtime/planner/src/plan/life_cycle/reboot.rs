@@ -91,45 +91,51 @@ impl<'s> Planner<'s> {
     /// Continues an operation with a reboot while the node is still down.
     pub(crate) fn continue_reboot(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         machine: &Machine,
     ) -> StepResult {
         let input = self.input;
-        match input.reboot(&it.address) {
+        match input.reboot(&member.address) {
             (
                 Reboot::Unconfirmed {
                     sent: MAX_UNCONFIRMED..,
                 },
                 _,
             ) => {
-                input.check_reboot_settled(&it.address)?;
-                self.replace_after_reboot(it, machine, "it is down, and no reboot was confirmed")
+                input.check_reboot_settled(&member.address)?;
+                self.replace_after_reboot(
+                    member,
+                    machine,
+                    "it is down, and no reboot was confirmed",
+                )
             }
             (Reboot::Unsent | Reboot::Unconfirmed { .. }, _) => {
-                input.check_reboot_settled(&it.address)?;
-                self.reboot_now(it)
+                input.check_reboot_settled(&member.address)?;
+                self.reboot_now(member)
             }
             // A recovery may have created the machine after the reboot.
             (Reboot::Done, _)
                 if is_from_recovery(machine) && !input.reconcile_state.has_rebooted(machine) =>
             {
-                self.repair_node(it, machine)
+                self.repair_node(member, machine)
             }
             (Reboot::Refused(error), _) => self.replace_after_reboot(
-                it,
+                member,
                 machine,
                 &format!("it is down, and its reboot was refused: {error}"),
             ),
             (Reboot::Done, elapsed) => {
                 // After a stop and a start, the time counts from the start.
-                let down_for = input.elapsed(Timer::Down, it.address.as_str());
-                let reboot_timeout = it.group.at_least_start_timeout(input.policy.reboot_timeout);
+                let down_for = input.elapsed(Timer::Down, member.address.as_str());
+                let reboot_timeout = member
+                    .group
+                    .at_least_start_timeout(input.policy.reboot_timeout);
                 match input.timer(
                     reboot_timeout,
                     down_for.map_or(elapsed, |down| down.min(elapsed)),
                 ) {
                     Duration::ZERO => {
-                        self.replace_after_reboot(it, machine, "it stayed down after a reboot")
+                        self.replace_after_reboot(member, machine, "it stayed down after a reboot")
                     }
                     left => Err(Condition::Rebooting { left }),
                 }
@@ -149,20 +155,20 @@ impl<'s> Planner<'s> {
     /// Replaces a machine that a reboot did not repair.
     fn replace_after_reboot(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         machine: &Machine,
         why: &str,
     ) -> StepResult {
-        let permit = self.admit(Disruption::new(Harm::Terminate, Cause::Down, it))?;
-        let has_joined = !it.is_manager() && it.observed.node_of(machine).is_some();
+        let permit = self.admit(Disruption::new(Harm::Terminate, Cause::Down, member))?;
+        let has_joined = !member.is_manager() && member.observed.node_of(machine).is_some();
         if !has_joined
             && !self
                 .input
                 .reconcile_state
-                .was_healthy_with(&it.address, &machine.id)
+                .was_healthy_with(&member.address, &machine.id)
         {
-            self.next_state.fail(&it.address, why);
-            self.give_up_after_failures(&it.address)?;
+            self.next_state.fail(&member.address, why);
+            self.give_up_after_failures(&member.address)?;
         }
         self.terminate(permit, why)
     }

@@ -98,45 +98,45 @@ impl<'s> Planner<'s> {
     }
 
     /// Checks that all tasks run again after an update, before its operation ends.
-    pub(crate) fn check_tasks_returned(&mut self, it: &MemberContext<'s>) -> StepResult {
-        if !matches!(it.group.role, Role::Manager | Role::Worker)
+    pub(crate) fn check_tasks_returned(&mut self, member: &MemberContext<'s>) -> StepResult {
+        if !matches!(member.group.role, Role::Manager | Role::Worker)
             || self.check_not_stopped().is_err()
         {
             return Ok(());
         }
-        if !self.is_last_of_wave(it) {
+        if !self.is_last_of_wave(member) {
             // The last node of the wave waits for all. Tasks that are pinned to it cannot run
             // before.
             return Ok(());
         }
-        match self.check_services_recovered(it) {
+        match self.check_services_recovered(member) {
             Err(Condition::ServiceHarmed(_)) => Ok(()),
             result => result,
         }
     }
 
     /// Checks that all services have the tasks that they had before the wave, within the time after
-    /// the node of `it` became ready.
-    pub(crate) fn check_services_recovered(&mut self, it: &MemberContext<'s>) -> StepResult {
+    /// the node of the member became ready.
+    pub(crate) fn check_services_recovered(&mut self, member: &MemberContext<'s>) -> StepResult {
         let input = self.input;
         let services = input.services()?;
         if services.is_empty() {
             return Ok(());
         }
         input.check_nodes_known()?;
-        let left = input.healthy_left(&it.address, it.group.service_timeout);
-        self.wait_for_services(&it.address, services, false, left)
+        let left = input.healthy_left(&member.address, member.group.service_timeout);
+        self.wait_for_services(&member.address, services, false, left)
     }
 
     /// True if no other update of the wave is open after the steps of this plan so far.
-    fn is_last_of_wave(&self, it: &MemberContext<'s>) -> bool {
+    fn is_last_of_wave(&self, member: &MemberContext<'s>) -> bool {
         let state = self.next_state.state();
         let is_other = |(address, operation): (&Address, &Operation)| {
-            *address != it.address
+            *address != member.address
                 && self.input.spec.contains(address)
                 && self.input.is_in_wave(address, operation)
         };
-        let own_wave = state.wave_of(&it.address);
+        let own_wave = state.wave_of(&member.address);
         !state.operations.iter().any(is_other)
             && !state
                 .waves()

@@ -138,18 +138,19 @@ impl<'s> Planner<'s> {
     /// Returns the reason why the machine cannot return as the node on its volume, if one is known.
     fn lost_state(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: Option<&Operation>,
         machine: &Machine,
         node: Option<&Node>,
     ) -> Option<Condition> {
-        let is_old_state = it.has_volume() && !self.is_rejoining(it, operation, machine);
+        let is_old_state = member.has_volume() && !self.is_rejoining(member, operation, machine);
         // Only the volumes of managers are tagged. A worker without Swarm state joins without an
         // approval.
-        let is_formed = is_old_state && it.observed.volume().is_some_and(|volume| volume.formed);
+        let is_formed =
+            is_old_state && member.observed.volume().is_some_and(|volume| volume.formed);
         let has_no_node =
-            is_old_state && it.group.role != Role::Stateful && it.observed.nodes.is_empty();
-        let (why, keeps_disk) = match self.input.reconcile_state.boot_report(&it.address) {
+            is_old_state && member.group.role != Role::Stateful && member.observed.nodes.is_empty();
+        let (why, keeps_disk) = match self.input.reconcile_state.boot_report(&member.address) {
             Some(BootReport::Refused(why)) => (why.clone(), false),
             Some(BootReport::NewNode(reason))
                 if is_formed || (is_old_state && *reason != NewNodeReason::NoState) =>
@@ -159,7 +160,7 @@ impl<'s> Planner<'s> {
             Some(BootReport::DockerFails(why)) if is_formed || has_no_node => {
                 (format!("Docker fails at every start: {why}"), true)
             }
-            _ if has_no_node && (is_formed || self.has_lost_node(it, operation, machine)) => {
+            _ if has_no_node && (is_formed || self.has_lost_node(member, operation, machine)) => {
                 (NewNodeReason::NodeRemoved.to_string(), true)
             }
             _ => return None,
@@ -174,20 +175,23 @@ impl<'s> Planner<'s> {
     /// True if a worker without a node had one on this volume, and does not join again by itself.
     fn has_lost_node(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: Option<&Operation>,
         machine: &Machine,
     ) -> bool {
         let input = self.input;
         let is_used = |volume: &Volume| volume.ownership.generation < machine.ownership.generation;
-        let is_late = self.start_left(it, machine).is_zero() && !self.is_in_setup(it, machine);
+        let is_late =
+            self.start_left(member, machine).is_zero() && !self.is_in_setup(member, machine);
         let had_joined = input
             .reconcile_state
-            .was_healthy_with(&it.address, &machine.id);
+            .was_healthy_with(&member.address, &machine.id);
         // A machine can join only once, and only during its operation.
         let cannot_join = operation.is_none()
             || had_joined
-            || (is_late && it.observed.volume().is_some_and(is_used));
-        cannot_join && self.had_volume(it) && !input.state.failures.contains_key(&it.address)
+            || (is_late && member.observed.volume().is_some_and(is_used));
+        cannot_join
+            && self.had_volume(member)
+            && !input.state.failures.contains_key(&member.address)
     }
 }

@@ -17,18 +17,18 @@ impl<'s> Planner<'s> {
     /// Prepares the volume for a new machine. Done once it is free.
     pub(crate) fn prepare_volume(
         &mut self,
-        it: &MemberContext<'s>,
+        context: &MemberContext<'s>,
         operation: &Operation,
     ) -> StepResult<Progress> {
         let input = self.input;
-        let address = &it.address;
+        let address = &context.address;
         let mut restore = self.restore_order(address);
         if restore
             .as_ref()
             .is_some_and(|(_, after)| operation.generation < *after)
         {
-            let left = self.input.creation_left(&it.address);
-            let has_volume = it.observed.volume().is_some();
+            let left = self.input.creation_left(&context.address);
+            let has_volume = context.observed.volume().is_some();
             if left.is_zero() || (operation.request_hash.is_none() && has_volume) {
                 // With the generation of this operation, a new volume would look like one from
                 // before the order.
@@ -45,13 +45,13 @@ impl<'s> Planner<'s> {
         }
         // The data of a member that left its service is of no use when it joins again.
         let joined = self
-            .service_member(it)
+            .service_member(context)
             .filter(|member| member.stage == ServiceStage::Joining);
         let is_replaced =
             restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
-        let Some(volume) = it.observed.volume() else {
+        let Some(volume) = context.observed.volume() else {
             input.check_absence(input.reconcile_state.volume_absence(address))?;
-            if self.has_lost_volume(it) {
+            if self.has_lost_volume(context) {
                 if !is_replaced {
                     let is_started = self.next_state.state().operations.contains_key(address);
                     if is_started && operation.request_hash.is_none() && !operation.stops_machine()
@@ -59,16 +59,16 @@ impl<'s> Planner<'s> {
                         // Other members do not wait until an operator decides.
                         self.end(address);
                     }
-                    return Err(it.volume_deleted());
+                    return Err(context.volume_deleted());
                 }
-                if self.remove_nodes(it)?.is_sent() {
+                if self.remove_nodes(context)?.is_sent() {
                     return Ok(Progress::Sent);
                 }
                 if restore.is_none() {
-                    self.join_service(it, operation.generation);
+                    self.join_service(context, operation.generation);
                 }
             }
-            self.create_volume(it, operation)?;
+            self.create_volume(context, operation)?;
             return Ok(Progress::Sent);
         };
         let is_former = match (&restore, joined) {
@@ -80,8 +80,8 @@ impl<'s> Planner<'s> {
             return Err(former_volume(volume));
         }
         let is_new_node = is_former || self.is_approved(&Approval::Rejoin(address.clone()));
-        if (is_new_node && self.remove_nodes(it)?.is_sent())
-            || self.free_volume(it, volume)?.is_sent()
+        if (is_new_node && self.remove_nodes(context)?.is_sent())
+            || self.free_volume(context, volume)?.is_sent()
         {
             return Ok(Progress::Sent);
         }
@@ -102,7 +102,7 @@ impl<'s> Planner<'s> {
             )?;
         } else if restore.is_some() {
             self.next_state.end_order(address);
-            self.keep_service_data(it);
+            self.keep_service_data(context);
         } else if is_replaced {
             // An approval to rejoin stays: the volume may be from a snapshot that the operator gave
             // up.
@@ -121,67 +121,75 @@ impl<'s> Planner<'s> {
     /// can be meant for it.
     pub(crate) fn use_volume_approval(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: Option<&Operation>,
     ) {
-        let Some((operation, volume)) = operation.zip(it.observed.volume()) else {
+        let Some((operation, volume)) = operation.zip(member.observed.volume()) else {
             return;
         };
         let is_refused = matches!(
-            self.input.reconcile_state.boot_report(&it.address),
+            self.input.reconcile_state.boot_report(&member.address),
             Some(BootReport::Refused(_))
         );
         if volume.ownership.generation >= operation.generation && !is_refused {
             self.next_state
-                .withdraw(&Approval::ReplaceVolume(it.address.clone()));
+                .withdraw(&Approval::ReplaceVolume(member.address.clone()));
         }
     }
 
     /// Detaches a volume from a terminated machine. Done once it is free.
     pub(crate) fn free_volume(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         volume: &Volume,
     ) -> StepResult<Progress> {
         let Some((action, why)) = repair::volume_step(volume, None, self.input.inventory)? else {
             return Ok(Progress::Done);
         };
-        self.start_repair(&it.address)?;
-        self.add_step(&it.address, action, why)?;
+        self.start_repair(&member.address)?;
+        self.add_step(&member.address, action, why)?;
         Ok(Progress::Sent)
     }
 
-    fn create_volume(&mut self, it: &MemberContext<'s>, operation: &Operation) -> StepResult {
+    fn create_volume(&mut self, member: &MemberContext<'s>, operation: &Operation) -> StepResult {
         let input = self.input;
         let Some(wanted) = input
             .specs
-            .get(self.revision_of(&it.address))
-            .and_then(|spec| spec.volume(&it.address))
+            .get(self.revision_of(&member.address))
+            .and_then(|spec| spec.volume(&member.address))
         else {
             return Ok(());
         };
         if operation.request_hash.is_some() {
             // The volume existed when the machine was requested, so the token of this generation
             // may be used.
-            self.check_creation_is_known(&it.address, operation.generation)?;
-            return self.count_failure(it, operation, "its volume was deleted before it was ready");
+            self.check_creation_is_known(&member.address, operation.generation)?;
+            return self.count_failure(
+                member,
+                operation,
+                "its volume was deleted before it was ready",
+            );
         }
-        let token = Token::of_volume(&input.state.uid, &it.address, operation.generation);
+        let token = Token::of_volume(&input.state.uid, &member.address, operation.generation);
         if input
             .reconcile_state
             .retries
-            .is_lost(&it.address, &token, input.inventory.at)
+            .is_lost(&member.address, &token, input.inventory.at)
         {
-            return self.count_failure(it, operation, "the provider does not list the new volume");
+            return self.count_failure(
+                member,
+                operation,
+                "the provider does not list the new volume",
+            );
         }
-        if self.restore_order(&it.address).is_some() {
+        if self.restore_order(&member.address).is_some() {
             // Its Swarm state is as old as its data: a manager with an old Raft log could break the
             // promises of the quorum.
             self.next_state
-                .approve(Approval::Rejoin(it.address.clone()));
+                .approve(Approval::Rejoin(member.address.clone()));
         }
         self.add_volume_step(
-            it,
+            member,
             &wanted,
             operation,
             token,
@@ -192,7 +200,7 @@ impl<'s> Planner<'s> {
     /// Requests a missing volume: the retired one if an operator wants it back, or else a new one.
     pub(crate) fn add_volume_step(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         wanted: &VolumeSpec<'_>,
         operation: &Operation,
         token: Token,
@@ -201,7 +209,7 @@ impl<'s> Planner<'s> {
         let snapshot = match self.restore_order(&wanted.address) {
             Some((VolumeSource::Retired(volume), _)) => {
                 let action = Action::ReturnVolume { volume };
-                return self.add_step(&it.address, action, "an operator wants it back");
+                return self.add_step(&member.address, action, "an operator wants it back");
             }
             Some((VolumeSource::Snapshot(snapshot), _)) => Some(snapshot),
             None => None,
@@ -215,7 +223,7 @@ impl<'s> Planner<'s> {
             snapshot,
             token,
         };
-        self.add_step(&it.address, action, why)
+        self.add_step(&member.address, action, why)
     }
 
     /// Returns the data that an operator wants for a member, and the first generation of its new
@@ -229,46 +237,47 @@ impl<'s> Planner<'s> {
 
     /// True if a member without a volume had one with state: the Swarm, the provider or the cluster
     /// state remembers it.
-    fn has_lost_volume(&self, it: &MemberContext<'s>) -> bool {
-        if let Some(member) = self.service_member(it) {
+    fn has_lost_volume(&self, context: &MemberContext<'s>) -> bool {
+        if let Some(member) = self.service_member(context) {
             return member.stage == ServiceStage::Joined;
         }
-        !it.observed.nodes.is_empty()
-            || self.is_approved(&Approval::Rejoin(it.address.clone()))
-            || (!it.is_manager() && (!it.observed.machines.is_empty() || self.had_volume(it)))
+        !context.observed.nodes.is_empty()
+            || self.is_approved(&Approval::Rejoin(context.address.clone()))
+            || (!context.is_manager()
+                && (!context.observed.machines.is_empty() || self.had_volume(context)))
     }
 
     /// True if the member was healthy with a volume in the last good revision of its group.
-    pub(crate) fn had_volume(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn had_volume(&self, member: &MemberContext<'s>) -> bool {
         self.input
-            .last_good(&it.group.name)
-            .is_some_and(|spec| spec.has_volume(&it.address))
+            .last_good(&member.group.name)
+            .is_some_and(|spec| spec.has_volume(&member.address))
     }
 
     /// Removes the nodes of a member that lost its state, after the demotion of managers. Done
     /// once none is left.
-    fn remove_nodes(&mut self, it: &MemberContext<'s>) -> StepResult<Progress> {
-        let nodes = &it.observed.nodes;
+    fn remove_nodes(&mut self, member: &MemberContext<'s>) -> StepResult<Progress> {
+        let nodes = &member.observed.nodes;
         if let Some(voter) = nodes.iter().find(|node| node.manager.is_some()) {
-            self.demote_lost(it, voter)?;
+            self.demote_lost(member, voter)?;
             return Ok(Progress::Sent);
         }
         let Some(first) = nodes.first() else {
             // A manager that a person demoted before Kit had recorded it counts as the member's
             // node only once it is down.
-            let unrecorded = self.input.swarm.nodes_of(&it.address).next();
+            let unrecorded = self.input.swarm.nodes_of(&member.address).next();
             return unrecorded.map_or(Ok(Progress::Done), |node| {
                 Err(Condition::NodeStillReady {
                     node: node.id.clone(),
                 })
             });
         };
-        let gone: Option<&&Node> = nodes.iter().find(|node| it.observed.is_gone(node));
+        let gone: Option<&&Node> = nodes.iter().find(|node| member.observed.is_gone(node));
         let node = gone.ok_or_else(|| Condition::NodeUnknown {
             node: first.id.clone(),
         })?;
         self.remove_node(
-            &it.address,
+            &member.address,
             node,
             format!("node {} cannot come back", node.id),
         )?;
@@ -276,25 +285,25 @@ impl<'s> Planner<'s> {
     }
 
     /// Creates the missing volume of a running machine.
-    pub(crate) fn replace_missing_volume(&mut self, it: &MemberContext<'s>) -> StepResult {
+    pub(crate) fn replace_missing_volume(&mut self, member: &MemberContext<'s>) -> StepResult {
         self.input
-            .check_absence(self.input.reconcile_state.volume_absence(&it.address))?;
-        if self.has_lost_volume(it) {
-            return self.replace_lost_state(it, it.volume_deleted());
+            .check_absence(self.input.reconcile_state.volume_absence(&member.address))?;
+        if self.has_lost_volume(member) {
+            return self.replace_lost_state(member, member.volume_deleted());
         }
-        self.start_repair(&it.address)?;
-        let operation = self.operation(&it.address).cloned();
-        operation.map_or(Ok(()), |operation| self.create_volume(it, &operation))
+        self.start_repair(&member.address)?;
+        let operation = self.operation(&member.address).cloned();
+        operation.map_or(Ok(()), |operation| self.create_volume(member, &operation))
     }
 
     /// Replaces a member that lost its Swarm state by a new node, after an operator approved
     /// `loss`.
     pub(crate) fn replace_lost_state(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         loss: Condition,
     ) -> StepResult {
-        let address = &it.address;
+        let address = &member.address;
         let may_rejoin = matches!(
             loss,
             Condition::NewNode {
@@ -309,7 +318,7 @@ impl<'s> Planner<'s> {
             return Err(loss);
         }
         self.replace(
-            it,
+            member,
             Cause::Broken,
             OperationKind::Repair,
             "replacing it was approved",
@@ -319,32 +328,33 @@ impl<'s> Planner<'s> {
     /// True if a new machine must discard the Swarm state on its volume. Only the cluster state
     /// orders that: an operator approved it, or Kit itself removed the member's node. A missing
     /// node is no order.
-    pub(crate) fn joins_as_new_node(&self, it: &MemberContext<'s>) -> bool {
-        it.has_volume()
-            && matches!(it.group.role, Role::Manager | Role::Worker)
-            && it.observed.nodes.is_empty()
-            && self.is_approved(&Approval::Rejoin(it.address.clone()))
+    pub(crate) fn joins_as_new_node(&self, member: &MemberContext<'s>) -> bool {
+        member.has_volume()
+            && matches!(member.group.role, Role::Manager | Role::Worker)
+            && member.observed.nodes.is_empty()
+            && self.is_approved(&Approval::Rejoin(member.address.clone()))
     }
 
     /// Withdraws the order to discard the Swarm state once `operation` has a new node. The order
     /// was for the former node.
     pub(crate) fn use_rejoin_order(
         &mut self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: Option<&Operation>,
     ) {
         let has_node = |operation: &&Operation| {
-            it.observed
+            member
+                .observed
                 .nodes
                 .iter()
                 .any(|node| node.generation == Some(operation.generation))
         };
         if operation
             .filter(has_node)
-            .is_some_and(|operation| self.requests_new_node(it, operation))
+            .is_some_and(|operation| self.requests_new_node(member, operation))
         {
             self.next_state
-                .withdraw(&Approval::Rejoin(it.address.clone()));
+                .withdraw(&Approval::Rejoin(member.address.clone()));
         }
     }
 
@@ -352,26 +362,26 @@ impl<'s> Planner<'s> {
     /// volume.
     pub(crate) fn is_rejoining(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: Option<&Operation>,
         machine: &Machine,
     ) -> bool {
         operation.is_some_and(|operation| {
             operation.generation == machine.ownership.generation
-                && self.requests_new_node(it, operation)
+                && self.requests_new_node(member, operation)
         })
     }
 
     /// True if the recorded request of `operation` has the order to discard the Swarm state, and
     /// that order is still open.
-    fn requests_new_node(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
-        if !self.is_approved(&Approval::Rejoin(it.address.clone())) {
+    fn requests_new_node(&self, member: &MemberContext<'s>, operation: &Operation) -> bool {
+        if !self.is_approved(&Approval::Rejoin(member.address.clone())) {
             return false;
         }
         let uid = &self.input.state.uid;
         let spec = self.input.specs.get(&operation.revision);
         let request =
-            spec.and_then(|spec| leader_request(uid, spec, &it.address, operation.generation));
+            spec.and_then(|spec| leader_request(uid, spec, &member.address, operation.generation));
         let hash = request.map(|request| with_boot(request, |boot| boot.new_node = true).hash);
         hash == operation.request_hash
     }

@@ -28,7 +28,7 @@ use crate::timers::Timer;
 
 /// Slot of a wave with its machines that are not terminated.
 struct WaveSlot<'s> {
-    it: MemberContext<'s>,
+    member: MemberContext<'s>,
     former: Option<&'s Machine>,
     successor: Option<&'s Machine>,
     /// True if the provider is about to end its former machine.
@@ -52,7 +52,7 @@ enum Successor {
 impl<'s> WaveSlot<'s> {
     /// The node of its former machine, if that runs.
     fn former_node(&self) -> Option<&'s Node> {
-        self.it.observed.node_of(
+        self.member.observed.node_of(
             self.former
                 .filter(|machine| machine.state == MachineState::Running)?,
         )
@@ -60,18 +60,18 @@ impl<'s> WaveSlot<'s> {
 
     fn has_ready_successor(&self) -> bool {
         self.successor
-            .is_some_and(|machine| self.it.observed.serves(machine, self.it.group.role))
+            .is_some_and(|machine| self.member.observed.serves(machine, self.member.group.role))
     }
 }
 
 impl<'s> Planner<'s> {
     /// True if a wave can update this healthy slot. Others need an operation of their own, which
     /// records more.
-    pub(crate) fn fits_wave(&self, it: &MemberContext<'s>) -> bool {
-        it.observed.nodes.iter().all(|node| node.availability == Availability::Active && !node.may_vote())
+    pub(crate) fn fits_wave(&self, member: &MemberContext<'s>) -> bool {
+        member.observed.nodes.iter().all(|node| node.availability == Availability::Active && !node.may_vote())
             // A member waits for that IP address.
-            && !self.input.is_in_the_way(it)
-            && self.stopped_update(it.group).is_none()
+            && !self.input.is_in_the_way(member)
+            && self.stopped_update(member.group).is_none()
     }
 
     /// Starts a wave with as many `outdated` slots as the gate allows.
@@ -156,7 +156,7 @@ impl<'s> Planner<'s> {
                 former,
                 is_ending,
                 successor: it.observed.live().find(|it| !is_former(it)),
-                it,
+                member: it,
             }
         };
         let state = self.next_state.state();
@@ -191,14 +191,14 @@ impl<'s> Planner<'s> {
     /// true if that has changed the wave.
     fn repair_wave_slots(&mut self, slots: &[WaveSlot<'s>]) -> bool {
         let mut has_changed = false;
-        for it in slots
+        for member in slots
             .iter()
             .filter(|slot| slot.former.is_none())
-            .map(|slot| &slot.it)
+            .map(|slot| &slot.member)
         {
-            if self.input.spec.contains(&it.address) && !is_healthy_slot(it) {
-                self.plan_member(it);
-                has_changed |= self.next_state.state().wave_of(&it.address).is_none();
+            if self.input.spec.contains(&member.address) && !is_healthy_slot(member) {
+                self.plan_member(member);
+                has_changed |= self.next_state.state().wave_of(&member.address).is_none();
             }
         }
         has_changed
@@ -216,8 +216,8 @@ impl<'s> Planner<'s> {
                 .former
                 .filter(|_| slot.former_node().iter().any(takes_tasks))
             {
-                let result = self.drain_nodes(&slot.it, former, Cause::Decided);
-                self.report(&slot.it.address, result.map(drop));
+                let result = self.drain_nodes(&slot.member, former, Cause::Decided);
+                self.report(&slot.member.address, result.map(drop));
             }
         }
         self.steps.len() > planned
@@ -255,7 +255,7 @@ impl<'s> Planner<'s> {
             .get(&wave.revision)
             .and_then(|spec| spec.groups.get(&wave.group));
         let is_odd = |slot: &WaveSlot<'s>| {
-            !input.spec.contains(&slot.it.address) || slot.it.observed.may_vote()
+            !input.spec.contains(&slot.member.address) || slot.member.observed.may_vote()
         };
         creates.is_none_or(|creates| creates.content != group.content)
             || (group.role == Role::Worker && input.state.guard.stopped.is_some())
@@ -275,7 +275,7 @@ impl<'s> Planner<'s> {
         input.check_listing()?;
         let (mut refused, mut failed, mut is_waiting) = (Vec::new(), BTreeSet::new(), false);
         for slot in slots.iter().filter(|slot| slot.former.is_some()) {
-            let address = &slot.it.address;
+            let address = &slot.member.address;
             let (why, is_tolerated) = match self.advance_successor(slot, wave) {
                 Ok(Successor::Ready) => continue,
                 Ok(Successor::Refused(why)) => {
@@ -336,7 +336,7 @@ impl<'s> Planner<'s> {
         }
         // A global service already runs on the successors, and may fail there.
         if let Some(slot) = slots.iter().rfind(|slot| slot.has_ready_successor()) {
-            self.check_services_recovered(&slot.it)?;
+            self.check_services_recovered(&slot.member)?;
         }
         self.next_state.set_wave_phase(&wave.group, Phase::Drain);
         Ok(())
@@ -344,7 +344,7 @@ impl<'s> Planner<'s> {
 
     /// Plans the next step for the successor of a slot that still has its former machine.
     fn advance_successor(&mut self, slot: &WaveSlot<'s>, wave: &Batch) -> StepResult<Successor> {
-        let (input, it) = (self.input, &slot.it);
+        let (input, it) = (self.input, &slot.member);
         let Some(machine) = slot.successor else {
             return self.request_successor(it, wave);
         };
@@ -388,11 +388,15 @@ impl<'s> Planner<'s> {
         }
     }
 
-    fn request_successor(&mut self, it: &MemberContext<'s>, wave: &Batch) -> StepResult<Successor> {
-        let (input, address) = (self.input, &it.address);
+    fn request_successor(
+        &mut self,
+        member: &MemberContext<'s>,
+        wave: &Batch,
+    ) -> StepResult<Successor> {
+        let (input, address) = (self.input, &member.address);
         let retries = &input.reconcile_state.retries;
         let token = Token::of_generation(&input.state.uid, address, wave.generation);
-        let listed = it
+        let listed = member
             .observed
             .machines
             .iter()
@@ -454,7 +458,7 @@ impl<'s> Planner<'s> {
     fn drop_slots(&mut self, wave: &Batch, slots: &[WaveSlot<'s>], dropped: &BTreeSet<&Address>) {
         let staying = slots
             .iter()
-            .map(|slot| &slot.it.address)
+            .map(|slot| &slot.member.address)
             .filter(|address| !dropped.contains(address));
         if ranges(staying.filter_map(Address::slot)).len() > 2 * MAX_RANGES {
             return self.next_state.set_wave_phase(&wave.group, Phase::Undo);
@@ -476,7 +480,7 @@ impl<'s> Planner<'s> {
         let (mut permits, mut is_empty) = (Vec::new(), true);
         for (slot, former) in slots.iter().filter_map(|slot| Some((slot, slot.former?))) {
             let termination =
-                Disruption::new(Harm::Terminate, Cause::Update, &slot.it).of_machine(former);
+                Disruption::new(Harm::Terminate, Cause::Update, &slot.member).of_machine(former);
             let result = match self.empty_slot(slot) {
                 Ok(Progress::Done) if former.state == MachineState::ShuttingDown => continue,
                 Ok(Progress::Done) => self.admit(termination).map(|permit| permits.push(permit)),
@@ -492,14 +496,14 @@ impl<'s> Planner<'s> {
                 return Ok(());
             }
             is_empty &= result.is_ok();
-            self.report(&slot.it.address, result);
+            self.report(&slot.member.address, result);
         }
         if !is_empty {
             return Ok(());
         }
         let drained = slots
             .iter()
-            .filter_map(|slot| Some((&slot.it.address, slot.former_node()?)));
+            .filter_map(|slot| Some((&slot.member.address, slot.former_node()?)));
         let drained = drained.filter(|(_, node)| node.state == NodeState::Ready);
         let last = drained.min_by_key(|(_, node)| input.elapsed(Timer::Emptied, node.id.as_str()));
         if let Some((address, node)) = last {
@@ -511,7 +515,7 @@ impl<'s> Planner<'s> {
 
     /// Drains the former node of a slot. Done once its machine may be given up.
     fn empty_slot(&mut self, slot: &WaveSlot<'s>) -> StepResult<Progress> {
-        let (input, it) = (self.input, &slot.it);
+        let (input, it) = (self.input, &slot.member);
         it.check_machines_known()?;
         it.check_nodes_known()?;
         let Some(former) = slot
@@ -565,23 +569,23 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let mut is_finished = true;
         for slot in slots {
-            let address = &slot.it.address;
+            let address = &slot.member.address;
             match slot.former {
                 Some(former) => {
                     let result = self.end_machine(
-                        &slot.it,
+                        &slot.member,
                         former,
                         Cause::Decided,
-                        &self.update_reason(&slot.it, former),
+                        &self.update_reason(&slot.member, former),
                     );
-                    self.finish_step(&slot.it, result);
+                    self.finish_step(&slot.member, result);
                 }
                 None if !input.spec.contains(address) && input.inventory.complete => {
                     self.next_state.end(address)
                 }
                 None if !input.spec.contains(address) => {}
-                None if is_healthy_slot(&slot.it) => continue,
-                None => self.plan_member(&slot.it),
+                None if is_healthy_slot(&slot.member) => continue,
+                None => self.plan_member(&slot.member),
             }
             is_finished = false;
         }
@@ -591,7 +595,7 @@ impl<'s> Planner<'s> {
         self.check_nodes_noticed(group, |address| input.state.wave_of(address) == Some(wave))?;
         for (it, machine) in slots
             .iter()
-            .filter_map(|slot| Some((&slot.it, slot.successor?)))
+            .filter_map(|slot| Some((&slot.member, slot.successor?)))
         {
             input.check_stable(&it.address)?;
             self.check_registered(it, machine)?;
@@ -604,7 +608,7 @@ impl<'s> Planner<'s> {
             }
         }
         if let Some(slot) = slots.last() {
-            self.check_tasks_returned(&slot.it)?;
+            self.check_tasks_returned(&slot.member)?;
         }
         self.next_state.end_wave(&wave.group);
         Ok(())
@@ -618,10 +622,12 @@ impl<'s> Planner<'s> {
         for slot in slots.iter().filter(|slot| !slot.is_ending) {
             let node = slot
                 .former
-                .and_then(|former| slot.it.observed.node_of(former));
+                .and_then(|former| slot.member.observed.node_of(former));
             if let Some(node) = node.filter(|node| node.availability != Availability::Active) {
-                let result = self.restore_availability(&slot.it.address, node).map(drop);
-                self.report(&slot.it.address, result);
+                let result = self
+                    .restore_availability(&slot.member.address, node)
+                    .map(drop);
+                self.report(&slot.member.address, result);
                 is_restored = false;
             }
         }
@@ -633,12 +639,12 @@ impl<'s> Planner<'s> {
         let is_joining = |slot: &&WaveSlot<'s>| {
             slot.former.is_none() && slot.successor.is_some() && !slot.has_ready_successor()
         };
-        let is_wanted = |slot: &&WaveSlot<'s>| self.input.spec.contains(&slot.it.address);
+        let is_wanted = |slot: &&WaveSlot<'s>| self.input.spec.contains(&slot.member.address);
 
         if !slots
             .iter()
             .filter(is_wanted)
-            .any(|slot| is_joining(&slot) || self.has_step(&slot.it.address))
+            .any(|slot| is_joining(&slot) || self.has_step(&slot.member.address))
         {
             self.next_state.end_wave(&wave.group);
         }
@@ -659,11 +665,13 @@ impl<'s> Planner<'s> {
 
     /// Checks that no request for these slots can still take effect unnoticed.
     fn check_settled(&self, slots: &[WaveSlot<'s>]) -> StepResult {
-        let unconfirmed = slots
-            .iter()
-            .filter(|slot| self.input.reconcile_state.is_unconfirmed(&slot.it.address));
+        let unconfirmed = slots.iter().filter(|slot| {
+            self.input
+                .reconcile_state
+                .is_unconfirmed(&slot.member.address)
+        });
         match unconfirmed
-            .map(|slot| self.input.creation_left(&slot.it.address))
+            .map(|slot| self.input.creation_left(&slot.member.address))
             .fold(self.input.settle_left(), Duration::max)
         {
             Duration::ZERO => Ok(()),

@@ -42,28 +42,28 @@ impl<'s> Planner<'s> {
 
     /// True if the machine does not match the revision or uses the IP address of another member, or
     /// an operator or the provider wants a new one.
-    pub(crate) fn is_outdated(&self, it: &MemberContext<'s>) -> bool {
-        let wanted = it
+    pub(crate) fn is_outdated(&self, context: &MemberContext<'s>) -> bool {
+        let wanted = context
             .member
-            .map_or(&it.group.content, |member| &member.content);
-        it.observed.live().any(|machine| {
+            .map_or(&context.group.content, |member| &member.content);
+        context.observed.live().any(|machine| {
             machine.ownership.content != *wanted || self.input.uses_ip_of_another(machine)
-        }) || self.is_ordered(it)
-            || self.must_rebalance(it)
-            || self.needs_maintenance(it)
+        }) || self.is_ordered(context)
+            || self.must_rebalance(context)
+            || self.needs_maintenance(context)
     }
 
     /// True if a spot worker reported a rebalance recommendation. Nothing confirms the report, so
     /// it only starts an update, within the group's budget.
-    pub(crate) fn must_rebalance(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn must_rebalance(&self, member: &MemberContext<'s>) -> bool {
         let Some(BootReport::Rebalance(generation)) =
-            self.input.reconcile_state.boot_report(&it.address)
+            self.input.reconcile_state.boot_report(&member.address)
         else {
             return false;
         };
-        it.group.role == Role::Worker
-            && !it.has_volume()
-            && it
+        member.group.role == Role::Worker
+            && !member.has_volume()
+            && member
                 .observed
                 .live()
                 .any(|machine| machine.ownership.generation == *generation)
@@ -71,19 +71,19 @@ impl<'s> Planner<'s> {
 
     /// True if an operator wants a new machine or another volume, and the member still has the old
     /// one.
-    pub(crate) fn is_ordered(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn is_ordered(&self, member: &MemberContext<'s>) -> bool {
         self.next_state
             .state()
             .approvals
             .iter()
             .any(|approval| match approval {
-                Approval::Replace { address, after } if *address == it.address => it
+                Approval::Replace { address, after } if *address == member.address => member
                     .observed
                     .live()
                     .any(|machine| machine.ownership.generation < *after),
                 _ => approval.restoration().is_some_and(|(source, after)| {
                     let address = approval.address();
-                    *address.owner().as_ref().unwrap_or(address) == it.address
+                    *address.owner().as_ref().unwrap_or(address) == member.address
                         && self
                             .input
                             .observed
@@ -95,22 +95,22 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns why the machine of an update is replaced.
-    pub(crate) fn update_reason(&self, it: &MemberContext<'s>, machine: &Machine) -> String {
+    pub(crate) fn update_reason(&self, member: &MemberContext<'s>, machine: &Machine) -> String {
         match machine.ip {
             Some(ip) if self.input.uses_ip_of_another(machine) => {
                 format!("its IP address {ip} now belongs to another member")
             }
-            _ if self.is_ordered(it) => self
+            _ if self.is_ordered(member) => self
                 .input
                 .words(
                     "an operator wants a new one",
                     "an operator wants it set up again",
                 )
                 .to_owned(),
-            _ if self.must_rebalance(it) => {
+            _ if self.must_rebalance(member) => {
                 "the provider recommends replacing this spot instance".to_owned()
             }
-            _ if self.needs_maintenance(it) => "its maintenance is due".to_owned(),
+            _ if self.needs_maintenance(member) => "its maintenance is due".to_owned(),
             _ => self
                 .input
                 .words("machine is outdated", "its setup is outdated")
@@ -125,9 +125,7 @@ impl<'s> Planner<'s> {
             .iter()
             .map(|address| MemberContext::new(self.input, group, address));
         let is_idle = |it: &MemberContext<'s>| {
-            self.operation(&it.address).is_none()
-                && self.input.observed.is_healthy(&it.address)
-                && self.check_not_paused(&it.address).is_ok()
+            self.operation(&it.address).is_none() && self.input.observed.is_healthy(&it.address)
         };
         let mut outdated = Vec::from_iter(members.filter(|it| self.is_outdated(it) && is_idle(it)));
         if !self.next_state.state().maintenance.is_empty() {
@@ -140,6 +138,8 @@ impl<'s> Planner<'s> {
     /// Replaces outdated managers one at a time, the leader last.
     pub(crate) fn update_managers(&mut self, group: &'s GroupSpec) {
         let mut outdated = self.outdated_members(group);
+        // The next manager goes instead of a paused one.
+        outdated.retain(|member| self.check_not_paused(&member.address).is_ok());
         outdated.retain(|it| match self.check_update_is_due(it) {
             Ok(()) => true,
             Err(condition) => {
@@ -199,7 +199,10 @@ impl<'s> Planner<'s> {
                 continue;
             };
             let is_own = concerns_one_member(&condition);
-            self.wait(Some(&member.address), condition);
+            // The member has reported its pause itself.
+            if !matches!(condition, Condition::MemberPaused { .. }) {
+                self.wait(Some(&member.address), condition);
+            }
             if !is_own {
                 break;
             }
@@ -464,18 +467,20 @@ impl<'s> Planner<'s> {
     }
 
     /// Checks that the former machine of an empty slot is gone.
-    fn may_create_slot(&self, it: &MemberContext<'s>) -> StepResult {
+    fn may_create_slot(&self, member: &MemberContext<'s>) -> StepResult {
         let input = self.input;
-        self.check_failures(&it.address)?;
-        if it.observed.dead().is_some() && input.inventory.complete && it.group.role != Role::Plain
+        self.check_failures(&member.address)?;
+        if member.observed.dead().is_some()
+            && input.inventory.complete
+            && member.group.role != Role::Plain
         {
             return Ok(());
         }
-        input.check_machine_absence(&it.address)?;
-        if it.observed.nodes.is_empty() {
+        input.check_machine_absence(&member.address)?;
+        if member.observed.nodes.is_empty() {
             Ok(())
         } else {
-            self.check_mass_failure(it)
+            self.check_mass_failure(member)
         }
     }
 
@@ -584,16 +589,20 @@ fn counts(machine: &Machine) -> bool {
 }
 
 /// True if a slot has one machine, and its node is ready with the settings of the group.
-pub(crate) fn is_healthy_slot(it: &MemberContext<'_>) -> bool {
-    let is_settled = match it.observed.nodes[..] {
-        _ if it.group.role == Role::Plain => true,
+pub(crate) fn is_healthy_slot(member: &MemberContext<'_>) -> bool {
+    let is_settled = match member.observed.nodes[..] {
+        _ if member.group.role == Role::Plain => true,
         [node] => {
             node.availability != Availability::Drain
-                && has_wanted_settings(it.group, &it.address, node)
+                && has_wanted_settings(member.group, &member.address, node)
         }
         _ => false,
     };
-    is_settled && it.observed.assess(it.group.role, false).is_healthy()
+    is_settled
+        && member
+            .observed
+            .assess(member.group.role, false)
+            .is_healthy()
 }
 
 /// Keeps the slots of the first [`MAX_RANGES`] ranges.

@@ -91,18 +91,18 @@ impl<'s> Planner<'s> {
     }
 
     /// True if the member's host must be patched or rebooted now.
-    pub(crate) fn needs_maintenance(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn needs_maintenance(&self, member: &MemberContext<'s>) -> bool {
         let (input, state) = (self.input, self.next_state.state());
-        let applies = |order: &MaintenanceOrder| is_in_force(order, input.window_of(it.group));
-        it.observed.live().any(|machine| {
+        let applies = |order: &MaintenanceOrder| is_in_force(order, input.window_of(member.group));
+        member.observed.live().any(|machine| {
             Maintenance::is_due(state, input.spec, input.inventory, machine, applies)
         })
     }
 
     /// Returns the generation of the last maintenance, if the member's host reports it.
-    pub(crate) fn last_maintenance(&self, it: &MemberContext<'s>) -> Option<Generation> {
+    pub(crate) fn last_maintenance(&self, member: &MemberContext<'s>) -> Option<Generation> {
         let reports = &self.input.inventory.maintenance;
-        let machines = it.observed.machines.iter();
+        let machines = member.observed.machines.iter();
         machines
             .filter_map(|machine| Some(reports.get(&machine.id)?.done))
             .max()
@@ -112,17 +112,17 @@ impl<'s> Planner<'s> {
     /// was in force carries it out, unless the host has done so before.
     pub(crate) fn maintenance_of(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: &Operation,
     ) -> Option<Maintenance> {
         let (input, state) = (self.input, self.next_state.state());
         if operation.kind != OperationKind::Update || state.maintenance.is_empty() {
             return None;
         }
-        let done = self.last_maintenance(it);
-        let window = it.group.window.as_ref();
+        let done = self.last_maintenance(member);
+        let window = member.group.window.as_ref();
         let window = window.map(|window| window.at(operation.begun_at));
-        Maintenance::ordered(state, input.spec, &it.address, |order| {
+        Maintenance::ordered(state, input.spec, &member.address, |order| {
             done < Some(order.after)
                 && order.after <= operation.generation
                 && is_in_force(order, window)
@@ -133,11 +133,11 @@ impl<'s> Planner<'s> {
     /// that does not run its `setup` again.
     pub(crate) fn with_maintenance(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: &Operation,
         mut request: MachineRequest,
     ) -> MachineRequest {
-        let Some(maintenance) = self.maintenance_of(it, operation) else {
+        let Some(maintenance) = self.maintenance_of(member, operation) else {
             return request;
         };
         // A second termination follows a failed boot, whose `setup` may not have ended.
@@ -148,8 +148,8 @@ impl<'s> Planner<'s> {
             .state
             .approvals
             .iter()
-            .any(|order| order.asks_for_repair_of(&it.address));
-        if is_first_attempt && !wants_setup && it.observed.dead().is_some_and(is_current) {
+            .any(|order| order.asks_for_repair_of(&member.address));
+        if is_first_attempt && !wants_setup && member.observed.dead().is_some_and(is_current) {
             Arc::make_mut(&mut request.machine)
                 .properties
                 .remove("setup");
@@ -161,14 +161,14 @@ impl<'s> Planner<'s> {
     /// script may start Docker before the reboot.
     pub(crate) fn check_maintenance_is_over(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         machine: &Machine,
     ) -> StepResult {
         let report = self.input.inventory.maintenance.get(&machine.id);
         if !report.is_some_and(|report| report.is_pending) {
             return Ok(());
         }
-        Err(match self.start_condition(it, machine) {
+        Err(match self.start_condition(member, machine) {
             // Docker starts with the host, before the boot records the reboot.
             Condition::Joining { .. } => Condition::HostBusy {
                 work: HostWork::Reboot,
@@ -180,11 +180,11 @@ impl<'s> Planner<'s> {
     /// Returns the error of the maintenance that `operation` has ordered.
     pub(crate) fn maintenance_failure(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: &Operation,
         machine: &Machine,
     ) -> Option<String> {
-        let is_undone = self.maintenance_of(it, operation).is_some();
+        let is_undone = self.maintenance_of(member, operation).is_some();
         let why = match self.input.inventory.maintenance.get(&machine.id) {
             Some(report) if report.failure.is_some() => return report.failure.clone(),
             // Otherwise a host that denies its maintenance would be drained again and again.
@@ -200,18 +200,18 @@ impl<'s> Planner<'s> {
     /// Waits for a host that does not answer during its maintenance, for as long as a boot may take.
     pub(crate) fn check_planned_reboot(
         &self,
-        it: &MemberContext<'s>,
+        member: &MemberContext<'s>,
         operation: &Operation,
     ) -> StepResult {
         let input = self.input;
-        if operation.request_hash.is_none() || self.maintenance_of(it, operation).is_none() {
+        if operation.request_hash.is_none() || self.maintenance_of(member, operation).is_none() {
             return Ok(());
         }
-        let limit = it
+        let limit = member
             .group
             .at_least_start_timeout(input.policy.host_boot_timeout);
         wait_until(
-            input.left(Timer::Unreachable, it.address.as_str(), limit),
+            input.left(Timer::Unreachable, member.address.as_str(), limit),
             |left| Condition::PlannedReboot { left },
         )
     }

@@ -148,21 +148,21 @@ impl<'s> Planner<'s> {
     }
 
     /// Plans the next step of a removal. It continues an open operation of any kind.
-    fn remove(&mut self, it: &MemberContext<'s>) -> StepResult {
-        let (input, address) = (self.input, &it.address);
-        it.check_machines_known()?;
+    fn remove(&mut self, member: &MemberContext<'s>) -> StepResult {
+        let (input, address) = (self.input, &member.address);
+        member.check_machines_known()?;
         input.check_listing()?;
         let operation = input.state.operations.get(address);
-        if it.ready_node().is_some() {
-            self.use_rejoin_order(it, operation);
+        if member.ready_node().is_some() {
+            self.use_rejoin_order(member, operation);
         }
         if operation.is_some_and(|operation| operation.phase == Phase::Undo)
-            && it.ready_node().is_some()
+            && member.ready_node().is_some()
         {
-            return self.undo(it);
+            return self.undo(member);
         }
-        match it.observed.nodes.iter().find(|node| node.may_vote()) {
-            Some(voter) if it.is_manager() => return self.demote_removed(it, voter),
+        match member.observed.nodes.iter().find(|node| node.may_vote()) {
+            Some(voter) if member.is_manager() => return self.demote_removed(member, voter),
             Some(voter) if operation.is_some() || voter.state == NodeState::Down => {
                 return Err(Condition::PromotedByHand {
                     node: voter.id.clone(),
@@ -170,7 +170,7 @@ impl<'s> Planner<'s> {
             }
             _ => {}
         }
-        let has_machine = it.observed.newest().is_some();
+        let has_machine = member.observed.newest().is_some();
         if let Some(creation) = input.state.intent(address)
             && !has_machine
             && (operation.is_none() || creation.request_hash.is_some())
@@ -179,8 +179,8 @@ impl<'s> Planner<'s> {
             self.check_creation_is_known(address, creation.generation)?;
         }
         if operation.is_none() {
-            let disruption = Disruption::new(Harm::Begin, Cause::Removal, it);
-            for machine in it.observed.live() {
+            let disruption = Disruption::new(Harm::Begin, Cause::Removal, member);
+            for machine in member.observed.live() {
                 self.begin(self.admit(disruption.of_machine(machine))?)?;
             }
             self.start(
@@ -191,24 +191,24 @@ impl<'s> Planner<'s> {
             )?;
         }
         if has_machine {
-            return self.terminate_removed(it);
+            return self.terminate_removed(member);
         }
         // A recovery may still start it, and it would return as the node.
         let mut unfinished = input.inventory.unfinished.iter();
         if let Some(machine) = unfinished.find(|machine| machine.address == *address) {
             return self.discard(machine);
         }
-        if it.observed.dead().is_none() {
+        if member.observed.dead().is_none() {
             input.check_machine_absence(address)?;
         }
-        if let Some(node) = it
+        if let Some(node) = member
             .observed
             .nodes
             .iter()
-            .find(|node| it.observed.is_gone(node))
+            .find(|node| member.observed.is_gone(node))
         {
             self.remove_node(address, node, "removed from the revision".to_owned())?;
-            if it.observed.volume().is_some() {
+            if member.observed.volume().is_some() {
                 // If the member is added again, the state of this node is of no use.
                 self.next_state.order_rejoin(address);
             }

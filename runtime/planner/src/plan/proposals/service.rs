@@ -198,11 +198,11 @@ impl<'s> Planner<'s> {
         self.record_members(group);
         self.order_removal(group);
         for address in &group.members {
-            let it = MemberContext::new(self.input, group, address);
-            if self.service_member(&it).is_some() || self.check_not_paused(address).is_err() {
-                self.plan_member(&it);
+            let context = MemberContext::new(self.input, group, address);
+            if self.service_member(&context).is_some() || self.check_not_paused(address).is_err() {
+                self.plan_member(&context);
             } else {
-                let result = self.start_joining(&it);
+                let result = self.start_joining(&context);
                 self.report(address, result);
             }
         }
@@ -347,24 +347,26 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the record of a member in its service.
-    pub(crate) fn service_member(&self, it: &MemberContext<'s>) -> Option<ServiceMember> {
-        self.members_of(it.group)?
-            .get(it.address.within_group()?)
+    pub(crate) fn service_member(&self, member: &MemberContext<'s>) -> Option<ServiceMember> {
+        self.members_of(member.group)?
+            .get(member.address.within_group()?)
             .copied()
     }
 
     /// Records that a member joins its service, or joins it again because its data is lost. If no
     /// other one has data, it starts the service.
-    pub(crate) fn join_service(&mut self, it: &MemberContext<'s>, since: Generation) {
-        let (Some(members), Some(id)) = (self.members_of(it.group), it.address.within_group())
-        else {
+    pub(crate) fn join_service(&mut self, context: &MemberContext<'s>, since: Generation) {
+        let (Some(members), Some(id)) = (
+            self.members_of(context.group),
+            context.address.within_group(),
+        ) else {
             return;
         };
-        let Some(ip) = it.member.and_then(|member| member.ip) else {
+        let Some(ip) = context.member.and_then(|member| member.ip) else {
             return;
         };
         let mut members = members.clone();
-        let has_data = self.others_have_data(it);
+        let has_data = self.others_have_data(context);
         let stage = if has_data {
             ServiceStage::Joining
         } else {
@@ -379,33 +381,39 @@ impl<'s> Planner<'s> {
                 removed_by: None,
             },
         );
-        self.next_state.set_service(&it.group.name, members);
+        self.next_state.set_service(&context.group.name, members);
     }
 
     /// Records that a member does not join its service, because an operator gave it a volume with
     /// data.
-    pub(crate) fn keep_service_data(&mut self, it: &MemberContext<'s>) {
-        let Some(mut members) = self.members_of(it.group).cloned() else {
+    pub(crate) fn keep_service_data(&mut self, context: &MemberContext<'s>) {
+        let Some(mut members) = self.members_of(context.group).cloned() else {
             return;
         };
-        if let Some(member) = it.address.within_group().and_then(|id| members.get_mut(id)) {
+        if let Some(member) = context
+            .address
+            .within_group()
+            .and_then(|id| members.get_mut(id))
+        {
             member.stage = ServiceStage::Joined;
         }
-        self.next_state.set_service(&it.group.name, members);
+        self.next_state.set_service(&context.group.name, members);
     }
 
     /// True if another member has the data of the service.
-    fn others_have_data(&self, it: &MemberContext<'s>) -> bool {
-        self.service_peers(it)
+    fn others_have_data(&self, member: &MemberContext<'s>) -> bool {
+        self.service_peers(member)
             .any(|(_, peer)| peer.stage == ServiceStage::Joined)
     }
 
     /// Creates the machine of a new member, if all others are healthy and none of them is being
     /// replaced.
-    fn start_joining(&mut self, it: &MemberContext<'s>) -> StepResult {
-        let is_approved = self.is_approved(&Approval::ReplaceVolume(it.address.clone()));
-        if let Some(volume) = it.observed.volume().filter(|_| {
-            !is_approved && self.restore_order(&it.address).is_none() && self.others_have_data(it)
+    fn start_joining(&mut self, member: &MemberContext<'s>) -> StepResult {
+        let is_approved = self.is_approved(&Approval::ReplaceVolume(member.address.clone()));
+        if let Some(volume) = member.observed.volume().filter(|_| {
+            !is_approved
+                && self.restore_order(&member.address).is_none()
+                && self.others_have_data(member)
         }) {
             return Err(former_volume(volume));
         }
@@ -415,33 +423,33 @@ impl<'s> Planner<'s> {
             .input
             .state
             .operations
-            .get(&it.address)
+            .get(&member.address)
             .is_some_and(|own| own.request_hash.is_some());
-        let former = it.observed.newest();
+        let former = member.observed.newest();
         if has_requested && former.is_none() {
-            self.input.check_no_late_machine(&it.address)?;
+            self.input.check_no_late_machine(&member.address)?;
         }
         let busy = self
-            .service_peers(it)
+            .service_peers(member)
             .map(|(address, _)| address)
-            .find(|peer| it.group.members.contains(peer) && self.operation(peer).is_some());
-        wait_for(busy.or_else(|| self.unhealthy_member(it)).as_ref())?;
+            .find(|peer| member.group.members.contains(peer) && self.operation(peer).is_some());
+        wait_for(busy.or_else(|| self.unhealthy_member(member)).as_ref())?;
         // One commit must record the new member and mark its former machine for termination.
         let permit = former
-            .map(|_| self.admit(Disruption::new(Harm::Terminate, Cause::Broken, it)))
+            .map(|_| self.admit(Disruption::new(Harm::Terminate, Cause::Broken, member)))
             .transpose()?;
         let revision = &self.input.spec.revision;
         self.next_state.start(
-            &it.address,
+            &member.address,
             OperationKind::Create,
             revision,
             RESERVED_OPERATIONS,
         )?;
-        self.join_service(it, self.next_state.generation());
+        self.join_service(member, self.next_state.generation());
         match permit {
             Some(permit) => self.terminate(permit, "it has left the service, and joins again"),
             None => {
-                self.plan_member(it);
+                self.plan_member(member);
                 Ok(())
             }
         }
@@ -450,7 +458,7 @@ impl<'s> Planner<'s> {
     /// True if a member reports a failure, and no member's report has changed for a while. After a
     /// slow boot, the first reports come from a service that is still starting, and a member that
     /// starts late may complete the quorum of the others.
-    pub(crate) fn has_failed_lastingly(&self, it: &MemberContext<'s>) -> bool {
+    pub(crate) fn has_failed_lastingly(&self, member: &MemberContext<'s>) -> bool {
         let input = self.input;
         let has_lasted = |timer, address: &Address| {
             input
@@ -462,7 +470,7 @@ impl<'s> Planner<'s> {
                 input.elapsed(timer, address.as_str()).is_none() || has_lasted(timer, address)
             })
         };
-        has_lasted(Timer::Down, &it.address) && it.group.members.iter().all(is_unchanged)
+        has_lasted(Timer::Down, &member.address) && member.group.members.iter().all(is_unchanged)
     }
 
     /// Returns the other members of a member's service.

@@ -14,14 +14,15 @@ use crate::repair;
 
 impl<'s> Planner<'s> {
     /// Removes one of the machines of a member or slot.
-    pub(crate) fn remove_surplus(&mut self, it: &MemberContext<'s>) -> StepResult {
-        it.check_machines_known()?;
+    pub(crate) fn remove_surplus(&mut self, member: &MemberContext<'s>) -> StepResult {
+        member.check_machines_known()?;
         self.input.check_listing()?;
-        let Some(survivor) = self.kept_machine(it) else {
+        let Some(survivor) = self.kept_machine(member) else {
             return Ok(());
         };
         let others = || {
-            it.observed
+            member
+                .observed
                 .live()
                 .filter(|machine| machine.id != survivor.id)
         };
@@ -29,21 +30,21 @@ impl<'s> Planner<'s> {
         else {
             return others().try_for_each(repair::check_running);
         };
-        if it.member.is_none() {
-            return self.remove_surplus_of_slot(it, survivor, surplus);
+        if member.member.is_none() {
+            return self.remove_surplus_of_slot(member, survivor, surplus);
         }
-        let machines = it
+        let machines = member
             .observed
             .live()
             .map(|machine| machine.id.clone())
             .collect();
-        self.wait(Some(&it.address), Condition::TwoMachines { machines });
-        if it.address == *self.input.me {
+        self.wait(Some(&member.address), Condition::TwoMachines { machines });
+        if member.address == *self.input.me {
             return Ok(());
         }
-        let permit =
-            self.admit(Disruption::new(Harm::Terminate, Cause::Broken, it).of_machine(surplus))?;
-        self.start_repair(&it.address)?;
+        let permit = self
+            .admit(Disruption::new(Harm::Terminate, Cause::Broken, member).of_machine(surplus))?;
+        self.start_repair(&member.address)?;
         self.terminate(permit, &format!("machine {} replaced it", survivor.id))
     }
 
@@ -74,18 +75,18 @@ impl<'s> Planner<'s> {
     /// Returns the machine that stays: the one with the volume, with a ready node, and with the
     /// wanted configuration, in this order. Of two others the older one stays, because it has
     /// proven itself.
-    pub(crate) fn kept_machine(&self, it: &MemberContext<'s>) -> Option<&'s Machine> {
-        let holder = it
+    pub(crate) fn kept_machine(&self, member: &MemberContext<'s>) -> Option<&'s Machine> {
+        let holder = member
             .observed
             .volume()
             .and_then(Volume::holder)
             .map(|holder| &holder.machine);
-        let wanted = self.input.spec.content_of(&it.address);
+        let wanted = self.input.spec.content_of(&member.address);
         // Only a wave runs the group's `health` script on a successor.
         let trusts_successors =
-            it.group.health.is_none() && self.stopped_update(it.group).is_none();
-        it.observed.live().max_by_key(|machine| {
-            let node = it.observed.node_of(machine);
+            member.group.health.is_none() && self.stopped_update(member.group).is_none();
+        member.observed.live().max_by_key(|machine| {
+            let node = member.observed.node_of(machine);
             let generation = machine.ownership.generation;
             let is_wanted = trusts_successors && wanted == Some(&machine.ownership.content);
             let runs = machine.state == MachineState::Running;
