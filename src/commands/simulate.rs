@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use super::sim::Sim;
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, shell_word};
-use crate::output::formats::Format;
+use crate::output::formats::{Format, counted};
 use crate::output::printable::printable_line;
 use crate::output::timeline::{Page, flags, json_of, placement_problems, span};
 use crate::{Console, Exit, Failure, codes};
@@ -60,20 +60,20 @@ pub(crate) struct Simulate {
     seed: u64,
 
     /// Run this many random fault schedules on all cores, and report violated invariants
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     runs: Option<u64>,
 
-    /// Let --runs draw 8 to 14 events of few kinds within minutes
-    #[arg(long, requires = "runs")]
+    /// Let --runs and --faults draw 8 to 14 events of few kinds within minutes
+    #[arg(long)]
     dense: bool,
 
     /// Try each kind of fault at each commit and request of creation, update, growth, shrinking and
     /// repair, or of the given events
-    #[arg(long, conflicts_with_all = ["runs", "seed", "duration"])]
+    #[arg(long, conflicts_with_all = ["runs", "from", "dense", "seed", "duration"])]
     search: bool,
 
     /// Number of pairs of faults that --search tries after all single ones
-    #[arg(long, value_name = "N", default_value_t = 5000, requires = "search")]
+    #[arg(long, value_name = "N", default_value_t = 5000, requires = "search", conflicts_with_all = ["runs", "seed"])]
     pairs: usize,
 
     /// First seed of --runs
@@ -289,7 +289,7 @@ impl Simulate {
 
     fn kinds(&self) -> BTreeSet<FaultKind> {
         let all = || FAULTS.iter().map(|info| info.kind);
-        if self.faults.is_empty() && (self.runs.is_some() || self.search) {
+        if self.faults.is_empty() && (self.runs.is_some() || self.search || self.dense) {
             return all().collect();
         }
         let mut kinds = BTreeSet::new();
@@ -671,9 +671,10 @@ fn print_findings(
     }
     writeln!(
         out,
-        "{runs} runs with {} faults, {} hours of virtual time, in {:.1} s: {}",
-        results.faults,
-        results.virtual_time.as_secs() / 3600,
+        "{} with {}, {:.1} hours of virtual time, in {:.1} s: {}",
+        counted(runs as usize, "run"),
+        counted(results.faults, "fault"),
+        results.virtual_time.as_secs_f64() / 3600.0,
         took.as_secs_f64(),
         match broken {
             0 => "no invariant was violated, and all clusters recovered".to_owned(),

@@ -39,7 +39,7 @@ impl<T> Versioned<T> {
 
 /// Cluster state. It is never deleted: on a formed cluster, a missing one is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, remote = "Self")]
 pub struct ClusterState {
     /// Format, at most [`STATE_FORMAT`]. A controller that does not know it stops acting.
     pub format: u32,
@@ -369,6 +369,23 @@ pub enum StateError {
     },
 }
 
+impl Serialize for ClusterState {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+/// Also reads the format of the version before, in the store and in each cached copy.
+impl<'de> Deserialize<'de> for ClusterState {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut state = serde_json::Value::deserialize(deserializer)?;
+        if state["format"].as_u64() < Some(STATE_FORMAT.into()) {
+            crate::operation::add_phases(&mut state);
+        }
+        Self::deserialize(state).map_err(serde::de::Error::custom)
+    }
+}
+
 impl ClusterState {
     /// Returns the first state of a cluster.
     #[must_use]
@@ -493,17 +510,27 @@ impl ClusterState {
         serde_json::to_vec(self).map_or(usize::MAX, |bytes| bytes.len())
     }
 
+    /// Returns the format that a write gives it. Only an idle cluster keeps the one from before its
+    /// upgrade, so that an operator can pause and resume it.
+    #[must_use]
+    pub fn written_format(&self) -> u32 {
+        let is_idle = self.operations.is_empty()
+            && self.batches.is_empty()
+            && self.guard.is_empty()
+            && self.voters.is_empty();
+        if is_idle {
+            self.format
+        } else {
+            self.format.max(STATE_FORMAT)
+        }
+    }
+
     /// Serializes the state for the store.
     ///
     /// # Errors
     /// When it exceeds [`MAX_STATE_BYTES`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, StateError> {
-        // An operator can pause an idle cluster before its upgrade. Anything else has the new format.
-        let is_idle = self.operations.is_empty()
-            && self.batches.is_empty()
-            && self.guard.is_empty()
-            && self.voters.is_empty();
-        if self.format < STATE_FORMAT && !is_idle {
+        if self.format < self.written_format() {
             return Self {
                 format: STATE_FORMAT,
                 ..self.clone()
@@ -536,11 +563,7 @@ impl ClusterState {
         if format > u64::from(STATE_FORMAT) {
             return Err(StateError::TooNew { format });
         }
-        if format < u64::from(STATE_FORMAT) {
-            let mut state = serde_json::from_slice(bytes).map_err(malformed)?;
-            crate::operation::add_phases(&mut state);
-            return serde_json::from_value(state).map_err(malformed);
-        }
+
         serde_json::from_slice(bytes).map_err(malformed)
     }
 }

@@ -161,7 +161,8 @@ impl Deref for Batch {
     }
 }
 
-/// Converts the operations of a cluster state from before format 12, which have no phase.
+/// Converts the operations of a cluster state from before format 12, which have no phase. A
+/// cached copy may be converted already.
 pub(crate) fn add_phases(state: &mut Value) {
     let operations = state.get_mut("operations").and_then(Value::as_object_mut);
     for operation in operations
@@ -179,7 +180,7 @@ pub(crate) fn add_phases(state: &mut Value) {
             Some("roll" | "retire") => "drain",
             _ => "join",
         };
-        operation.insert("phase".to_owned(), phase.into());
+        operation.entry("phase").or_insert(phase.into());
     }
     let batches = state.get_mut("waves").and_then(Value::as_array_mut);
     for batch in batches
@@ -198,7 +199,7 @@ pub(crate) fn add_phases(state: &mut Value) {
             operation.insert("availability".to_owned(), "active".into());
         }
         operation.insert("phase".to_owned(), stage.unwrap_or("join".into()));
-        batch.insert("operation".to_owned(), operation.into());
+        batch.entry("operation").or_insert(operation.into());
     }
 }
 

@@ -18,7 +18,16 @@ pub(crate) fn may_stay(service: &SwarmService, node: &Node, spec: &Spec) -> bool
     };
     spec.group_of(address).is_some_and(|group| {
         let labels = wanted_labels(group, address, node);
-        spec.contains(address)
+        // A demoted manager that stays gets its vote back.
+        let needs_worker = |constraint: Constraint<'_>| {
+            constraint.attribute().as_deref() == Some("node.role")
+                && !constraint.allows_value("manager")
+        };
+        let loses_role = group.role == Role::Manager
+            && !node.may_vote()
+            && service.constraints().any(needs_worker);
+        !loses_role
+            && spec.contains(address)
             && group.availability_of(address) != Availability::Drain
             && service.fits_with(&node.id, labels.as_ref().unwrap_or(&node.labels))
     })

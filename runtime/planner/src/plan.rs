@@ -456,7 +456,9 @@ impl<'s> Planner<'s> {
             policy.reset_failures_after
         };
         for address in input.state.failures.keys() {
-            let is_removed = !input.spec.contains(address) && input.state.intent(address).is_none();
+            let is_removed = !input.spec.contains(address)
+                && input.state.intent(address).is_none()
+                && self.service_member(&input.member(address)).is_none();
             let needed = if input.is_manager(address) {
                 policy.reset_failures_after
             } else {
@@ -747,7 +749,7 @@ impl<'s> Planner<'s> {
 
     /// Makes sure that the cluster state has an operation for the repair of `address`.
     fn start_repair(&mut self, address: &Address) -> StepResult {
-        self.start(address, OperationKind::Repair, &self.input.spec.revision, 0)
+        self.start(address, OperationKind::Repair, self.revision_of(address), 0)
     }
 
     /// True if the plan has a request for `address`.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use kit_model::{
     Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, Condition,
     ContentHash, EffectError, ErrorClass, Inventory, Machine, MachineId, MachineState, Node,
-    NodeId, Now, Outcome, Phase, Policy, RevisionId, Role, Spec, SwarmService, SwarmView,
-    TaskState, Token,
+    NodeId, Now, Operation, Outcome, Phase, Policy, RevisionId, Role, Spec, SwarmService,
+    SwarmView, TaskState, Token,
 };
 use serde::{Deserialize, Serialize};
 
@@ -201,7 +201,7 @@ impl ReconcileState {
         } = *observed;
         self.observe_leader(swarm, now);
         if self.observed_at.is_none() {
-            self.inherit_requests(observed, state, now);
+            self.inherit_requests(swarm, state, now);
         }
         self.reboots.retain(|address, (reboot, _)| {
             state.operations.get(address).is_some_and(|operation| {
@@ -209,10 +209,14 @@ impl ReconcileState {
             })
         });
         // Docker refuses a request that names an outdated version.
-        self.node_requests.retain(|id, (version, since)| {
-            now.since(*since) < policy.settle_time
-                && swarm.node(id).is_some_and(|node| node.version == *version)
-        });
+        let mut requests = take(&mut self.node_requests);
+        for node in &swarm.nodes {
+            let request = requests.remove_entry(&node.id);
+            self.node_requests
+                .extend(request.filter(|(_, (version, since))| {
+                    *version == node.version && now.since(*since) < policy.settle_time
+                }));
+        }
         self.observed_at = Some(now.boot);
         self.terminations
             .retain(|_, sent_at| now.since(*sent_at) < policy.settle_time);
@@ -473,18 +477,30 @@ impl ReconcileState {
     }
 
     /// Records the requests that an earlier leader may have sent in the open phases.
-    fn inherit_requests(&mut self, observed: &ObservedState<'_>, state: &ClusterState, now: Now) {
+    fn inherit_requests(&mut self, swarm: &SwarmView, state: &ClusterState, now: Now) {
         for (address, operation) in &state.operations {
             let mut note_reboot = |reboot| self.reboots.insert(address.clone(), (reboot, now.boot));
             match operation.phase {
                 Phase::Reboot => drop(note_reboot(Reboot::Unconfirmed { sent: 0 })),
                 Phase::Rebooted => drop(note_reboot(Reboot::Done)),
-                Phase::Demote | Phase::Drain | Phase::Terminate | Phase::Undo => {
-                    let nodes = observed.member(address).nodes.iter();
-                    self.node_requests
-                        .extend(nodes.map(|node| (node.id.clone(), (node.version, now.boot))));
+                _ => {}
+            }
+        }
+        for node in &swarm.nodes {
+            let operation = node
+                .address
+                .as_ref()
+                .and_then(|address| state.intent(address));
+            let may_change = |operation: &Operation| match operation.phase {
+                Phase::Demote | Phase::Drain | Phase::Undo => true,
+                // Of two machines of a slot, the one that Kit began to drain may stay.
+                _ => {
+                    operation.availability.is_some() && node.generation < Some(operation.generation)
                 }
-                Phase::Surge | Phase::Create | Phase::Join => {}
+            };
+            if operation.is_some_and(may_change) {
+                self.node_requests
+                    .insert(node.id.clone(), (node.version, now.boot));
             }
         }
     }

@@ -472,7 +472,7 @@ fn loss_of_a_new_manager_restarts_the_minute() {
     it.observe(101, 58, &no_leader());
     assert_eq!(it.created(), Vec::<&str>::new());
     it.observe(159, 15, &no_leader());
-    assert_eq!(it.created(), [M2, M3]);
+    assert_eq!(it.created(), [M2]);
 }
 
 /// An update had stopped Docker on m2 when the host of the leader died.

@@ -330,5 +330,8 @@ fn search_crashes_the_leader_at_each_request_of_a_repair() {
         interrupted.extend(step.and_then(|line| Some(line.what.split_once(':')?.0.to_owned())));
     }
     interrupted.dedup();
-    assert_eq!(interrupted, ["create machine", "attach volume"]);
+    assert_eq!(
+        interrupted,
+        ["force-detach volume", "create machine", "attach volume"]
+    );
 }

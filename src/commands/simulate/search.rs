@@ -58,7 +58,11 @@ impl Simulate {
         };
         let (mut covered, mut pairs_left) = (Vec::new(), self.pairs);
         for (index, (operation, events)) in scenarios.iter().enumerate() {
-            let coverage = search.cover(operation, events, pairs_left / (scenarios.len() - index));
+            let coverage = search.cover(
+                operation,
+                events,
+                pairs_left.div_ceil(scenarios.len() - index),
+            );
             let Coverage {
                 steps,
                 single_faults,
@@ -67,7 +71,12 @@ impl Simulate {
                 ..
             } = coverage;
             pairs_left -= pairs;
-            if is_human {
+            if is_human && steps == 0 {
+                writeln!(
+                    console.out(),
+                    "{operation:9} has no step of a controller to search"
+                )?;
+            } else if is_human {
                 writeln!(
                     console.out(),
                     "{operation:9} {steps:3} steps: all {single_faults} single faults, {pairs} of {possible_pairs} pairs"

@@ -25,7 +25,7 @@ impl Operator {
             |why| format!("{} ({by})", cut(why)),
         );
         let member = match member {
-            Some(address) => Some((address, self.committed_spec(None).await?)),
+            Some(address) => Some((address, self.spec_to_continue(None).await?)),
             None => None,
         };
         let pause = |state: &ClusterState| match &member {
@@ -49,7 +49,7 @@ impl Operator {
     pub async fn resume(&self, spec: Option<&Spec>, what: &Resume) -> Result<Changed> {
         // A recovery asks for the other approvals, possibly before an upgrade.
         let committed = match what.outages[..] {
-            [] => self.committed_spec(spec).await?,
+            [] => self.spec_to_continue(spec).await?,
             _ => self.spec_to_change(spec).await?,
         };
         self.change_state(spec, None, &|cluster_state| {

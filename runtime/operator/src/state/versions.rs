@@ -1,7 +1,8 @@
 //! Check that the managers run a `kitc` with the format of this one. An older controller would
 //! ignore the fields of a graph that it does not know, so each new field raises [`STATE_FORMAT`].
 //!
-//! A pause, its end, a destruction and a recovery skip the check: they must work before an upgrade.
+//! A pause of the cluster, a destruction and a recovery skip the check: they must work before
+//! an upgrade.
 
 use std::sync::Arc;
 
@@ -68,6 +69,16 @@ impl Operator {
     pub(crate) async fn spec_to_change(&self, spec: Option<&Spec>) -> Result<Arc<Spec>> {
         let (state, committed) = self.committed(spec).await?;
         self.check_versions(&state, &committed.spec).await?;
+        Ok(committed.spec)
+    }
+
+    /// [`Self::spec_to_change`] for a change that older controllers understand. It needs the upgrade
+    /// only if its write would stop them.
+    pub(crate) async fn spec_to_continue(&self, spec: Option<&Spec>) -> Result<Arc<Spec>> {
+        let (state, committed) = self.committed(spec).await?;
+        if state.written_format() >= STATE_FORMAT && state.voters.members.is_empty() {
+            self.check_versions(&state, &committed.spec).await?;
+        }
         Ok(committed.spec)
     }
 

@@ -1,14 +1,20 @@
 //! The gate: all rules about harm. [`Planner::admit`] gives a [`Permit`] or the reason to wait, and
 //! only `gate/permit.rs` builds the requests that need one.
 //!
-//! Kit may terminate a manager if each row of the table that has `Terminate` passes. In short:
+//! Kit may terminate a manager if each row of the table passes that has `Terminate` and its cause:
 //!
-//! - The other managers keep a majority of all voters.
-//! - If it answers: no other voter has an operation, is paused, or was down in the last 30 s. Its
-//!   tasks have left, and no data is lost without consent.
-//! - If it is down: it has the turn among the managers under repair, the last election is a minute
-//!   old, and not most of the group is down.
-//! - It is not the leader, which hands over first. The only manager needs an operator's approval.
+//! - Always: the other managers keep a majority of all voters, and no other address has a *stale
+//!   voter*, a second entry in the Swarm. The provider reports the state of the machine. It is not
+//!   paused, its host runs no script, and no data is lost without consent.
+//! - If it may answer: no other voter has an operation, is paused, or was down in the last 30 s.
+//!   Otherwise: no other manager under repair has the turn.
+//! - For an update or a removal: its tasks have left, or their time is over.
+//! - Because its node is down: the last election is a minute old, and at most one node or 40 % of
+//!   the group is down, unless an operator has ordered it.
+//! - Except for a removal: it has failed fewer than three times in a row.
+//! - If it has no node yet: a join that the quorum would depend on has had time to end.
+//! - It is not the leader, which hands over first. The operator's process terminates the only
+//!   manager, after `--allow-outage`.
 //!
 //! This file has the table and the rules about voters. `gate/` has those about groups, services
 //! and data. No rule changes anything.
@@ -39,7 +45,7 @@ pub(crate) enum Harm {
     Begin,
     /// Pause or drain its node.
     Drain,
-    /// Give its node the labels and the availability of the file.
+    /// Give its node the role, the labels and the availability of the file.
     Settings,
     Demote,
     Reboot,
@@ -159,7 +165,7 @@ impl<'s> Planner<'s> {
         }
         rules! {
             state_is_known:      Terminate,                     _,
-            member_is_unpaused:  Begin,                         _,
+            member_is_unpaused:  Begin | Reboot | Terminate,    _,
             update_may_start:    Begin,                         Update,
             successors_serve:    Begin,                         Removal,
             group_has_room:      Begin,                         Update | Removal,
@@ -250,7 +256,7 @@ impl<'s> Planner<'s> {
 
     fn check_service_quorum(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let (input, member) = (self.input, disruption.member);
-        if !self.votes_in_service(member) {
+        if !self.votes_in_service(disruption) {
             return Ok(());
         }
         let peers = || {
@@ -277,15 +283,23 @@ impl<'s> Planner<'s> {
         check_majority(Role::Stateful, count(MemberHealth::is_healthy), entries)
     }
 
-    fn votes_in_service(&self, member: &MemberContext<'s>) -> bool {
+    /// False for a member that has yet to join its service, or is known not to serve again.
+    fn votes_in_service(&self, disruption: &Disruption<'_, 's>) -> bool {
+        let member = disruption.member;
+        let is_lost = || {
+            matches!(disruption.cause, Cause::Broken | Cause::Decided)
+                && !self.input.observed.is_healthy(&member.address)
+                && (self.restore_order(&member.address).is_some()
+                    || self.is_approved(&Approval::ReplaceVolume(member.address.clone())))
+        };
         self.service_member(member)
-            .is_some_and(|own| own.stage != ServiceStage::Joining)
+            .is_some_and(|own| own.stage != ServiceStage::Joining && !is_lost())
     }
 
     /// A voter that answers waits until all others are at rest. Those that are down take turns (I2).
     fn one_voter_at_a_time(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let member = disruption.member;
-        if self.votes_in_service(member) && member.node_health() != NodeHealth::Down {
+        if self.votes_in_service(disruption) && member.node_health() != NodeHealth::Down {
             let changing = self
                 .service_peers(member)
                 .find(|(_, peer)| peer.stage == ServiceStage::Joining || peer.removed_by.is_some());
@@ -442,6 +456,7 @@ impl<'s> Planner<'s> {
             && disruption
                 .machine
                 .is_some_and(|machine| machine.state == MachineState::Running);
+        // The vote of a member that stays only matters if the quorum would then need it.
         let matters = match member.member {
             Some(_) => input.voters.healthy() < majority(input.voters.entries() + 1),
             None => input.state.operations.contains_key(address),

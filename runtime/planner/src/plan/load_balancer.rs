@@ -132,7 +132,8 @@ impl<'s> Planner<'s> {
                 None => balancer.targets.contains_key(&machine.id),
             };
             let left = input.operation_left(member, DEREGISTER_TIMEOUT);
-            if is_target && !left.is_zero() {
+            // No other manager could take the connections of the only one.
+            if is_target && !left.is_zero() && !input.is_only_manager(member) {
                 return Err(Condition::LeavingLoadBalancer {
                     load_balancer: address.clone(),
                     left,

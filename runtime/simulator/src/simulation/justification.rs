@@ -32,8 +32,12 @@ impl Simulation {
                             matches!(fault.kind, FaultKind::Deploy | FaultKind::DeployData)
                                 && !fault.at.is_zero()
                         })
-                    || self.has_fault(FaultKind::Scale)
-                    || self.has_fault(FaultKind::Resize) =>
+                    || has(|kind| {
+                        matches!(
+                            kind,
+                            FaultKind::Scale | FaultKind::Resize | FaultKind::Promote
+                        )
+                    }) =>
             {
                 true
             }

@@ -144,7 +144,17 @@ impl Simulation {
         let operator = &self.operator;
         let is_busy =
             !operator.changes.is_empty() || operator.is_recovering || operator.outage.is_some();
-        self.check_as_operator(if is_busy { COMMIT_EVERY } else { WATCH_EVERY });
+        let is_waiting = self.at > self.faults_over_at + crate::CONVERGENCE_BOUND
+            && self
+                .blocked()
+                .iter()
+                .all(|blocked| blocked.reason.is_postponed());
+        // Nobody watches for days until a window opens.
+        let pause = self
+            .time_to_window()
+            .filter(|_| is_waiting)
+            .map_or(WATCH_EVERY, |left| WATCH_EVERY.max(left / 4));
+        self.check_as_operator(if is_busy { COMMIT_EVERY } else { pause });
     }
 
     /// Continues `kitc apply` for a new cluster.

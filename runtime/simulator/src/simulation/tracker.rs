@@ -610,7 +610,11 @@ impl Simulation {
 
     fn missing(&self) -> Option<String> {
         if !self.operator.is_done() {
-            return Some("the operator is busy".to_owned());
+            let why = self
+                .cloud
+                .leader()
+                .map_or("the Swarm has no leader", |_| "the operator is busy");
+            return Some(why.to_owned());
         }
         let wanted = &self.wanted;
         let Some(state) = self.history.state.as_deref() else {

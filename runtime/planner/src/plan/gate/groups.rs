@@ -12,7 +12,7 @@ use crate::plan::{MemberContext, PlanInput, Planner, StepResult};
 use crate::timers::Timer;
 
 impl<'s> Planner<'s> {
-    /// Kit starts nothing on a paused member, and a member with an operation cannot be paused.
+    /// Kit leaves a paused member alone (I31).
     pub(super) fn member_is_unpaused(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         self.check_not_paused(&disruption.member.address)
     }

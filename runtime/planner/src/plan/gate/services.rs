@@ -191,12 +191,17 @@ impl<'s> Planner<'s> {
     fn baseline(&self, group: &GroupSpec, services: &[ServiceHealth<'_>]) -> ServiceGuard {
         let mut guard = self.next_state.state().guard.clone();
         if self.wave.is_empty() && self.input.are_waves_untouched() {
-            guard.excused.clear();
+            // A loss that an operator has allowed stays excused while the node is only paused.
+            let is_paused = |node: &Node| node.availability == Availability::Pause;
+            if !guard.may_end || !self.input.swarm.nodes.iter().any(is_paused) {
+                guard.excused.clear();
+            }
             for health in services.iter().filter(|health| health.is_guarded()) {
                 let broken = self.broken_tasks(health, group);
                 if broken > 0 || failure_on_new_nodes(health, self.input.updated_nodes()).is_some()
                 {
-                    guard.excuse(&health.service.name, broken);
+                    let name = &health.service.name;
+                    guard.excuse(name, broken.max(guard.excused(name).unwrap_or(0)));
                 }
             }
         }
@@ -315,7 +320,7 @@ impl<'s> PlanInput<'s> {
         let is_untouched = |address: &Address, generation: Generation| {
             let member = self.observed.member(address);
             let accepts = |node: &Node| {
-                node.state == NodeState::Ready && node.availability == Availability::Active
+                node.state == NodeState::Ready && node.availability != Availability::Drain
             };
             member.live().next().is_some()
                 && member.live().all(|it| {

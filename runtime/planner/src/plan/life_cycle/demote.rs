@@ -161,7 +161,7 @@ impl<'s> Planner<'s> {
     pub(crate) fn promote(
         &mut self,
         member: &MemberContext<'s>,
-        node: &Node,
+        node: &'s Node,
         machine: &Machine,
     ) -> StepResult {
         let address = &member.address;
@@ -170,6 +170,14 @@ impl<'s> Planner<'s> {
             others.find(|other| other.manager.is_some() && other.state != NodeState::Ready)
         {
             return self.demote_lost(member, former);
+        }
+        // A task that needs a worker may have moved here. The quorum must not depend on the list of tasks.
+        match self.admit(Disruption::new(Harm::Settings, Cause::Update, member).of_node(node)) {
+            Ok(_) | Err(Condition::TasksUnknown { why: Some(_) }) => {}
+            Err(condition @ Condition::DataAtRisk { .. }) => {
+                return self.undo(member).and(Err(condition));
+            }
+            Err(condition) => return Err(condition),
         }
         self.start_repair(address)?;
         self.next_state.advance(address, Some(Phase::Join));

@@ -91,8 +91,11 @@ impl<'s> Planner<'s> {
         if nodes.is_empty() || !may_run || input.is_only_manager(address) {
             return Ok(Vec::new());
         }
-        input.services()?;
-        if !input.swarm.workload.has_services() {
+        // The provider does not wait until the tasks are known.
+        if !input.inventory.ending.contains(&machine.id)
+            && input.services()?.is_empty()
+            && !input.swarm.workload.has_services()
+        {
             nodes.retain(|node| {
                 !input.is_manager(address)
                     && (input.spec.contains(address) || node.running_tasks > 0)
@@ -112,6 +115,9 @@ impl<'s> Planner<'s> {
             self.input
                 .left(Timer::Draining, node.id.as_str(), group.drain_timeout),
         );
+        if node.availability == Availability::Drain && !left.is_zero() {
+            self.input.services()?;
+        }
         let is_empty = node.availability == Availability::Drain && (tasks == 0 || left.is_zero());
         refuse((!is_empty).then_some(Condition::Draining { tasks, left }))
     }

@@ -89,6 +89,10 @@ impl<'s> Planner<'s> {
             Condition::ServiceBudget { .. } => {
                 operation.kind == OperationKind::Update
                     && operation.availability.is_none()
+                    && member
+                        .observed
+                        .live()
+                        .all(|machine| self.check_deregistered(machine).is_ok())
                     && !self
                         .wave
                         .iter()
@@ -124,6 +128,13 @@ impl<'s> Planner<'s> {
             }
         }
         self.input.check_settled(member)?;
+        if let Some(machine) = member
+            .observed
+            .newest()
+            .filter(|_| self.input.observed.is_healthy(&member.address))
+        {
+            self.check_registered(member, machine)?;
+        }
         if self
             .next_state
             .state()

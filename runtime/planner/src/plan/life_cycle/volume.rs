@@ -8,6 +8,7 @@ use kit_model::{
     OperationKind, Role, ServiceStage, Token, Volume, VolumeSource, VolumeSpec,
 };
 
+use crate::observed::NodeHealth;
 use crate::plan::gate::Cause;
 use crate::plan::proposals::service::former_volume;
 use crate::plan::{MemberContext, Planner, Progress, StepResult, outcome_unknown};
@@ -342,6 +343,13 @@ impl<'s> Planner<'s> {
         member: &MemberContext<'s>,
         operation: Option<&Operation>,
     ) {
+        // An order for a machine that has lost the new node, too, is a later one.
+        let report = self.input.reconcile_state.boot_report(&member.address);
+        if matches!(report, Some(BootReport::NewNode(_)))
+            && member.node_health() == NodeHealth::Down
+        {
+            return;
+        }
         let has_node = |operation: &&Operation| {
             member
                 .observed

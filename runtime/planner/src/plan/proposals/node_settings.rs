@@ -52,7 +52,8 @@ impl<'s> Planner<'s> {
                 .intent(address)
                 .is_some_and(|intent| node.generation == Some(intent.generation));
         let evicts = !has_labels(member.group.labels_of(address), node)
-            || member.group.availability_of(address) == Availability::Drain;
+            || member.group.availability_of(address) == Availability::Drain
+            || (member.is_manager() && !node.may_vote());
         evicts && !is_new && node.availability != Availability::Drain
     }
 }

@@ -152,7 +152,12 @@ impl<'s> Planner<'s> {
         let (input, address) = (self.input, &member.address);
         member.check_machines_known()?;
         input.check_listing()?;
-        let operation = input.state.operations.get(address);
+        // An earlier step of this plan may have ended it.
+        let operation = input
+            .state
+            .operations
+            .get(address)
+            .filter(|_| self.operation(address).is_some());
         if member.ready_node().is_some() {
             self.use_rejoin_order(member, operation);
         }

@@ -508,7 +508,12 @@ impl<'s> Planner<'s> {
             };
             let needs_work =
                 !input.observed.is_healthy(address) || self.operation(address).is_some();
-            if by.is_none() && member.member.is_some() && needs_work {
+            // Only a rollback lets an operator give it another volume.
+            let is_lost = member.observed.volume().is_none()
+                && self
+                    .service_member(&member)
+                    .is_some_and(|own| own.stage == ServiceStage::Joined);
+            if by.is_none() && member.member.is_some() && needs_work && !is_lost {
                 self.plan_member(&member);
             } else {
                 self.wait(Some(address), Condition::LeavingService { by: by.clone() });

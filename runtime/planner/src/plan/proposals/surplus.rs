@@ -134,8 +134,9 @@ impl<'s> Planner<'s> {
         if node.is_some() && !it.observed.serves(surplus, Role::Worker) {
             input.check_election()?;
         }
-        if input
-            .state
+        if self
+            .next_state
+            .state()
             .operations
             .get(address)
             .is_none_or(|operation| operation.kind == OperationKind::Repair)
