@@ -159,3 +159,44 @@ fn failing_service_needs_an_update() {
     assert_eq!(code, Some(2), "{text}");
     assert!(text.contains("add --update 10s"), "{text}");
 }
+
+/// Runs `kitc simulate` with these options, expects no violation, and returns its JSON.
+fn simulate_as_json(file: &Path, options: &str) -> serde_json::Value {
+    let output = Command::new(env!("CARGO_BIN_EXE_kitc"))
+        .args(["simulate", "--format", "json"])
+        .arg(file)
+        .args(options.split(' '))
+        .output()
+        .expect("kitc runs");
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+#[test]
+fn search_counts_one_crash_for_each_step_and_limits_the_pairs() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/swarm-sim.kit");
+    let result = simulate_as_json(&file, "--search --faults crash --pairs 3 --kill leader@1s");
+    let coverage = &result["coverage"][0];
+    assert!(coverage["steps"].as_u64() > Some(3), "{result}");
+    assert_eq!(coverage["single_faults"], coverage["steps"]);
+    assert_eq!(coverage["pairs"], 3);
+}
+
+#[test]
+fn search_prints_a_command_that_repeats_its_violation() {
+    let search = format!("kitc simulate examples/swarm-sim.kit --search {FATAL_FAULTS}");
+    reproduce(Path::new(env!("CARGO_MANIFEST_DIR")), &search);
+}
+
+#[test]
+fn update_waits_for_its_maintenance_window_without_a_violation() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("window.kit");
+    let group = "group workers: swarm.Worker {";
+    let window = r#"maintenance = { days = ["sun"], start = "03:00", updates = true }"#;
+    let text =
+        include_str!("../../examples/swarm-sim.kit").replace(group, &format!("{group}\n{window}"));
+    assert!(text.contains(window));
+    std::fs::write(&file, text).expect("a file");
+    simulate_as_json(&file, "--update 10s");
+}

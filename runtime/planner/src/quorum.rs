@@ -150,7 +150,7 @@ pub(crate) fn check_majority(role: Role, healthy: u32, entries: u32) -> Result<(
     }
 }
 
-/// What the cluster state proves about the vote of a manager.
+/// Vote of a manager, as far as the cluster state proves it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Vote {
     Certain,

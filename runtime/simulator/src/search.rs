@@ -68,7 +68,7 @@ impl SimulatedCluster {
 }
 
 impl SearchNode {
-    /// Runs a schedule. An empty one stands for the creation of the cluster.
+    /// Runs a schedule. An empty one covers the creation of the cluster.
     #[must_use]
     pub fn run(simulator: &Simulator, faults: Vec<Fault>) -> (Self, Run) {
         let mut run = simulator.run(0, &faults, Duration::ZERO, false);

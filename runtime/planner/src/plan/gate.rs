@@ -38,7 +38,7 @@ use crate::plan::{MemberContext, Planner, StepResult};
 use crate::quorum::{check_majority, majority};
 use crate::repair::check_running;
 
-/// What Kit wants to do to a member.
+/// Kind of a disruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Harm {
     /// Open an update or a removal, which takes the machine out of its load balancers.
@@ -54,7 +54,7 @@ pub(crate) enum Harm {
     HandOver,
 }
 
-/// Why Kit wants it.
+/// Reason for a disruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// It is outdated, its maintenance is due, or an operator wants a new machine.

@@ -1,4 +1,4 @@
-//! What the revision and the orders of operators ask for. A proposal chooses members and their
+//! Changes that the revision and the operators ask for. A proposal chooses members and their
 //! order; the gate decides, and the life cycle does the work.
 
 pub(crate) mod autoscale;

@@ -149,7 +149,7 @@ impl Simulation {
                 .blocked()
                 .iter()
                 .all(|blocked| blocked.reason.is_postponed());
-        // Nobody watches for days until a window opens.
+        // The operator checks less often until a window opens.
         let pause = self
             .time_to_window()
             .filter(|_| is_waiting)

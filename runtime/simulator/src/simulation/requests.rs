@@ -630,11 +630,7 @@ impl Simulation {
         if late >= self.policy.lease_duration
             && matches!(
                 sent.call.action,
-                Action::SetAvailability { .. }
-                    | Action::SetRole {
-                        role: kit_model::NodeRole::Worker,
-                        ..
-                    }
+                Action::SetAvailability { .. } | Action::SetRole { .. }
             )
         {
             self.scheduler.note_late_drain(at);
