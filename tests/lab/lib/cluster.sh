@@ -148,21 +148,23 @@ check_log() {
 evaluate_log() {
   awk -F '|' -v uid="$uid" -v majority=$((${#managers[@]} / 2 + 1)) -v unknowable=$UNKNOWABLE_S '
     function wrong(what) { printf "%.1f s: %s\n", ($1 - begun) / 1e9, what; faults++ }
-    function others(address,   a, n) { n = 0; for (a in runs) if (a != address && a ~ /^managers\./) n++; return n }
+    function others(address,   a, n) { n = 0; for (a in runs) if (runs[a] != address && runs[a] ~ /^managers\./) n++; return n }
+    # A numbered worker has a second machine during its update, because of max_surge.
+    function is_full(all, address,   id, n) { for (id in all) n += all[id] == address; return n > (address ~ /\.[0-9]+$/) }
     function lately(address,   a) { for (a in killed_at) if (a != address && $1 - killed_at[a] < unknowable * 1e9) return 1; return 0 }
     FILENAME == "killed" { by_us[$1] = 1; ended++; if ($2 == "stopped") stays[$1] = 1; next }
-    FILENAME == "before" { split($0, word, " "); there[word[1]] = runs[word[1]] = word[2]; next }
+    FILENAME == "before" { split($0, word, " "); there[word[2]] = runs[word[2]] = word[1]; next }
     !begun { begun = $1 }
     $2 == "container" && $5 == uid && $6 != "" {
       id = $4; who = $6
       if ($3 == "create") {
-        if (who in there) wrong(who " has two machines")
-        there[who] = id; made++
+        if (is_full(there, who)) wrong(who " has too many machines")
+        there[id] = who; made++
       } else if ($3 == "start") {
-        if (who in runs && runs[who] != id) wrong(who " has two running machines")
-        runs[who] = id
+        if (!(id in runs) && is_full(runs, who)) wrong(who " has too many running machines")
+        runs[id] = who
       } else if ($3 == "die") {
-        if (who in runs && runs[who] == id) delete runs[who]
+        delete runs[id]
         if (id in by_us) { killed_at[who] = $1; if (!(id in stays)) kills++ }
         else if (who ~ /^managers\./) {
           own++
@@ -171,7 +173,7 @@ evaluate_log() {
             else wrong(who " is terminated by Kit while only " others(who) " other managers run")
           }
         }
-      } else if ($3 == "destroy" && who in there && there[who] == id) delete there[who]
+      } else if ($3 == "destroy") delete there[id]
     }
     $2 == "volume" && $3 == "mount" {
       if ($4 in holder && holder[$4] != $7) wrong("the volume " $4 " is used by two machines")

@@ -112,6 +112,10 @@ impl Simulation {
         let is_beyond_kit = (self.hosts.is_some()
             && self.faults.iter().any(|fault| fault.kind.breaks_machines()))
             || self.at < self.faults_over_at + 4 * self.policy.recovery_stagger;
-        has_foreign_votes || is_beyond_kit || !voters.iter().any(is_able)
+        // Faults have delayed a recovery beyond the operator's patience. I24 checks that it starts.
+        let is_delayed = self.has_fault(FaultKind::SlowStart)
+            || (self.faults.iter().any(|fault| fault.kind.hits_controller())
+                && matches!(self.outlook(None).next, kit_planner::Next::Acts { .. }));
+        has_foreign_votes || is_beyond_kit || is_delayed || !voters.iter().any(is_able)
     }
 }

@@ -48,6 +48,9 @@ const SLOWEST_CREATION: Duration = Duration::from_secs(15);
 /// minutes.
 const NO_EXPIRY_FACTOR: u32 = 4;
 
+/// Longest time from a promotion or demotion until tasks see the new role.
+const ROLE_CHANGE_TIME: Duration = Duration::from_secs(5);
+
 impl Simulation {
     /// Executes an effect of a controller.
     pub(super) fn perform(&mut self, member: &Address, process: u64, effect: Effect) {
@@ -599,7 +602,7 @@ impl Simulation {
                 self.cloud
                     .execute_step(&self.uid, &sent.call.action, &sent.step, at)
             });
-        let outcome =
+        let mut outcome =
             on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at));
         if lost.is_some() {
             // The fault that delayed it, or lost its answer, takes effect only now.
@@ -618,6 +621,8 @@ impl Simulation {
             }
             // Only a request whose answer arrives need not be repeated.
             self.note_repeat(&sent.call, &outcome);
+        } else if sent.step == CallStep::Create && outcome == Outcome::Done {
+            outcome = Outcome::Unknown("no time was left to start the machine".to_owned());
         }
         if let (Action::SetRole { .. }, Outcome::Refused(_)) = (&sent.call.action, &outcome) {
             let is_void =
@@ -627,13 +632,11 @@ impl Simulation {
             });
         }
         let late = at - sent.at;
-        if late >= self.policy.lease_duration
-            && matches!(
-                sent.call.action,
-                Action::SetAvailability { .. } | Action::SetRole { .. }
-            )
-        {
-            self.scheduler.note_late_drain(at);
+        match sent.call.action {
+            _ if late < self.policy.lease_duration => {}
+            Action::SetAvailability { .. } => self.scheduler.note_late_drain(at),
+            Action::SetRole { .. } => self.scheduler.note_late_drain(at + ROLE_CHANGE_TIME),
+            _ => {}
         }
         self.check_invariants(history::Event::Executed {
             sent: &sent,

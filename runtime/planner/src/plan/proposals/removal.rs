@@ -166,16 +166,19 @@ impl<'s> Planner<'s> {
         {
             return self.undo(member);
         }
+        let has_machine = member.observed.newest().is_some();
         match member.observed.nodes.iter().find(|node| node.may_vote()) {
             Some(voter) if member.is_manager() => return self.demote_removed(member, voter),
-            Some(voter) if operation.is_some() || voter.state == NodeState::Down => {
+            Some(voter)
+                if operation.is_some() || !has_machine || voter.state == NodeState::Down =>
+            {
                 return Err(Condition::PromotedByHand {
                     node: voter.id.clone(),
                 });
             }
             _ => {}
         }
-        let has_machine = member.observed.newest().is_some();
+
         if let Some(creation) = input.state.intent(address)
             && !has_machine
             && (operation.is_none() || creation.request_hash.is_some())
