@@ -10,7 +10,7 @@ use kit_model::{
 use serde::Serialize;
 
 use crate::observed::{ObservedState, Specs};
-use crate::placement::{has_node, may_stay, needs_pin, new_nodes};
+use crate::placement::{ends_with_promotion, has_node, may_stay, needs_pin, new_nodes};
 
 /// Directory at which the volume of a member is mounted.
 const DOCKER_DATA: &str = "/var/lib/docker";
@@ -173,6 +173,7 @@ impl<'a> DataView<'a> {
             && !may_stay(service, node, spec)
             && (is_usable || is_awaited())
             && (service.has_data_per_slot()
+                || ends_with_promotion(service, node, spec)
                 || swarm.nodes.iter().any(other_fits)
                 || new_nodes(service, swarm, spec) > 0)
     }

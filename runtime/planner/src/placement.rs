@@ -18,19 +18,25 @@ pub(crate) fn may_stay(service: &SwarmService, node: &Node, spec: &Spec) -> bool
     };
     spec.group_of(address).is_some_and(|group| {
         let labels = wanted_labels(group, address, node);
-        // A demoted manager that stays gets its vote back.
-        let needs_worker = |constraint: Constraint<'_>| {
-            constraint.attribute().as_deref() == Some("node.role")
-                && !constraint.allows_value("manager")
-        };
-        let loses_role = group.role == Role::Manager
-            && !node.may_vote()
-            && service.constraints().any(needs_worker);
-        !loses_role
+        !ends_with_promotion(service, node, spec)
             && spec.contains(address)
             && group.availability_of(address) != Availability::Drain
             && service.fits_with(&node.id, labels.as_ref().unwrap_or(&node.labels))
     })
+}
+
+/// True if `service` needs a worker, and `node` is a demoted manager that gets its vote back.
+pub(crate) fn ends_with_promotion(service: &SwarmService, node: &Node, spec: &Spec) -> bool {
+    let needs_worker = |constraint: Constraint<'_>| {
+        constraint.attribute().as_deref() == Some("node.role")
+            && !constraint.allows_value("manager")
+    };
+    !node.may_vote()
+        && node
+            .address
+            .iter()
+            .any(|address| spec.managers().contains(address))
+        && service.constraints().any(needs_worker)
 }
 
 /// Returns a constraint that a new node at `address` does not meet. Attributes that only the node

@@ -94,6 +94,14 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         let mut effects = Vec::new();
+        // A machine that has lost its Swarm state may have run as two nodes.
+        let nodes = || {
+            member
+                .observed
+                .nodes
+                .iter()
+                .filter(|node| node.generation == Some(machine.ownership.generation))
+        };
         if let Some(node) = member.observed.node_of(machine) {
             match input.services() {
                 // The quorum must not depend on the list of tasks.
@@ -101,9 +109,9 @@ impl<'s> Planner<'s> {
                     if member.is_manager() && !node.is_healthy_voter() => {}
                 Err(condition) => return Err(condition),
                 Ok(_) if node.state == NodeState::Unknown || works(member, machine) => {
-                    return input.check_data(node, true);
+                    return nodes().try_for_each(|node| input.check_data(node, true));
                 }
-                Ok(_) => effects = input.data().effects(node, true),
+                Ok(_) => effects.extend(nodes().flat_map(|node| input.data().effects(node, true))),
             }
         }
         effects.retain(|effect| effect.fate == DataFate::Deleted);
