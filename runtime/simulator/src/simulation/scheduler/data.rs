@@ -52,6 +52,14 @@ impl RunningService {
                     .flat_map(|pin| pin.nodes.values())
                     .filter_map(|node| Some(hosts.get(node)?.actual.address.clone())),
             );
+            // A member keeps its data when a person removes its node.
+            homes.extend(
+                self.listed
+                    .pin
+                    .iter()
+                    .flat_map(|pin| pin.members())
+                    .cloned(),
+            );
             let own = wanted().filter(|task| {
                 is_stopped
                     && task.state == TaskState::Running
