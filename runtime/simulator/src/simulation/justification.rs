@@ -41,6 +41,11 @@ impl Simulation {
             {
                 true
             }
+            Condition::MassFailure { .. }
+                if self.hosts.is_some() && self.has_fault(FaultKind::UnknownState) =>
+            {
+                true
+            }
             // A new machine cannot join during a pause.
             _ => {
                 has(FaultKind::breaks_machines)

@@ -262,8 +262,21 @@ impl<'s> Planner<'s> {
         request: MachineRequest,
         why: String,
     ) -> StepResult {
+        let mut reserved_ips = Arc::clone(self.input.pinned_ips());
+        // A removed member of a service needs its address until it has left.
+        for member in self
+            .input
+            .state
+            .services
+            .values()
+            .flat_map(|members| members.values())
+        {
+            if !reserved_ips.contains(&member.ip) {
+                Arc::make_mut(&mut reserved_ips).insert(member.ip);
+            }
+        }
         let request = MachineRequest {
-            reserved_ips: Arc::clone(self.input.pinned_ips()),
+            reserved_ips,
             ..request
         };
         self.add_step(address, Action::CreateMachine(Arc::new(request)), why)
