@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -172,6 +173,13 @@ pub struct Membership {
     pub is_member: bool,
     /// Member that this machine must remove from the service.
     pub remove: Option<(Address, ServiceMember)>,
+}
+
+impl Membership {
+    /// Age up to which a machine starts a join or a removal. Later, the leader may want the opposite.
+    pub const VALID_FOR: Duration = Duration::from_secs(10);
+    /// Timeout of the scripts that change the members.
+    pub const SCRIPT_TIMEOUT: Duration = Duration::from_mins(1);
 }
 
 /// Swarm state of a manager, for the recovery of expired certificates.

@@ -488,7 +488,7 @@ impl ClusterState {
             tokens_used: BTreeSet::new(),
             ..state.clone()
         };
-        self.epoch == other.epoch && without(self) == without(other)
+        (self.epoch, self.lease) == (other.epoch, other.lease) && without(self) == without(other)
     }
 
     /// Returns all referenced revisions. They must not be deleted.

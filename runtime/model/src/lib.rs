@@ -100,7 +100,7 @@ pub use network::{
     SwarmPort, SwarmSettings, describe_closed_port,
 };
 pub use operation::{Batch, Operation, OperationKind, Phase};
-pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
+pub use plan::{BlockedCondition, Condition, Plan, Step, short_duration};
 pub use policy::Policy;
 pub use service_guard::{Consent, ServiceGuard, ServiceHarm, ServiceShortage};
 pub use slots::SkippedSlots;

@@ -22,8 +22,7 @@ pub struct Plan {
     pub blocked: Vec<BlockedCondition>,
     /// The leader, if it stops its Docker Engine so that another manager leads and replaces it.
     pub transfer_leadership: Option<Address>,
-    /// Voters before, during and after the plan.
-    pub risk: Risk,
+
     /// Time until the first timer ends that the plan depends on. Until then, the same
     /// observation leads to the same decisions.
     pub next_timer: Option<Duration>,
@@ -52,21 +51,6 @@ pub struct BlockedCondition {
     pub reason: Condition,
 }
 
-/// Effect of a plan on the quorum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Risk {
-    /// Number of voters, stale ones included.
-    pub voters: u32,
-    /// Majority: half of them, rounded down, plus one.
-    pub majority: u32,
-    /// Healthy managers now.
-    pub healthy_before: u32,
-    /// Minimum of healthy managers during the plan.
-    pub healthy_during: u32,
-    /// Healthy managers after all operations.
-    pub healthy_after: u32,
-}
-
 /// Condition that a change waits for. `kitc explain` describes each code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(rename_all = "kebab-case")]
@@ -83,8 +67,7 @@ pub enum Condition {
     StoreLost,
     #[display("the first manager has not initialized the Swarm yet")]
     NotFormed,
-    #[display("this manager is not the Swarm leader")]
-    NotLeader,
+
     #[serde(rename = "previous-permit")]
     #[display("taking over from the previous controller")]
     PreviousLease {
@@ -255,8 +238,7 @@ pub enum Condition {
     #[serde(rename = "journal-full")]
     #[display("queued: too many operations are running")]
     TooManyOperations,
-    #[display("the revision changes {what}, which a member keeps for life")]
-    PairingChanged { what: String },
+
     #[display("this controller sees no Swarm leader: {why}")]
     NoQuorum { why: String },
     #[serde(rename = "rescue-not-yet")]
@@ -531,7 +513,6 @@ impl Condition {
                 | Self::RevisionUnreadable { .. }
                 | Self::NeedsOutage
                 | Self::HostUnreachable { .. }
-                | Self::PairingChanged { .. }
                 | Self::ServiceNotStarted { .. }
                 | Self::StateFull { .. }
                 | Self::ServiceHarmed(_)
@@ -580,7 +561,7 @@ impl Condition {
             Self::NeedsOutage | Self::OperatorTerminates { .. } => {
                 "kitc apply FILE --allow-outage".to_owned()
             }
-            Self::PairingChanged { .. } => "kitc rollback".to_owned(),
+
             // The consent deletes data, so it is never a line to paste.
             Self::DataAtRisk { .. } | Self::DataKept { .. } | Self::StoreLost => {
                 format!("kitc explain {}", self.code())
@@ -598,7 +579,6 @@ impl Condition {
             Self::TooOld { .. } => "KIT7003",
             Self::StoreLost => "KIT7004",
             Self::NotFormed => "KIT7005",
-            Self::NotLeader => "KIT7006",
             Self::PreviousLease { .. } => "KIT7007",
             Self::PartialListing => "KIT7008",
             Self::ListingFailed { .. } => "KIT7009",
@@ -635,7 +615,6 @@ impl Condition {
             Self::NeedsOutage => "KIT7040",
             Self::CannotReproduce => "KIT7041",
             Self::TooManyOperations => "KIT7042",
-            Self::PairingChanged { .. } => "KIT7043",
             Self::NoQuorum { .. } => "KIT7044",
             Self::RecoveryPending { .. } => "KIT7045",
             Self::DependsOn { .. } => "KIT7046",

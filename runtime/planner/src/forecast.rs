@@ -83,7 +83,7 @@ pub fn forecast(
     };
     let pinned_ips = spec.pinned_ips();
     let (mut forecast, mut leaving) = (Forecast::default(), BTreeSet::new());
-    let mut stops_manager = false;
+    let mut stopped = Vec::new();
     for (address, node) in view.nodes() {
         let machine = view.machine_of(node);
         let is_in_the_way = machine
@@ -92,7 +92,7 @@ pub fn forecast(
         let ends = !spec.contains(address)
             || is_in_the_way
             || machine.is_some_and(|machine| will_end(machine, view.observed, state));
-        stops_manager |= ends && node.may_vote();
+        stopped.extend((ends && node.may_vote()).then_some(address));
         if machine.is_some_and(|machine| machine.state == MachineState::ShuttingDown) {
             continue;
         }
@@ -128,7 +128,7 @@ pub fn forecast(
     forecast.add_recorded_data(view.observed, state);
     forecast.data.sort();
     let managers = spec.manager_group().map_or(0, |group| group.count);
-    forecast.quorum = Some(QuorumForecast::of(swarm, stops_manager, managers));
+    forecast.quorum = Some(QuorumForecast::of(swarm, &stopped, managers));
     let before = without_temporary_states(swarm);
     let after = with_settings(before.clone(), spec, drain);
     if swarm.workload.has_services() && (!leaving.is_empty() || before.nodes != after.nodes) {

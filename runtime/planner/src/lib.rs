@@ -37,6 +37,7 @@ mod reconcile_state;
 mod reconciler;
 mod repair;
 mod restore;
+mod retries;
 mod timers;
 
 pub use boot::{
@@ -71,10 +72,11 @@ pub use placement::{needs_pin, pin_in_place, stranded_services};
 pub use plan::{membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
 pub use rebalance::{RebalanceObstacle, UnevenService, uneven_services};
-pub use reconcile_state::{ReconcileState, RetryTracker};
+pub use reconcile_state::ReconcileState;
 pub use reconciler::{ControllerRole, GroupStatus, Reconciler, Status};
 pub use repair::machine_request;
 pub use restore::{
     RESTORE_PAUSE, begin_restore, finish_restore, machines_outside, restore_generation,
     restore_manager,
 };
+pub use retries::RetryTracker;

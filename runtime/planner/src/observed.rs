@@ -2,7 +2,7 @@
 //! revisions.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
@@ -47,9 +47,9 @@ pub fn observe_members<'a>(
     let mut members: BTreeMap<&Address, ObservedMember<'_>> = BTreeMap::new();
     // Kit cannot terminate a host that does not answer. Once an operator removes it from the
     // file, it counts as gone.
-    let is_given_up = |it: &Machine| {
-        inventory.is_unreachable(&it.id)
-            && spec.is_some_and(|spec| !spec.contains(&it.ownership.address))
+    let is_given_up = |machine: &Machine| {
+        inventory.is_unreachable(&machine.id)
+            && spec.is_some_and(|spec| !spec.contains(&machine.ownership.address))
     };
     for machine in inventory
         .machines
@@ -538,13 +538,9 @@ impl Specs {
             )
             .chain(state.batches.iter().map(|batch| &batch.revision))
             .chain(self.unfinished(state));
-        let mut missing: Vec<_> = needed
-            .filter(|revision| !self.loaded.contains_key(*revision))
-            .cloned()
-            .collect();
-        missing.sort();
-        missing.dedup();
-        missing
+        let missing =
+            BTreeSet::from_iter(needed.filter(|revision| !self.loaded.contains_key(*revision)));
+        missing.into_iter().cloned().collect()
     }
 
     /// Returns the history while a manager or a member of a service may be left from it. Only an

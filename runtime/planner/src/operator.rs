@@ -16,8 +16,8 @@ use kit_model::{
 use crate::observed::ObservedState;
 use crate::plan::waits;
 use crate::quorum::majority;
-use crate::reconcile_state::RetryTracker;
 use crate::repair::{self, LostMachine, RepairStep, machine_request};
+use crate::retries::RetryTracker;
 
 /// Next step of a resource, volume or member: a request with its reason, nothing, or the condition
 /// that it waits for.

@@ -23,24 +23,22 @@ use std::time::Duration;
 use kit_model::{
     Address, Approval, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec,
     Inventory, Machine, MachineState, MemberSpec, Node, NodeId, NodeState, Now, Operation,
-    OperationKind, Phase, Plan, Policy, RevisionId, Risk, Role, Spec, StoppedUpdate, SwarmView,
+    OperationKind, Phase, Plan, Policy, RevisionId, Role, Spec, StoppedUpdate, SwarmView,
 };
-
-use crate::budget::ServiceHealth;
-use crate::change::restarted;
-use crate::observed::{NodeHealth, ObservedMember, ObservedState, Specs};
-use crate::plan::gate::groups::Census;
-use crate::plan::gate::permit::Steps;
-use crate::plan::proposals::groups::group_sizes;
-use crate::plan::state_update::{StateUpdate, WORKER_LIMIT};
-use crate::quorum::Voters;
-use crate::reconcile_state::ReconcileState;
-use crate::repair::check_running;
 
 pub(crate) use self::life_cycle::is_former;
 pub(crate) use self::proposals::node_settings::{has_labels, wanted_availability, wanted_labels};
 pub use self::proposals::service::{membership, memberships, service_reports};
 pub(crate) use self::state_update::{order_limit, state_limit};
+use crate::budget::ServiceHealth;
+use crate::change::restarted;
+use crate::observed::{NodeHealth, ObservedMember, ObservedState, Specs};
+use crate::plan::gate::groups::Census;
+use crate::plan::gate::permit::Steps;
+use crate::plan::state_update::{StateUpdate, WORKER_LIMIT};
+use crate::quorum::Voters;
+use crate::reconcile_state::ReconcileState;
+use crate::repair::check_running;
 
 /// Number of operations that creations, updates and reboots of workers leave free for removals and
 /// small repairs, which they may wait for.
@@ -86,8 +84,8 @@ struct PlanInput<'a> {
     voters: Voters,
     /// IP addresses of all members, once they are needed.
     pinned_ips: OnceCell<Arc<BTreeSet<IpAddr>>>,
-    /// Number of machines in each group, with requested ones.
-    group_sizes: BTreeMap<&'a str, usize>,
+    /// Number of machines in each group, with requested ones, once it is needed.
+    group_sizes: OnceCell<BTreeMap<&'a str, usize>>,
     /// Configuration of workers without a group in the revision, once it is needed.
     removed_workers: OnceCell<GroupSpec>,
     /// Health of the Swarm's services, once it is needed.
@@ -104,8 +102,7 @@ struct Planner<'s> {
     steps: Steps,
     blocked: Vec<BlockedCondition>,
     transfer_leadership: Option<Address>,
-    /// Healthy managers that the steps of this plan stop.
-    stopped_managers: BTreeSet<Address>,
+
     /// Nodes that this plan starts to disrupt voluntarily, in a Swarm with services.
     wave: Vec<&'s Node>,
     /// Paused nodes that this plan wants to be active again.
@@ -214,7 +211,7 @@ pub(crate) fn plan_observed(
         me: &me.member,
         now,
         next_timer: Cell::new(None),
-        group_sizes: group_sizes(inventory, reconcile_state, observed),
+        group_sizes: OnceCell::new(),
         observed,
         voters: Voters::of(swarm),
         pinned_ips: OnceCell::new(),
@@ -353,7 +350,7 @@ impl<'s> Planner<'s> {
             unready_successor: OnceCell::new(),
             blocked: Vec::new(),
             transfer_leadership: None,
-            stopped_managers: BTreeSet::new(),
+
             wave: Vec::new(),
             staying: BTreeSet::new(),
             pinned: BTreeSet::new(),
@@ -426,7 +423,7 @@ impl<'s> Planner<'s> {
 
     /// Counts creations that the provider refused as failures.
     fn count_refused_requests(&mut self) {
-        for (address, why) in self.input.reconcile_state.refused() {
+        for (address, why) in &self.input.reconcile_state.refused {
             let wave = self
                 .input
                 .state
@@ -552,10 +549,10 @@ impl<'s> Planner<'s> {
             .observed
             .removed
             .iter()
-            .filter(|it| has_vote(it))
-            .map(|it| it.group())
+            .filter(|address| has_vote(address))
+            .map(|address| address.group())
             .collect();
-        if !input.state.ended.is_empty() && input.reconcile_state.absent().next().is_none() {
+        if !input.state.ended.is_empty() && input.reconcile_state.absent.is_empty() {
             self.next_state.forget_destroyed();
         }
         self.next_state.retain_groups(input.spec);
@@ -583,7 +580,7 @@ impl<'s> Planner<'s> {
             let is_settled = !busy.contains(group.name.as_str()) && state.guard.stopped.is_none();
             let is_good = recorded != Some(&state.revision)
                 && is_settled
-                && group.addresses().all(|it| is_running(&it));
+                && group.addresses().all(|address| is_running(&address));
             (
                 group.name.as_str(),
                 if is_good {
@@ -598,9 +595,9 @@ impl<'s> Planner<'s> {
             .observed
             .removed
             .iter()
-            .filter(|it| input.observed.member(it).live().next().is_some());
+            .filter(|address| input.observed.member(address).live().next().is_some());
         let mut groups: BTreeMap<_, _> = leaving
-            .map(|it| (it.group(), state.last_good.get(it.group())))
+            .map(|address| (address.group(), state.last_good.get(address.group())))
             .collect();
         groups.extend(input.spec.groups.values().map(last_good));
         let groups = groups
@@ -618,7 +615,7 @@ impl<'s> Planner<'s> {
             .state
             .stopped_updates
             .iter()
-            .filter(|(_, it)| it.revision == input.state.revision)
+            .filter(|(_, stopped)| stopped.revision == input.state.revision)
         {
             let reason = Condition::UpdateStopped {
                 because: stopped.because.clone(),
@@ -642,15 +639,14 @@ impl<'s> Planner<'s> {
             && !self
                 .blocked
                 .iter()
-                .any(|it| it.reason == Condition::TransferringLeadership)
+                .any(|blocked| blocked.reason == Condition::TransferringLeadership)
         {
             // A leader that steps down can send nothing more, so its requests go first.
             self.wait(Some(&address), Condition::TransferringLeadership);
         }
         self.blocked
             .sort_by(|one, other| one.address.cmp(&other.address));
-        let voters = &self.input.voters;
-        let stopped = u32::try_from(self.stopped_managers.len()).unwrap_or(u32::MAX);
+
         Plan {
             cluster_state: self.next_state.finish(self.input.state),
             steps: self.steps.into_vec(),
@@ -658,17 +654,6 @@ impl<'s> Planner<'s> {
             transfer_leadership: self.transfer_leadership,
             next_timer: self.input.next_timer.get(),
             reads_tasks: self.input.reads_tasks.get(),
-            risk: Risk {
-                voters: voters.entries(),
-                majority: voters.majority(),
-                healthy_before: voters.healthy(),
-                healthy_during: voters.healthy().saturating_sub(stopped),
-                healthy_after: self
-                    .input
-                    .spec
-                    .manager_group()
-                    .map_or(0, |group| group.count),
-            },
         }
     }
 
@@ -754,7 +739,7 @@ impl<'s> Planner<'s> {
 
     /// True if the plan has a request for `address`.
     fn has_step(&self, address: &Address) -> bool {
-        self.steps.iter().any(|it| it.address == *address)
+        self.steps.iter().any(|step| step.address == *address)
     }
 
     /// Ends the operation of `address`, unless this plan has a request for it.

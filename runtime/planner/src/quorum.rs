@@ -1,28 +1,28 @@
 //! Quorum rule: every manager entry counts as a voter, but each address only once as healthy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, ClusterState, Condition, Inventory, Node, NodeId, NodeState, Phase, Role, Spec,
-    SwarmView,
+    Address, ClusterState, Condition, GroupSpec, Inventory, Node, NodeId, NodeState, Phase, Role,
+    Spec, SwarmView,
 };
+
+use crate::budget::saturating_count;
 
 /// Identity of a voter. Two entries with the same one are one manager.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum VoterKey {
-    Address(Address),
+enum VoterKey<'a> {
+    Address(&'a Address),
     Ip(IpAddr),
-    Node(NodeId),
+    Node(&'a NodeId),
 }
 
-impl VoterKey {
-    fn of(node: &Node) -> Self {
-        match (&node.address, node.ip) {
-            (Some(address), _) => Self::Address(address.clone()),
-            (None, Some(ip)) => Self::Ip(ip),
-            (None, None) => Self::Node(node.id.clone()),
-        }
+const fn voter_key(node: &Node) -> VoterKey<'_> {
+    match (&node.address, node.ip) {
+        (Some(address), _) => VoterKey::Address(address),
+        (None, Some(ip)) => VoterKey::Ip(ip),
+        (None, None) => VoterKey::Node(&node.id),
     }
 }
 
@@ -30,7 +30,8 @@ impl VoterKey {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Voters {
     entries: u32,
-    healthy: BTreeSet<VoterKey>,
+    /// Member of each manager that answers, if it has one.
+    healthy: Vec<Option<Address>>,
     stale: Vec<NodeId>,
 }
 
@@ -44,22 +45,19 @@ impl Voters {
     /// Counts the voters among the Swarm's nodes.
     #[must_use]
     pub fn of(swarm: &SwarmView) -> Self {
-        let mut voters: BTreeMap<VoterKey, Vec<&Node>> = BTreeMap::new();
-        for node in swarm.nodes.iter().filter(|node| node.manager.is_some()) {
-            voters.entry(VoterKey::of(node)).or_default().push(node);
+        let mut nodes = Vec::from_iter(swarm.nodes.iter().filter(|node| node.manager.is_some()));
+        nodes.sort_by_key(|node| voter_key(node));
+        let mut voters = Self::default();
+        for entries in nodes.chunk_by(|one, other| voter_key(one) == voter_key(other)) {
+            voters.entries += saturating_count(entries.len());
+            if entries.len() > 1 {
+                voters.stale.extend(stale_among(entries));
+            }
+            if entries.iter().any(|node| node.is_healthy_voter()) {
+                voters.healthy.push(entries[0].address.clone());
+            }
         }
-        let entries = voters.values().map(Vec::len).sum::<usize>();
-        let stale = voters
-            .values()
-            .filter(|nodes| nodes.len() > 1)
-            .flat_map(|nodes| stale_among(nodes))
-            .collect();
-        voters.retain(|_, nodes| nodes.iter().any(|node| node.is_healthy_voter()));
-        Self {
-            entries: u32::try_from(entries).unwrap_or(u32::MAX),
-            healthy: voters.into_keys().collect(),
-            stale,
-        }
+        voters
     }
 
     /// Number of manager entries, stale voters included.
@@ -77,11 +75,15 @@ impl Voters {
     /// Number of managers that answer.
     #[must_use]
     pub fn healthy(&self) -> u32 {
-        u32::try_from(self.healthy.len()).unwrap_or(u32::MAX)
+        saturating_count(self.healthy.len())
     }
 
     fn healthy_without(&self, address: &Address) -> u32 {
-        let is_healthy = self.healthy.contains(&VoterKey::Address(address.clone()));
+        let is_healthy = self
+            .healthy
+            .iter()
+            .flatten()
+            .any(|healthy| healthy == address);
         self.healthy().saturating_sub(u32::from(is_healthy))
     }
 
@@ -203,6 +205,17 @@ pub(crate) fn recorded_voters(
         .collect()
 }
 
+/// Returns the address of the member `id` of a service, which the revision may have removed.
+pub(crate) fn service_address(group: &GroupSpec, id: &str) -> Address {
+    let known = group
+        .members
+        .iter()
+        .find(|address| address.within_group() == Some(id));
+    known
+        .cloned()
+        .unwrap_or_else(|| Address::new(format!("{}.{id}", group.name)))
+}
+
 /// Returns the members that `spec` removes, and that still count for the quorum of their service.
 pub(crate) fn leaving_service_members(
     state: &ClusterState,
@@ -213,16 +226,10 @@ pub(crate) fn leaving_service_members(
         .iter()
         .filter_map(|(name, members)| Some((spec.groups.get(name)?, members)));
     groups.flat_map(|(group, members)| {
-        let is_removed = |id: &&String| {
-            !group
-                .members
-                .iter()
-                .any(|address| address.within_group() == Some(id))
-        };
         members
             .keys()
-            .filter(is_removed)
-            .map(|id| Address::new(format!("{}.{id}", group.name)))
+            .map(|id| service_address(group, id))
+            .filter(|address| !group.members.contains(address))
     })
 }
 

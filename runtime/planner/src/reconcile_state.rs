@@ -1,25 +1,23 @@
-//! State that the leader keeps between observations, including the retries of requests. A new
-//! leader starts with an empty one.
+//! State that the leader keeps between observations. A new leader starts with an empty one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, Condition,
-    ContentHash, EffectError, ErrorClass, Inventory, Machine, MachineId, MachineState, Node,
-    NodeId, Now, Operation, Outcome, Phase, Policy, RevisionId, Role, Spec, SwarmService,
-    SwarmView, TaskState, Token,
+    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, EffectError,
+    ErrorClass, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Operation, Outcome,
+    Phase, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::budget::service_health;
 use crate::observed::{NodeHealth, ObservedMember, ObservedState};
 use crate::quorum::leaving_service_members;
+use crate::retries::RetryTracker;
 use crate::timers::{Timer, Timers};
 
-/// Timers and results of requests, as one leader observed them. Times are milliseconds of its boot
-/// clock.
+/// Timers and results of requests, as one leader observed them. Times are those of its boot clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReconcileState {
@@ -40,7 +38,7 @@ pub struct ReconcileState {
     healthy_machines: BTreeMap<Address, MachineId>,
 
     /// Members and slots without a machine in the listings.
-    absent: BTreeMap<Address, Absence>,
+    pub(crate) absent: BTreeMap<Address, Absence>,
     /// Members without a volume in the listings.
     absent_volumes: BTreeMap<Address, Absence>,
     /// Nodes that a request without an answer may still change, with the version that it names.
@@ -65,7 +63,7 @@ pub struct ReconcileState {
     /// Boot reports of machines.
     findings: BTreeMap<Address, BootReport>,
     /// Refused creations that are not in the cluster state yet.
-    refused: BTreeMap<Address, String>,
+    pub(crate) refused: BTreeMap<Address, String>,
     /// Last answer of the hook of each autoscaled group.
     hook_answers: BTreeMap<String, HookAnswer>,
 }
@@ -137,6 +135,9 @@ const UNSEEN_ELECTION: Duration = Duration::from_secs(20);
 /// Time from a request to reboot a machine until the Swarm shows it. Until then, a ready node
 /// proves nothing.
 const UNSEEN_REBOOT: Duration = Duration::from_secs(10);
+
+/// Longest usual time between two observations: the pause of a large cluster, and a lease.
+const LONGEST_ROUND: Duration = Duration::from_secs(30);
 
 /// Time that a listing usually takes at most.
 const LISTING_TIME: Duration = Duration::from_secs(5);
@@ -256,6 +257,10 @@ impl ReconcileState {
             }
         }
         let leaving = Vec::from_iter(leaving_service_members(state, spec));
+        for address in &leaving {
+            self.timers
+                .confirm(Timer::Demotion, address.as_str(), 0, now);
+        }
         let watched = BTreeSet::from_iter(
             state
                 .operations
@@ -337,13 +342,9 @@ impl ReconcileState {
             .chain(self.absent_volumes.values())
             .filter(|absence| !absence.confirmed);
         let absences = absences.map(|absence| absence.first_at + policy.absence_interval);
-        let retries = self.retries.last.values();
-        let retries = retries.flat_map(|it| [it.next_at, it.next_at + policy.backoff_max]);
-        let throttled = self.retries.throttled.map(|(until, _)| until);
         requests
             .chain(absences)
-            .chain(retries)
-            .chain(throttled)
+            .chain(self.retries.expiries(policy))
             .filter(|at| *at > after)
             .min()
     }
@@ -351,6 +352,14 @@ impl ReconcileState {
     /// Records that an observation at this time was the same as the last one.
     pub(crate) fn repeat_observation(&mut self, boot: BootInstant) {
         self.observed_at = self.observed_at.map(|observed_at| observed_at.max(boot));
+    }
+
+    /// Gives new machines the time back in which this controller was frozen or could not observe.
+    /// They need it for their volumes and their join tickets.
+    pub(crate) fn discount_interruption(&mut self, now: Now) {
+        let pause = now.since(self.observed_at.unwrap_or(now.boot));
+        self.timers
+            .discount(Timer::Joining, pause.saturating_sub(LONGEST_ROUND));
     }
 
     /// Restarts the time since the last election. A write stays unanswered if the quorum is lost,
@@ -361,7 +370,13 @@ impl ReconcileState {
 
     /// Stores the boot reports of machines.
     pub fn record_boot_reports(&mut self, findings: &[(Address, BootReport)]) {
-        self.findings = findings.iter().cloned().collect();
+        if !self
+            .findings
+            .iter()
+            .eq(findings.iter().map(|(address, report)| (address, report)))
+        {
+            self.findings = findings.iter().cloned().collect();
+        }
     }
 
     /// Stores the value or error of the hook of `group`. It ran with the settings of `revision`,
@@ -587,8 +602,10 @@ impl ReconcileState {
                 *confirmed_at + UNSEEN_REBOOT,
             );
         }
-        self.healthy_machines
-            .insert(address.clone(), machine.id.clone());
+        if !self.was_healthy_with(address, &machine.id) {
+            self.healthy_machines
+                .insert(address.clone(), machine.id.clone());
+        }
     }
 
     /// Removes requests that had a visible effect, or can no longer have one.
@@ -602,9 +619,9 @@ impl ReconcileState {
         self.unconfirmed.retain(|address, since| {
             let generation = state.intent(address).map(|intent| intent.generation);
             let machines = &observed.member(address).machines;
-            let is_listed = machines
-                .iter()
-                .any(|it| generation.is_none_or(|requested| it.ownership.generation >= requested));
+            let is_listed = machines.iter().any(|machine| {
+                generation.is_none_or(|requested| machine.ownership.generation >= requested)
+            });
             !is_listed && now.since(*since) < policy.settle_time
         });
         self.retries
@@ -686,18 +703,6 @@ impl ReconcileState {
         }
     }
 
-    /// Forgets refused creations, after the cluster state with their failures was committed.
-    pub(crate) fn forget_refused(&mut self) {
-        self.refused.clear();
-    }
-
-    /// Refused creations and their errors.
-    pub(crate) fn refused(&self) -> impl Iterator<Item = (&Address, &str)> {
-        self.refused
-            .iter()
-            .map(|(address, why)| (address, why.as_str()))
-    }
-
     pub(crate) fn absence(&self, address: &Address) -> Option<Absence> {
         self.absent.get(address).copied()
     }
@@ -777,11 +782,6 @@ impl ReconcileState {
     pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = &Address> {
         self.unconfirmed.keys()
     }
-
-    /// Members and slots without a machine in the listings.
-    pub(crate) fn absent(&self) -> impl Iterator<Item = &Address> {
-        self.absent.keys()
-    }
 }
 
 impl Observation<'_> {
@@ -808,497 +808,5 @@ impl Observation<'_> {
             known
         };
         absences.extend(absence.map(|absence| (address.clone(), absence)));
-    }
-}
-
-/// First pause before an answered request without visible effect is repeated. Providers need less
-/// to show an effect.
-const REPEAT_AFTER: Duration = Duration::from_secs(30);
-
-/// Longest time until a listing shows what was created. On EC2 it is a minute, and listings follow
-/// every few seconds.
-const VISIBLE_AFTER: Duration = Duration::from_secs(90);
-
-/// Maximum number of lost tokens in a row. More machines that disappear before they serve need a
-/// person.
-const MAX_LOST_TOKENS: usize = 100;
-
-/// Retry and backoff state of provider requests. A leader keeps one in its [`ReconcileState`];
-/// quorum recovery and the operator's process have their own.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RetryTracker {
-    /// Last request for each address.
-    last: BTreeMap<Address, Attempt>,
-    /// End of the provider's rate limit, and the number of refusals in a row.
-    throttled: Option<(BootInstant, u32)>,
-    /// Tokens of created resources that no longer exist.
-    #[serde(rename = "in_vain")]
-    lost: BTreeSet<Token>,
-}
-
-/// Repeated requests of one kind for one address.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Attempt {
-    what: String,
-    count: u32,
-    #[serde(rename = "next_ms")]
-    next_at: BootInstant,
-    /// The problem, if it had one.
-    why: Option<String>,
-    /// Its idempotency token, if it is a creation.
-    #[serde(default)]
-    token: Option<Token>,
-    /// True if the provider reported success.
-    done: bool,
-    /// True if the provider had no capacity for it.
-    #[serde(default)]
-    lacks_capacity: bool,
-    /// Earliest time of the next creation, if the created machine is gone again.
-    #[serde(rename = "retry_ms")]
-    retry_at: BootInstant,
-    /// The created machine, once a listing showed it.
-    #[serde(rename = "shown")]
-    created: Option<MachineId>,
-}
-
-impl RetryTracker {
-    /// Records that a request is being sent.
-    pub fn sent(&mut self, call: &Call, now: Now, policy: &Policy) {
-        let what = request_key(&call.action);
-        let count = match self.last.get(&call.address) {
-            Some(attempt) if attempt.is_repeated_by(&call.action) => {
-                attempt.count.saturating_add(1)
-            }
-            _ => 1,
-        };
-        let retry_at = now.boot + growing(REPEAT_AFTER, count, policy);
-        let attempt = Attempt {
-            what,
-            count,
-            next_at: retry_at,
-            why: None,
-            token: match &call.action {
-                Action::CreateMachine(request) => Some(request.token.clone()),
-                Action::CreateVolume { token, .. } | Action::CreateResource { token, .. } => {
-                    Some(token.clone())
-                }
-                _ => None,
-            },
-            done: false,
-            lacks_capacity: false,
-            retry_at,
-            created: None,
-        };
-        self.last.insert(call.address.clone(), attempt);
-    }
-
-    /// Records the result of a request. Returns false if it is not the last one for its address.
-    pub fn answered(&mut self, call: &Call, outcome: &Outcome, now: Now, policy: &Policy) -> bool {
-        let Some(attempt) = self.last.get_mut(&call.address) else {
-            return false;
-        };
-        let count = attempt.count;
-        match outcome {
-            Outcome::Done => {
-                attempt.done = true;
-                // The request may have arrived as late as now.
-                let creates = matches!(
-                    call.action,
-                    Action::CreateMachine(_) | Action::CreateVolume { .. }
-                );
-                let pause = if creates {
-                    VISIBLE_AFTER
-                } else {
-                    growing(REPEAT_AFTER, count, policy)
-                };
-                attempt.next_at = now.boot + pause;
-                if !call.action.is_for_swarm() {
-                    self.throttled = None;
-                }
-            }
-            Outcome::NotSent(_) | Outcome::Begun(_) => {
-                attempt.count = count.saturating_sub(1);
-                attempt.next_at = now.boot;
-            }
-            Outcome::Unknown(why) => {
-                attempt.next_at = now.boot + growing(policy.backoff, count, policy);
-                attempt.why = Some(format!("the result of the last request is unknown: {why}"));
-            }
-            Outcome::Refused(error) => {
-                attempt.next_at = now.boot + growing(policy.backoff, count, policy);
-                attempt.why = Some(error.to_string());
-                attempt.lacks_capacity = error.class == ErrorClass::Capacity;
-                if error.class == ErrorClass::Throttled {
-                    attempt.count = count.saturating_sub(1);
-                    let times = self
-                        .throttled
-                        .map_or(0, |(_, times)| times)
-                        .saturating_add(1);
-                    // The refusals of one batch count once.
-                    if self.throttled.is_none_or(|(until, _)| now.boot >= until) {
-                        let until = now.boot + growing(policy.backoff, times, policy);
-                        self.throttled = Some((until, times));
-                    }
-                }
-            }
-        }
-        true
-    }
-
-    /// Checks that `action` may be sent for `address` now.
-    ///
-    /// # Errors
-    /// During the provider's rate limit and between two
-    /// identical requests.
-    pub fn may_send(&self, address: &Address, action: &Action, now: Now) -> Result<(), Condition> {
-        if !action.is_for_swarm()
-            && let Some((until, _)) = self.throttled
-            && now.boot < until
-        {
-            return Err(Condition::Backoff {
-                why: "the provider asks for fewer requests".to_owned(),
-                left: until - now.boot,
-            });
-        }
-        match self.last.get(address) {
-            Some(attempt) if now.boot < attempt.next_at && attempt.is_repeated_by(action) => {
-                let left = attempt.next_at - now.boot;
-                Err(match attempt.why.clone() {
-                    Some(why) => Condition::Backoff { why, left },
-                    None => Condition::NoEffectYet { left },
-                })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Records which created machines are listed; `machine_of` finds one by address and token. From
-    /// then on, a missing machine is a lost one, and the pause before the next creation grows.
-    pub(crate) fn note_created<'m>(
-        &mut self,
-        machine_of: impl Fn(&Address, &str) -> Option<&'m Machine>,
-    ) {
-        for (address, attempt) in &mut self.last {
-            if attempt.created.is_none()
-                && let Some(token) = &attempt.token
-                && let Some(machine) = machine_of(address, token.as_str())
-            {
-                attempt.next_at = attempt.retry_at;
-                attempt.why = Some("the last attempt was made only recently".to_owned());
-                attempt.created = Some(machine.id.clone());
-            }
-        }
-    }
-
-    /// The provider's error, if it has refused the same request repeatedly, the last time for lack
-    /// of capacity or quota.
-    pub(crate) fn lacks_capacity(&self, address: &Address) -> Option<&str> {
-        self.last
-            .get(address)
-            .filter(|it| it.lacks_capacity && it.count > 1)
-            .and_then(|attempt| attempt.why.as_deref())
-    }
-
-    /// The machine that was created with `token`, if a listing showed it.
-    pub(crate) fn created_machine(&self, address: &Address, token: &Token) -> Option<&MachineId> {
-        let attempt = self.last.get(address)?;
-        attempt
-            .created
-            .as_ref()
-            .filter(|_| attempt.token.as_ref() == Some(token))
-    }
-
-    /// True if the provider reported the creation with `token` as done, but the listing of `listed`
-    /// does not show its result after [`VISIBLE_AFTER`]. Sending it again would return the same lost
-    /// result.
-    pub(crate) fn is_lost(&self, address: &Address, token: &Token, listed: Now) -> bool {
-        self.last.get(address).is_some_and(|attempt| {
-            attempt.done && listed.boot >= attempt.next_at && attempt.token.as_ref() == Some(token)
-        })
-    }
-
-    /// Returns the token for a creation without a committed generation: `token`, or its first
-    /// successor that is not lost. All processes arrive at the same one. The listing of `listed` is
-    /// complete and does not show a result.
-    pub fn token(&mut self, address: &Address, mut token: Token, listed: Now) -> Token {
-        for _ in 0..MAX_LOST_TOKENS {
-            if self.is_lost(address, &token, listed) {
-                self.lost.insert(token.clone());
-            }
-            if !self.lost.contains(&token) {
-                break;
-            }
-            token = token.after();
-        }
-        token
-    }
-
-    /// Removes old requests, and those of addresses that `is_done` returns true for.
-    pub(crate) fn forget(&mut self, is_done: impl Fn(&Address) -> bool, now: Now, policy: &Policy) {
-        // A request is kept for a while after its pause, so that a repetition is recognized.
-        self.last.retain(|address, attempt| {
-            now.boot < attempt.next_at + policy.backoff_max && !is_done(address)
-        });
-        self.throttled = self
-            .throttled
-            .filter(|(until, _)| now.boot < *until + REPEAT_AFTER);
-    }
-}
-
-impl Attempt {
-    /// True if `action` is the same request, or creates the successor of a created machine.
-    fn is_repeated_by(&self, action: &Action) -> bool {
-        self.what == request_key(action)
-            || (self.created.is_some() && matches!(action, Action::CreateMachine(_)))
-    }
-}
-
-/// Identifies a request: equal for the same request in a later round.
-fn request_key(action: &Action) -> String {
-    let verb = action.verb();
-    match action {
-        Action::CreateResource { token, .. } | Action::CreateVolume { token, .. } => {
-            format!("{verb} {token}")
-        }
-        Action::CreateMachine(request) => format!("{verb} {}", request.token),
-        Action::StartMachine { machine }
-        | Action::RebootMachine { machine }
-        | Action::TerminateMachine { machine }
-        | Action::DiscardMachine { machine } => {
-            format!("{verb} {machine}")
-        }
-        Action::AttachVolume { volume, machine } | Action::ForceDetach { volume, machine } => {
-            format!("{verb} {volume} {machine}")
-        }
-        Action::ChangeVolume { volume, .. }
-        | Action::TakeSnapshot { volume, .. }
-        | Action::MarkFormed { volume }
-        | Action::RetireVolume { volume }
-        | Action::ReturnVolume { volume } => {
-            format!("{verb} {volume}")
-        }
-        Action::SetAvailability { node, version, .. }
-        | Action::SetRole { node, version, .. }
-        | Action::SetLabels { node, version, .. } => format!("{verb} {node} {version}"),
-        Action::ChangeService {
-            service, version, ..
-        } => format!("{verb} {service} {version}"),
-        Action::RemoveNode { node } => format!("{verb} {node}"),
-        Action::ChangeTags { machines, .. }
-        | Action::RegisterTargets { machines, .. }
-        | Action::DeregisterTargets { machines, .. } => {
-            let ids: Vec<&[u8]> = machines.iter().map(|id| id.as_str().as_bytes()).collect();
-            format!("{verb} {}", ContentHash::of(&ids))
-        }
-    }
-}
-
-/// Pause after `count` attempts: doubled each time, up to the policy's maximum.
-fn growing(first: Duration, count: u32, policy: &Policy) -> Duration {
-    let doubled = first.saturating_mul(1 << count.saturating_sub(1).min(16));
-    doubled.min(policy.backoff_max.max(first))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use kit_model::{
-        Authority, CallId, ClusterUid, Epoch, Generation, MachineState, OwnershipTags, Timestamp,
-        millis,
-    };
-
-    use super::*;
-
-    fn at(boot_ms: u64) -> Now {
-        Now {
-            boot: BootInstant::from_millis(boot_ms),
-            wall: Timestamp::ZERO,
-        }
-    }
-
-    fn address() -> Address {
-        Address::from("managers.m1")
-    }
-
-    fn token() -> Token {
-        Token::of_volume(&ClusterUid::from("u"), &address(), Generation(1))
-    }
-
-    fn call(action: Action) -> Call {
-        Call {
-            id: CallId(1),
-            address: address(),
-            authority: Authority::Lease(Epoch(1)),
-            not_after: BootInstant::ZERO,
-            action,
-        }
-    }
-
-    fn machine(generation: u64) -> Machine {
-        let (uid, generation) = (ClusterUid::from("u"), Generation(generation));
-        let token = Token::of_generation(&uid, &address(), generation);
-        let ownership = OwnershipTags {
-            uid,
-            address: address(),
-            generation,
-            content: "c".into(),
-            token,
-        };
-        Machine {
-            id: format!("i-{}", generation.0).as_str().into(),
-            ownership,
-            state: MachineState::Running,
-            ip: None,
-        }
-    }
-
-    fn creation_of(machine: &Machine) -> Action {
-        let OwnershipTags {
-            uid,
-            address,
-            generation,
-            content,
-            token,
-        } = &machine.ownership;
-        let request = serde_json::json!({
-            "address": address, "generation": generation, "token": token, "content": content, "request": content,
-            "machine": { "type": "sim.Machine", "properties": {} },
-            "boot": {
-                "uid": uid, "address": address, "generation": generation, "revision": "r", "manager": true,
-                "manager_ips": [], "seed": false, "has_volume": true,
-            },
-        });
-        Action::CreateMachine(Arc::new(serde_json::from_value(request).unwrap()))
-    }
-
-    fn creation() -> Call {
-        let (address, generation, properties) = (address(), Generation(1), Arc::default());
-        let machine = Arc::new(kit_graph::Instance {
-            kind: "sim.Machine".into(),
-            properties: kit_graph::Properties::new(),
-        });
-        call(Action::CreateVolume {
-            address,
-            generation,
-            properties,
-            machine,
-            ip: None,
-            snapshot: None,
-            token: token(),
-        })
-    }
-
-    #[test]
-    fn creation_that_never_appears_is_not_repeated() {
-        let policy = Policy::default();
-        let mut retries = RetryTracker::default();
-        retries.sent(&creation(), at(1_000), &policy);
-        retries.answered(&creation(), &Outcome::Done, at(2_000), &policy);
-        let last = 2_000 + millis(VISIBLE_AFTER) - 1;
-        for now in [2_000, 40_000, last] {
-            assert!(
-                retries
-                    .may_send(&address(), &creation().action, at(now))
-                    .is_err(),
-                "at {now}"
-            );
-            assert!(!retries.is_lost(&address(), &token(), at(now)), "at {now}");
-        }
-        // From then on the result is lost, and the next token is used.
-        assert!(retries.is_lost(&address(), &token(), at(last + 1)));
-        assert_eq!(
-            retries.token(&address(), token(), at(last + 1)),
-            token().after()
-        );
-    }
-
-    #[test]
-    fn older_listing_does_not_prove_a_loss() {
-        let policy = Policy::default();
-        let mut retries = RetryTracker::default();
-        retries.sent(&creation(), at(1_000), &policy);
-        // The answer was late, or the process was frozen.
-        retries.answered(&creation(), &Outcome::Done, at(400_000), &policy);
-        assert!(!retries.is_lost(&address(), &token(), at(390_000)));
-        assert!(retries.is_lost(&address(), &token(), at(400_000 + millis(VISIBLE_AFTER))));
-    }
-
-    #[test]
-    fn pause_grows_while_new_machines_disappear() {
-        let policy = Policy::default();
-        let mut retries = RetryTracker::default();
-        let mut sent_at = 1_000;
-        for (generation, pause) in [(1, REPEAT_AFTER), (2, 2 * REPEAT_AFTER)] {
-            let (before, next) = (machine(generation), machine(generation + 1));
-            let creation = call(creation_of(&before));
-            retries.sent(&creation, at(sent_at), &policy);
-            retries.answered(&creation, &Outcome::Done, at(sent_at + 10), &policy);
-            assert_eq!(
-                retries.created_machine(&address(), &before.ownership.token),
-                None
-            );
-            retries.note_created(|_, token| {
-                Some(&before).filter(|one| one.ownership.token.as_str() == token)
-            });
-            assert_eq!(
-                retries.created_machine(&address(), &before.ownership.token),
-                Some(&before.id)
-            );
-            let again = creation_of(&next);
-            let Err(Condition::Backoff { why, left }) =
-                retries.may_send(&address(), &again, at(sent_at + 20))
-            else {
-                panic!("expected a pause")
-            };
-            assert!(
-                why.contains("only recently") && left == pause - Duration::from_millis(20),
-                "{why}, {left:?}"
-            );
-            sent_at += millis(pause);
-            assert!(retries.may_send(&address(), &again, at(sent_at)).is_ok());
-        }
-    }
-
-    #[test]
-    fn creation_without_answer_keeps_its_token() {
-        let policy = Policy::default();
-        let mut retries = RetryTracker::default();
-        retries.sent(&creation(), at(1_000), &policy);
-        retries.answered(
-            &creation(),
-            &Outcome::Unknown("lost".to_owned()),
-            at(2_000),
-            &policy,
-        );
-        let again = 2_000 + millis(policy.backoff);
-        assert!(
-            retries
-                .may_send(&address(), &creation().action, at(again))
-                .is_ok()
-        );
-        assert!(!retries.is_lost(&address(), &token(), at(2_000 + millis(VISIBLE_AFTER))));
-    }
-
-    #[test]
-    fn other_requests_repeat_after_growing_pauses() {
-        let policy = Policy::default();
-        let mut retries = RetryTracker::default();
-        let start = call(Action::StartMachine {
-            machine: MachineId::from("i-1"),
-        });
-        let mut now = 1_000;
-        for pause in [REPEAT_AFTER, 2 * REPEAT_AFTER] {
-            retries.sent(&start, at(now), &policy);
-            retries.answered(&start, &Outcome::Done, at(now), &policy);
-            assert!(
-                retries
-                    .may_send(&address(), &start.action, at(now + millis(pause) - 1))
-                    .is_err()
-            );
-            now += millis(pause);
-            assert!(retries.may_send(&address(), &start.action, at(now)).is_ok());
-        }
     }
 }

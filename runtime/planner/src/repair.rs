@@ -12,7 +12,7 @@ use kit_model::{
 };
 
 use crate::observed::ObservedMember;
-use crate::reconcile_state::RetryTracker;
+use crate::retries::RetryTracker;
 
 /// Next step of a repair.
 #[derive(Debug, PartialEq, Eq)]

@@ -17,8 +17,8 @@ use kit_model::{
 use crate::observed::ObservedState;
 use crate::operator::{NextStep, add, resource_step, unless_pending, volume_step};
 use crate::plan::waits;
-use crate::reconcile_state::RetryTracker;
 use crate::repair::{self, RepairStep, leader_request, with_boot};
+use crate::retries::RetryTracker;
 
 /// Reason of the pause between [`begin_restore`] and [`finish_restore`].
 pub const RESTORE_PAUSE: &str =

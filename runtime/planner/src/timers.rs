@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::time::Duration;
 
 use kit_model::{BootInstant, Now};
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,7 @@ pub(crate) enum Timer {
     /// A member has an operation, or a group has a wave. The level rises with the generation, and
     /// with the phase of a wave.
     Operation,
-    /// The cluster state announces the demotion of a manager.
+    /// The cluster state announces the demotion of a manager, or that a member leaves its service.
     Demotion,
     /// A node with an operation is paused.
     Paused,
@@ -76,6 +77,18 @@ impl Timers {
             .and_then(|subjects| subjects.get_mut(subject))
         {
             running.since = running.since.max(start);
+        }
+    }
+
+    /// Takes `time` off the running timers of one kind.
+    pub(crate) fn discount(&mut self, timer: Timer, time: Duration) {
+        for running in self
+            .0
+            .get_mut(&timer)
+            .into_iter()
+            .flat_map(BTreeMap::values_mut)
+        {
+            running.since = running.since + time;
         }
     }
 

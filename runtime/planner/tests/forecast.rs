@@ -240,3 +240,21 @@ fn second_drain_could_swap_the_volumes_of_two_slots() {
     };
     assert!(lines_of(&cluster, Some(drain))[1].starts_with("Data: db LOSES"));
 }
+
+#[test]
+fn forecast_names_the_refusal_of_the_gate() {
+    let mut cluster = cluster(UPDATE);
+    cluster.swarm.nodes[2].state = kit_model::NodeState::Down;
+    let specs = cluster.specs.values().cloned().collect();
+    let forecast = kit_planner::forecast(
+        &specs,
+        &cluster.inventory,
+        &cluster.swarm,
+        &cluster.state,
+        None,
+    );
+    assert_eq!(
+        forecast.lines()[0],
+        "Quorum: safe (2 managers now, 2 during the update, 3 after). The update waits, because the Swarm would lose its quorum: 1 managers left, 2 needed"
+    );
+}

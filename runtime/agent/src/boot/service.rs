@@ -13,7 +13,8 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_graph::Secrets;
 use kit_model::{
-    Address, BootDocument, BootInstant, Generation, ServiceOrders, ServiceReport, ServiceScripts,
+    Address, BootDocument, BootInstant, Generation, Membership, ServiceOrders, ServiceReport,
+    ServiceScripts,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink};
@@ -47,15 +48,11 @@ const MAX_PROGRESS_BYTES: usize = 1 << 20;
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 const STARTING_REPORT_EVERY: Duration = Duration::from_secs(1);
 
-/// Timeout of the script `health`, and of the other ones. `run` has none.
+/// Timeout of the script `health`.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
-const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time for which an end of the service explains a failed health check.
 const ENDED_RECENTLY: Duration = Duration::from_secs(60);
-
-/// Age at which orders are too old to remove a member: it may have joined again since.
-const ORDERS_VALID_FOR: Duration = Duration::from_secs(10);
 
 /// Time without an answer from a manager after which a former member starts with its last orders.
 /// An election takes at most half a minute.
@@ -197,7 +194,7 @@ impl Member<'_> {
         let limit = if name == "health" {
             HEALTH_TIMEOUT
         } else {
-            SCRIPT_TIMEOUT
+            Membership::SCRIPT_TIMEOUT
         };
         let result = timeout(limit, child.wait()).await;
         let last_line = LastLine::read(errors);
@@ -221,6 +218,8 @@ enum StepError {
     Failed(&'static str, ExitStatus, LastLine),
     #[error("the script `{}` did not end within {} s{}", .0, .1.as_secs(), .2)]
     Timeout(&'static str, Duration, LastLine),
+    #[error("waiting until a manager confirms that it joins the service")]
+    NoOrders,
     #[error("cannot write to its volume: {0}")]
     Save(#[source] io::Error),
     #[error("joining the service; {0}")]
@@ -228,6 +227,11 @@ enum StepError {
     /// The service ended a short time ago, with this event.
     #[error("{0}")]
     Ended(String),
+}
+
+/// True if orders may still change the members of the service.
+fn are_new(received_at: Option<BootInstant>) -> bool {
+    received_at.is_some_and(|at| SystemClock.now().since(at) < Membership::VALID_FOR)
 }
 
 fn command_line(environment: &Path, shell: &str, script: &Path) -> Vec<String> {
@@ -432,17 +436,16 @@ impl Member<'_> {
             last: Mutex::default(),
         });
         let mut removed = None;
-        let mut received_at = BootInstant::ZERO;
+        let mut received_at = None;
         loop {
             let failure = self
-                .next_step(&mut progress, running, &ends)
+                .next_step(&mut progress, received_at, running, &ends)
                 .await
                 .err()
                 .map(|error| error.to_string());
             if let Some((address, member)) = progress.orders.membership.remove.clone() {
-                let is_new = SystemClock.now().since(received_at) < ORDERS_VALID_FOR;
                 let order = Some((address.clone(), member.since));
-                if is_new && removed != order {
+                if are_new(received_at) && removed != order {
                     match self.remove(&progress.orders, &address, member.ip).await {
                         Ok(()) => removed = order,
                         Err(why) => reporter.warn(
@@ -460,7 +463,7 @@ impl Member<'_> {
             };
             let sent_at = SystemClock.now().boot;
             if let Some(orders) = join_attempts.report_service(&report).await {
-                received_at = sent_at;
+                received_at = Some(sent_at);
                 join_attempts.follow(&orders);
                 let next = Progress {
                     generation: self.document.generation,
@@ -492,6 +495,7 @@ impl Member<'_> {
     async fn next_step(
         &self,
         progress: &mut Progress,
+        received_at: Option<BootInstant>,
         running: &mut Option<SupervisedService>,
         ends: &Arc<LastServiceExit>,
     ) -> Result<(), StepError> {
@@ -506,6 +510,9 @@ impl Member<'_> {
         if !progress.may_run {
             let joins = !progress.orders.membership.is_member;
             if joins {
+                if !are_new(received_at) {
+                    return Err(StepError::NoOrders);
+                }
                 self.run(&progress.orders, "join", &[]).await?;
             }
             record(progress, &|next| (next.may_run, next.joins) = (true, joins))?;
@@ -712,6 +719,16 @@ mod tests {
             healthy_on: None,
         };
         member.save(&progress).unwrap();
+
+        // Saved orders start no join: another member may have removed this one since.
+        let ends = Arc::new(LastServiceExit {
+            events: Arc::new(NoEvents),
+            last: Mutex::default(),
+        });
+        let step = member
+            .next_step(&mut progress.clone(), None, &mut None, &ends)
+            .await;
+        assert!(matches!(step, Err(StepError::NoOrders)));
 
         let is_done = || async {
             let removed = Some((Address::from("store.e3"), Generation(1)));

@@ -32,7 +32,7 @@ pub(crate) enum JoinServiceError {
     NoState,
     #[error("cannot read the cluster state")]
     StateNotRead,
-    #[error("the cluster state does not have the members of this service yet")]
+    #[error("the cluster state does not have it as a member of its service")]
     NoMembers,
     #[error("cannot tell if the cluster state was written: {0}")]
     UnknownCommit(String),

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use kit_model::SwarmView;
+use kit_model::{Address, Condition, SwarmView};
 use serde::Serialize;
 
 use crate::quorum::Voters;
 
 /// Forecast of the Swarm's quorum for a planned change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct QuorumForecast {
     /// Managers that answer now.
     pub now: u32,
@@ -22,15 +22,18 @@ pub struct QuorumForecast {
     /// `during` are then too low.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unknown: bool,
+    /// Reason for which the gate refuses to stop a manager now.
+    #[serde(skip)]
+    pub refusal: Option<Condition>,
 }
 
 impl QuorumForecast {
-    /// `interrupts`: the change replaces or removes a manager. Kit does that one at a time, and
+    /// The change replaces or removes the `stopped` managers. Kit does that one at a time, and
     /// keeps a majority if there is one.
-    pub(crate) fn of(swarm: &SwarmView, interrupts: bool, after: u32) -> Self {
+    pub(crate) fn of(swarm: &SwarmView, stopped: &[&Address], after: u32) -> Self {
         let voters = Voters::of(swarm);
         let (now, needed) = (voters.healthy(), voters.majority());
-        let during = match (interrupts, voters.entries()) {
+        let during = match (!stopped.is_empty(), voters.entries()) {
             (false, _) => now,
             // New managers join before the only one is replaced.
             (true, 0 | 1) if after > 1 => now,
@@ -41,12 +44,18 @@ impl QuorumForecast {
             .nodes
             .iter()
             .any(|node| node.manager.is_some() && node.is_unknown());
+        // Managers that join or leave change the majority first.
+        let refusal = stopped
+            .iter()
+            .filter(|_| after > 1 && after == voters.entries())
+            .find_map(|address| voters.may_stop(address).err());
         Self {
             now,
             during,
             after,
             needed,
             unknown,
+            refusal,
         }
     }
 }
@@ -59,6 +68,7 @@ impl fmt::Display for QuorumForecast {
             after,
             needed,
             unknown,
+            refusal,
         } = self;
         if *unknown {
             return write!(
@@ -76,6 +86,9 @@ impl fmt::Display for QuorumForecast {
             f,
             "Quorum: {verdict} ({now} manager{plural} now, {during} during the update, {after} after)"
         )?;
+        if let Some(refusal) = refusal {
+            write!(f, ". The update waits, because {refusal}")?;
+        }
         if *after < 3 {
             write!(f, ". Afterwards no failure is tolerated")
         } else {

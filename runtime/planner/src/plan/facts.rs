@@ -210,13 +210,13 @@ impl<'s> PlanInput<'s> {
             self.inventory
                 .resources
                 .iter()
-                .any(|it| it.address == *address && it.ready)
+                .any(|resource| resource.address == *address && resource.ready)
         };
         match self
             .spec
             .resources
             .iter()
-            .find(|it| !it.is_load_balancer() && !is_ready(&it.address))
+            .find(|resource| !resource.is_load_balancer() && !is_ready(&resource.address))
         {
             Some(resource) => Err(Condition::DependsOn {
                 address: resource.address.clone(),
@@ -313,8 +313,8 @@ impl<'s> PlanInput<'s> {
         };
         // A slot may have another machine, for another node.
         let own = || {
-            member.machines.iter().filter(|it| {
-                address_has_one_node || node.generation == Some(it.ownership.generation)
+            member.machines.iter().filter(|machine| {
+                address_has_one_node || node.generation == Some(machine.ownership.generation)
             })
         };
         own().next().is_some() && !own().any(|machine| may_run(machine.state))
@@ -336,9 +336,9 @@ impl<'s> PlanInput<'s> {
     pub(crate) fn updated_nodes(&self) -> &BTreeMap<&'s NodeId, &'s Address> {
         let is_current = |node: &Node, address: &Address| {
             let member = self.observed.member(address);
-            let mut updated = member
-                .live()
-                .filter(|it| Some(&it.ownership.content) == self.spec.content_of(address));
+            let mut updated = member.live().filter(|machine| {
+                Some(&machine.ownership.content) == self.spec.content_of(address)
+            });
             updated.any(|machine| member.node_of(machine).is_some_and(|own| own.id == node.id))
         };
         self.updated_nodes.get_or_init(|| {

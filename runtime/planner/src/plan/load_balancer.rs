@@ -36,28 +36,31 @@ impl<'s> Planner<'s> {
 
     fn update_targets_of(&mut self, address: &Address, balancer: &LoadBalancer) -> StepResult {
         let input = self.input;
-        let is_wanted = |it: &Machine| {
-            input.spec.is_target_of(&it.ownership.address, address) && !self.is_leaving(it)
+        let is_wanted = |machine: &Machine| {
+            input.spec.is_target_of(&machine.ownership.address, address)
+                && !self.is_leaving(machine)
         };
         let select = |is_due: &dyn Fn(&Machine) -> bool| -> Vec<MachineId> {
             input
                 .inventory
                 .machines
                 .iter()
-                .filter(|it| is_due(it))
+                .filter(|machine| is_due(machine))
                 .take(MAX_TARGETS)
-                .map(|it| it.id.clone())
+                .map(|machine| machine.id.clone())
                 .collect()
         };
-        let leaving = select(&|it| {
-            !is_wanted(it)
+        let leaving = select(&|machine| {
+            !is_wanted(machine)
                 && balancer
                     .targets
-                    .get(&it.id)
+                    .get(&machine.id)
                     .is_some_and(|state| *state != TargetState::Draining)
         });
-        let new = select(&|it| {
-            is_wanted(it) && !balancer.is_registered(&it.id) && self.is_ready_target(it)
+        let new = select(&|machine| {
+            is_wanted(machine)
+                && !balancer.is_registered(&machine.id)
+                && self.is_ready_target(machine)
         });
         let load_balancer = balancer.id.clone();
         // Deregistrations first: a load balancer with the maximum number of targets refuses new
@@ -108,18 +111,19 @@ impl<'s> Planner<'s> {
             .wave_of(address)
             .and_then(|wave| wave.phase_of_former(&machine.ownership));
         let is_surplus = || {
-            let it = input.member(address);
-            self.kept_machine(&it)
+            let member = input.member(address);
+            self.kept_machine(&member)
                 .is_some_and(|survivor| survivor.id != machine.id)
         };
         matches!(
             machine.state,
             MachineState::ShuttingDown | MachineState::Terminated
         ) || matches!(phase, Some(Phase::Drain | Phase::Terminate))
-            || (operation.is_some_and(|it| it.kind == OperationKind::Remove) && is_surplus())
+            || (operation.is_some_and(|operation| operation.kind == OperationKind::Remove)
+                && is_surplus())
             || self.input.inventory.ending.contains(&machine.id)
-            || operation.is_some_and(|it| {
-                is_former(it, machine) || it.pending_termination.contains(&machine.id)
+            || operation.is_some_and(|operation| {
+                is_former(operation, machine) || operation.pending_termination.contains(&machine.id)
             })
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, BlockedCondition, BootInstant, ClusterState, Condition, Effect,
-    Epoch, Inventory, Leadership, Level, Machine, MachineState, Now, Observation, Operation,
+    Epoch, Inventory, Leadership, Level, Machine, MachineState, Now, Observation, Operation, Plan,
     Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
 };
 
@@ -18,8 +18,9 @@ use crate::budget::saturating_count;
 use crate::lease_guard::LeaseGuard;
 use crate::observed::ObservedState;
 use crate::quorum::{Vote, majority, recorded_voters};
-use crate::reconcile_state::{RetryTracker, evidence_time};
+use crate::reconcile_state::evidence_time;
 use crate::repair::{self, LostMachine, RepairStep};
+use crate::retries::RetryTracker;
 
 /// Number of turns by which a recovery waits longer while managers that join or leave would be
 /// enough for a majority.
@@ -32,7 +33,7 @@ const LISTING_EVERY: Duration = Duration::from_secs(5);
 /// look.
 const ELECTION_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// Detects the loss of the quorum. Times are milliseconds of the boot clock.
+/// Detects the loss of the quorum.
 #[derive(Debug, Clone, Default)]
 pub(super) struct QuorumLoss {
     /// Start of the time without a leader. Short interruptions by a leader do not end it.
@@ -168,7 +169,7 @@ impl Reconciler {
         let Some(why) = seen.leadership.why_no_leader() else {
             self.quorum_loss.note_leader(&self.policy, now);
             self.end_recovery();
-            self.report_conditions(Vec::new(), &[], now, out);
+            self.record_plan(Plan::default(), now, out);
             return;
         };
         self.quorum_loss
@@ -250,7 +251,7 @@ impl Reconciler {
                 if inventory
                     .machines
                     .iter()
-                    .any(|it| inventory.is_unreachable(&it.id)) =>
+                    .any(|machine| inventory.is_unreachable(&machine.id)) =>
             {
                 return Err(no_quorum());
             }
@@ -317,7 +318,7 @@ impl Reconciler {
                     || spec
                         .members
                         .keys()
-                        .any(|it| inventory.has_unreachable_host(it))
+                        .any(|address| inventory.has_unreachable_host(address))
                     || (inventory.self_reported && running.any(is_other_manager))
             }
             Leadership::Unknown(_) => is_removed,
@@ -473,7 +474,7 @@ impl Reconciler {
             else {
                 continue;
             };
-            match self.recovery_step(state, spec, &observed, inventory, address, now) {
+            match self.recovery_step(state, spec, &observed, address, now) {
                 Ok(None) => {}
                 Ok(Some((action, why))) => steps.push(Step {
                     address: address.clone(),
@@ -486,28 +487,32 @@ impl Reconciler {
                 }),
             }
         }
-        self.report_conditions(blocked, &steps, now, out);
+        let plan = Plan {
+            blocked,
+            steps: steps.clone(),
+            ..Plan::default()
+        };
+        self.record_plan(plan, now, out);
         if steps.is_empty() {
             self.lease_guard = LeaseGuard::closed();
             return;
         }
         let not_after = now.boot + self.policy.lease_duration;
         self.lease_guard = LeaseGuard::recovery(not_after);
-        self.last.plan.steps.clone_from(&steps);
+
         self.send(steps, Authority::Recovery, not_after, now, out);
     }
 
     /// Returns the next request for one manager: start it, attach its volume, or create it again.
-    ///
     fn recovery_step(
         &mut self,
         state: &ClusterState,
         spec: &Spec,
         observed: &ObservedState<'_>,
-        inventory: &Inventory,
         address: &Address,
         now: Now,
     ) -> Result<Option<(Action, String)>, Condition> {
+        let inventory = observed.inventory;
         let member = observed.member(address);
         let volume = member.volume().ok_or(Condition::VolumeDeleted {
             has_snapshots: false,
@@ -704,9 +709,9 @@ fn is_terminated(
     if member.live().next().is_some() || (dead.is_none() && !inventory.strong) {
         return false;
     }
-    let is_requested = |it: &Operation| {
-        it.request_hash.is_some()
-            && dead.is_none_or(|dead| it.generation > dead.ownership.generation)
+    let is_requested = |operation: &Operation| {
+        operation.request_hash.is_some()
+            && dead.is_none_or(|dead| operation.generation > dead.ownership.generation)
     };
     !state.operations.get(address).is_some_and(is_requested)
         && member
@@ -760,7 +765,7 @@ fn check_any_ip_is_free(
     let runs = |address: &Address| {
         inventory
             .machines_of(address)
-            .any(|it| it.state == MachineState::Running)
+            .any(|machine| machine.state == MachineState::Running)
     };
     let holder = |address: &Address| {
         let ip = spec.members.get(address)?.ip?;

@@ -1292,12 +1292,7 @@ pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
     if let Some(address) = &plan.transfer_leadership {
         let _ = writeln!(text, "transfer leadership from {address}");
     }
-    let risk = plan.risk;
-    let _ = writeln!(
-        text,
-        "voters: {} entries, majority {}, healthy {} before, {} during, {} after",
-        risk.voters, risk.majority, risk.healthy_before, risk.healthy_during, risk.healthy_after
-    );
+
     text
 }
 

@@ -152,7 +152,7 @@ impl Controller {
 #[derive(Debug, Clone, Default)]
 pub(super) struct StateVolume {
     pub(super) revisions: BTreeSet<RevisionId>,
-    pub(super) state: Option<Versioned<ClusterState>>,
+    pub(super) state: Option<Versioned<Arc<ClusterState>>>,
 }
 
 /// Handles an event again and calls `plan` for the same observation. Returns the difference, if any

@@ -139,9 +139,14 @@ impl Simulation {
 
     /// Lets all controllers observe again, because something has changed.
     pub(super) fn wake_controllers(&mut self) {
+        self.wake_controllers_if(|_| true);
+    }
+
+    /// Lets the controllers observe again that can see a change.
+    pub(super) fn wake_controllers_if(&mut self, sees: impl Fn(&super::Running) -> bool) {
         let mut woken = Vec::new();
         for (member, controller) in &mut self.controllers {
-            let Some(running) = &mut controller.running else {
+            let Some(running) = controller.running.as_mut().filter(|running| sees(running)) else {
                 continue;
             };
             (running.polling.unchanged_until, running.polling.idle_until) =

@@ -88,8 +88,6 @@ struct RunningService {
     started: Vec<Slot>,
     /// Recent failures of tasks: their node and time.
     failures: Vec<(NodeId, Timestamp)>,
-    /// Nodes that Kit has drained since all tasks last ran, with the tasks that each one had.
-    taken: BTreeMap<NodeId, u32>,
 }
 
 #[derive(Debug, Clone)]
@@ -131,7 +129,6 @@ impl Scheduler {
             down_since: None,
             started: Vec::new(),
             failures: Vec::new(),
-            taken: BTreeMap::new(),
         };
         Self {
             services: stack.iter().enumerate().map(running).collect(),
@@ -300,8 +297,8 @@ impl Simulation {
         if has_changed {
             self.scheduler.listed = listed.into();
             self.history.tasks = Some(self.scheduler.tasks_by_node());
-            self.wake_controllers();
-            self.touch();
+            self.wake_controllers_if(|running| running.reads_tasks);
+            self.note_check();
         }
         let tasks = self
             .scheduler
@@ -508,7 +505,7 @@ impl Simulation {
                     .err()
                     .filter(|_| !is_disturbed),
             );
-            violations.extend(service.take_tasks(&new, hosts, is_disturbed).err());
+            violations.extend(service.check_budget(&new, is_disturbed).err());
         }
         for what in violations {
             self.check_invariants(Event::BudgetExceeded(&what));
@@ -656,13 +653,8 @@ impl RunningService {
         )
     }
 
-    /// Records the tasks that the drains of `new` take, and checks that they fit the budget.
-    fn take_tasks(
-        &mut self,
-        new: &[&Host],
-        hosts: &HostsById,
-        is_disturbed: bool,
-    ) -> Result<(), String> {
+    /// Checks that the tasks that the drains of `new` take fit the budget.
+    fn check_budget(&self, new: &[&Host], is_disturbed: bool) -> Result<(), String> {
         let running = || self.tasks_in(TaskState::Running);
         let running_on =
             |node: &NodeId| count(running().filter(|task| task.node.as_ref() == Some(node)));
@@ -670,36 +662,21 @@ impl RunningService {
         let is_replaced = |task: &SimTask| running().any(|other| other.slot == task.slot);
         let is_lost = |task: &&SimTask| matches!(task.slot, Slot::Replica(_)) && !is_replaced(task);
         let starting = count(self.tasks_in(TaskState::Starting).filter(is_lost));
-        let now_taken: Vec<(NodeId, u32)> = new
-            .iter()
-            .map(|it| (it.listed.id.clone(), running_on(&it.listed.id)))
-            .collect();
-        let is_leaving = |task: &SimTask| {
-            task.host(hosts)
-                .is_some_and(|it| self.taken.contains_key(&it.listed.id))
-        };
-        if starting == 0 && !self.tasks_in(TaskState::Stopping).any(is_leaving) {
-            self.taken.clear();
-        }
-        let earlier = self.taken.len();
-        self.taken
-            .extend(now_taken.into_iter().filter(|(_, tasks)| *tasks > 0));
+        let taken = Vec::from_iter(
+            new.iter()
+                .map(|host| running_on(&host.listed.id))
+                .filter(|tasks| *tasks > 0),
+        );
         let name = &self.settings.name;
         let labelled = &self.listed;
-        if self.taken.len() == earlier || labelled.budget() == Amount::Percent(100) || is_disturbed
-        {
+        if taken.is_empty() || labelled.budget() == Amount::Percent(100) || is_disturbed {
             return Ok(());
         }
-        let wanted =
-            count(self.tasks.iter().filter(|task| task.is_wanted())).max(self.taken.values().sum());
+        let wanted = count(self.tasks.iter().filter(|task| task.is_wanted()));
         let budget = labelled.budget().of(wanted).max(1);
-        let just_taken: u32 = new
-            .iter()
-            .filter_map(|host| self.taken.get(&host.listed.id))
-            .sum();
-        let lost = starting + just_taken;
+        let lost = starting + taken.iter().sum::<u32>();
         // The tasks of one node cannot be taken in parts.
-        if lost > budget && (starting > 0 || self.taken.len() - earlier > 1) {
+        if lost > budget && (starting > 0 || taken.len() > 1) {
             return Err(format!(
                 "{name} loses {lost} of {wanted} tasks at a time; its budget is {budget}"
             ));

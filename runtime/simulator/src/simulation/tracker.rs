@@ -110,7 +110,7 @@ impl Simulation {
         self.tracker.may_have_converged = true;
     }
 
-    /// Records a check by the operator, who may have nothing left to do afterwards.
+    /// Records a check by the operator, or a change of tasks. The run may be over afterwards.
     pub(super) fn note_check(&mut self) {
         self.tracker.may_have_converged = true;
         self.tracker.has_changed |= self.tracker.has_unchecked_workers;
@@ -235,7 +235,7 @@ impl Simulation {
             && boot.is_none_or(|boot| kit_planner::may_restore(boot, &state.value))
             && let Some(spec) = self.history.specs.get(&state.value.revision)
         {
-            reconciler.restore(state, Arc::clone(spec), now);
+            reconciler.restore(state.map(Arc::unwrap_or_clone), Arc::clone(spec), now);
         }
         controller.running = Some(Running::new(reconciler));
         self.handle(member, Event::Tick);

@@ -141,10 +141,10 @@ impl<'s> Planner<'s> {
         let holders = input
             .inventory
             .live_machines()
-            .filter(|it| it.ip == Some(ip));
+            .filter(|machine| machine.ip == Some(ip));
         let staying = holders
             .map(|machine| &machine.ownership.address)
-            .filter(|it| input.spec.contains(it));
+            .filter(|holder| input.spec.contains(holder));
         let mut groups = staying.filter_map(|holder| input.spec.group_of(holder));
         groups.any(|group| group.members.is_empty() && self.surplus(group).is_some())
     }

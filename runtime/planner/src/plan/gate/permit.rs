@@ -54,14 +54,9 @@ impl<'s> Planner<'s> {
             Harm::Settings => {}
             Harm::Begin | Harm::Drain => self.join_wave(&disruption)?,
             Harm::Demote | Harm::Reboot | Harm::Terminate | Harm::HandOver => {
-                let answers = member.observed.has_healthy_voter();
-                if answers && !disruption.stops_voter() {
-                    // The demotion of a stale voter stops nothing.
-                    return Ok(disruption);
-                }
-                self.stopped_managers
-                    .extend(answers.then(|| member.address.clone()));
-                if self.input.is_manager(&member.address) {
+                // The demotion of a stale voter stops nothing.
+                let is_stale = member.observed.has_healthy_voter() && !disruption.stops_voter();
+                if !is_stale && self.input.is_manager(&member.address) {
                     self.next_state.voters().turn = Some(member.address.clone());
                 }
             }

@@ -263,7 +263,9 @@ impl<'s> PlanInput<'s> {
             .filter(|health| health.is_guarded() && health.service.fits(node))
         {
             let placeable_for = self.elapsed(Timer::Placeable, &health.service.name);
-            if placeable_for.is_some_and(|ms| !self.timer(self.policy.stable_for, ms).is_zero()) {
+            if placeable_for
+                .is_some_and(|elapsed| !self.timer(self.policy.stable_for, elapsed).is_zero())
+            {
                 return Err(health.over_budget());
             }
         }
@@ -323,15 +325,16 @@ impl<'s> PlanInput<'s> {
                 node.state == NodeState::Ready && node.availability != Availability::Drain
             };
             member.live().next().is_some()
-                && member.live().all(|it| {
-                    it.ownership.generation < generation && member.node_of(it).is_some_and(accepts)
+                && member.live().all(|machine| {
+                    machine.ownership.generation < generation
+                        && member.node_of(machine).is_some_and(accepts)
                 })
         };
         let mut operations = self
             .state
             .operations
             .iter()
-            .filter(|(address, it)| self.is_in_wave(address, it));
+            .filter(|(address, operation)| self.is_in_wave(address, operation));
         operations.all(|(address, operation)| is_untouched(address, operation.generation))
             && self.slot_waves().all(|wave| {
                 wave.addresses()

@@ -133,7 +133,7 @@ impl<'s> Planner<'s> {
             .spec
             .members
             .get(address)
-            .and_then(|it| it.data_volume())
+            .and_then(|member| member.data_volume())
         else {
             return false;
         };
@@ -156,19 +156,19 @@ impl<'s> Planner<'s> {
     /// Attaches the data volume to a running machine that was created with one.
     pub(crate) fn attach_data_volume(
         &mut self,
-        it: &MemberContext<'s>,
+        context: &MemberContext<'s>,
         machine: &Machine,
     ) -> StepResult<Progress> {
         let input = self.input;
         let revision = input
             .state
             .operations
-            .get(&it.address)
-            .map_or(&input.spec.revision, |it| &it.revision);
+            .get(&context.address)
+            .map_or(&input.spec.revision, |operation| &operation.revision);
         let member = input
             .specs
             .get(revision)
-            .and_then(|spec| spec.members.get(&it.address));
+            .and_then(|spec| spec.members.get(&context.address));
         let member = member.filter(|member| member.content == machine.ownership.content);
         let Some(wanted) = member.and_then(|member| member.data_volume()) else {
             return Ok(Progress::Done);
@@ -181,7 +181,7 @@ impl<'s> Planner<'s> {
         else {
             return Ok(Progress::Done);
         };
-        self.start_repair(&it.address)?;
+        self.start_repair(&context.address)?;
         self.add_step(&wanted.address, action, why)
             .map(Progress::sent)
     }

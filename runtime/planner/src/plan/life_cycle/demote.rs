@@ -5,7 +5,7 @@ use kit_model::{
     Reachability,
 };
 
-use crate::plan::facts::{is_being_demoted, wait_until};
+use crate::plan::facts::wait_until;
 use crate::plan::gate::{Cause, Disruption, Harm, Permit};
 use crate::plan::{MemberContext, Planner, Progress, StepResult};
 use crate::timers::Timer;
@@ -72,8 +72,7 @@ impl<'s> Planner<'s> {
         if self.mark_formed(member, voter)?.is_sent() {
             return Ok(());
         }
-        self.stopped_managers
-            .extend((is_being_demoted(voter) && voter.is_healthy_voter()).then(|| address.clone()));
+
         let permit = self.admit_demotion(member, voter, Cause::Removal)?;
         self.start(address, OperationKind::Remove, &input.spec.revision, 0)?;
         self.next_state.advance(address, Some(Phase::Demote));

@@ -182,7 +182,7 @@ impl<'s> Planner<'s> {
         let moving: Vec<&ServiceHealth<'_>> = input
             .services()?
             .iter()
-            .filter(|it| it.must_leave(&node.id))
+            .filter(|health| health.must_leave(&node.id))
             .collect();
         let Some(first) = moving.first() else {
             return Ok(None);
@@ -258,7 +258,7 @@ impl<'s> Planner<'s> {
         let is_waiting = self
             .blocked
             .iter()
-            .any(|it| matches!(it.reason, Condition::MovingTasks { .. }));
+            .any(|blocked| matches!(blocked.reason, Condition::MovingTasks { .. }));
         if is_restored && !is_changing && !is_waiting && input.settle_left().is_zero() {
             self.next_state.set_moving(false);
         }

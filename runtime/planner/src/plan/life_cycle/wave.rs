@@ -143,26 +143,26 @@ impl<'s> Planner<'s> {
     ) {
         let input = self.input;
         let slot = |address: Address| {
-            let it = MemberContext::new(input, group, &address);
+            let member = MemberContext::new(input, group, &address);
             let is_former = |machine: &&Machine| machine.ownership.generation < wave.generation;
-            let former = it
+            let former = member
                 .observed
                 .live()
                 .filter(is_former)
-                .max_by_key(|it| it.ownership.generation);
+                .max_by_key(|machine| machine.ownership.generation);
             let is_ending =
                 former.is_some_and(|former| input.inventory.ending.contains(&former.id));
             WaveSlot {
                 former,
                 is_ending,
-                successor: it.observed.live().find(|it| !is_former(it)),
-                member: it,
+                successor: member.observed.live().find(|machine| !is_former(machine)),
+                member,
             }
         };
         let state = self.next_state.state();
         let slots: Vec<WaveSlot<'s>> = wave
             .addresses()
-            .filter(|it| state.wave_of(it).is_some())
+            .filter(|address| state.wave_of(address).is_some())
             .map(slot)
             .collect();
         let reported = self.blocked.len();
@@ -344,20 +344,20 @@ impl<'s> Planner<'s> {
 
     /// Plans the next step for the successor of a slot that still has its former machine.
     fn advance_successor(&mut self, slot: &WaveSlot<'s>, wave: &Batch) -> StepResult<Successor> {
-        let (input, it) = (self.input, &slot.member);
+        let (input, member) = (self.input, &slot.member);
         let Some(machine) = slot.successor else {
-            return self.request_successor(it, wave);
+            return self.request_successor(member, wave);
         };
-        let node = it.observed.node_of(machine);
+        let node = member.observed.node_of(machine);
         match (machine.state, node) {
             (MachineState::Running, Some(node)) if node.state == NodeState::Ready => {
-                if self.change_node(it, node)?.is_sent() {
+                if self.change_node(member, node)?.is_sent() {
                     return Ok(Successor::Requested);
                 }
-                input.check_stable(&it.address)?;
-                self.check_registered(it, machine)?;
+                input.check_stable(&member.address)?;
+                self.check_registered(member, machine)?;
                 Ok(self
-                    .health_failure(it, machine, &wave.revision)?
+                    .health_failure(member, machine, &wave.revision)?
                     .map_or(Successor::Ready, Successor::Failed))
             }
             (MachineState::Running, Some(node)) if node.is_unknown() => {
@@ -365,20 +365,20 @@ impl<'s> Planner<'s> {
                     node: node.id.clone(),
                 })
             }
-            (MachineState::Pending, _) if self.start_left(it, machine).is_zero() => {
-                Ok(Successor::Failed(self.start_timed_out(it, "not started")))
-            }
-            (MachineState::Running, _) if self.start_left(it, machine).is_zero() => {
+            (MachineState::Pending, _) if self.start_left(member, machine).is_zero() => Ok(
+                Successor::Failed(self.start_timed_out(member, "not started")),
+            ),
+            (MachineState::Running, _) if self.start_left(member, machine).is_zero() => {
                 input.check_election()?;
-                Ok(Successor::Failed(self.why_not_joined(it, machine)))
+                Ok(Successor::Failed(self.why_not_joined(member, machine)))
             }
-            (MachineState::Running, _) => Err(self.start_condition(it, machine)),
+            (MachineState::Running, _) => Err(self.start_condition(member, machine)),
             (MachineState::Stopped, _) => {
                 let action = Action::StartMachine {
                     machine: machine.id.clone(),
                 };
                 self.add_step(
-                    &it.address,
+                    &member.address,
                     action,
                     format!("machine {} is stopped", machine.id),
                 )?;
@@ -515,28 +515,28 @@ impl<'s> Planner<'s> {
 
     /// Drains the former node of a slot. Done once its machine may be given up.
     fn empty_slot(&mut self, slot: &WaveSlot<'s>) -> StepResult<Progress> {
-        let (input, it) = (self.input, &slot.member);
-        it.check_machines_known()?;
-        it.check_nodes_known()?;
+        let (input, member) = (self.input, &slot.member);
+        member.check_machines_known()?;
+        member.check_nodes_known()?;
         let Some(former) = slot
             .former
-            .filter(|former| it.observed.serves(former, it.group.role))
+            .filter(|former| member.observed.serves(former, member.group.role))
         else {
             if slot.successor.is_none() {
                 // It has failed, and its repair does not wait for the others.
-                self.plan_member(it);
+                self.plan_member(member);
             }
             return Ok(self
                 .next_state
                 .state()
-                .wave_of(&it.address)
+                .wave_of(&member.address)
                 .map_or(Progress::Sent, |_| Progress::Done));
         };
         if slot.successor.is_some() && !slot.has_ready_successor() {
             // The former machine may be the better one now.
             let revision = &input.spec.revision;
             self.next_state.start(
-                &it.address,
+                &member.address,
                 OperationKind::Remove,
                 revision,
                 RESERVED_OPERATIONS,
@@ -544,14 +544,14 @@ impl<'s> Planner<'s> {
             return Ok(Progress::Sent);
         }
         self.check_deregistered(former)?;
-        match self.drain_nodes(it, former, Cause::Update) {
+        match self.drain_nodes(member, former, Cause::Update) {
             Err(Condition::ServiceBudget { shortage, budget }) => {
-                let limit = it
+                let limit = member
                     .group
                     .drain_timeout
-                    .saturating_add(it.group.service_timeout);
-                match input.operation_left(&it.address, limit) {
-                    Duration::ZERO => Err(self.stop_disruptions(&it.address, shortage)),
+                    .saturating_add(member.group.service_timeout);
+                match input.operation_left(&member.address, limit) {
+                    Duration::ZERO => Err(self.stop_disruptions(&member.address, shortage)),
                     _ => Err(Condition::ServiceBudget { shortage, budget }),
                 }
             }
@@ -593,17 +593,17 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         self.check_nodes_noticed(group, |address| input.state.wave_of(address) == Some(wave))?;
-        for (it, machine) in slots
+        for (member, machine) in slots
             .iter()
             .filter_map(|slot| Some((&slot.member, slot.successor?)))
         {
-            input.check_stable(&it.address)?;
-            self.check_registered(it, machine)?;
+            input.check_stable(&member.address)?;
+            self.check_registered(member, machine)?;
             if self.stopped_update(group).is_none()
-                && let Some(why) = self.health_failure(it, machine, &wave.revision)?
+                && let Some(why) = self.health_failure(member, machine, &wave.revision)?
             {
-                self.next_state.fail(&it.address, &why);
-                self.next_state.stop_update(&group.name, &it.address);
+                self.next_state.fail(&member.address, &why);
+                self.next_state.stop_update(&group.name, &member.address);
                 break;
             }
         }

@@ -3,16 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Address, Approval, Availability, Batch, BootReport, Condition, GroupSpec, Inventory, Machine,
+    Address, Approval, Availability, Batch, BootReport, Condition, GroupSpec, Machine,
     MachineState, Operation, OperationKind, Phase, RevisionId, Role, Spec,
 };
 
-use crate::observed::ObservedState;
 use crate::plan::gate::data::works;
 use crate::plan::gate::{Cause, Disruption, Harm};
 use crate::plan::proposals::node_settings::has_wanted_settings;
-use crate::plan::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
-use crate::reconcile_state::ReconcileState;
+use crate::plan::{MemberContext, PlanInput, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::repair::leader_request;
 
 /// Number of slots of a group that report their own conditions. For more of them, the group reports
@@ -31,12 +29,13 @@ impl<'s> Planner<'s> {
             .iter()
             .map(|address| MemberContext::new(self.input, group, address));
         let mut members: Vec<_> = members.collect();
-        members.sort_by_cached_key(|it| {
-            self.operation(&it.address)
-                .map_or((true, true), |_| (false, it.observed.newest().is_some()))
+        members.sort_by_cached_key(|member| {
+            self.operation(&member.address).map_or((true, true), |_| {
+                (false, member.observed.newest().is_some())
+            })
         });
-        for it in &members {
-            self.plan_member(it);
+        for member in &members {
+            self.plan_member(member);
         }
     }
 
@@ -124,13 +123,15 @@ impl<'s> Planner<'s> {
             .members
             .iter()
             .map(|address| MemberContext::new(self.input, group, address));
-        let is_idle = |it: &MemberContext<'s>| {
-            self.operation(&it.address).is_none() && self.input.observed.is_healthy(&it.address)
+        let is_idle = |member: &MemberContext<'s>| {
+            self.operation(&member.address).is_none()
+                && self.input.observed.is_healthy(&member.address)
         };
-        let mut outdated = Vec::from_iter(members.filter(|it| self.is_outdated(it) && is_idle(it)));
+        let mut outdated =
+            Vec::from_iter(members.filter(|member| self.is_outdated(member) && is_idle(member)));
         if !self.next_state.state().maintenance.is_empty() {
             // Otherwise short windows would never reach the last hosts.
-            outdated.sort_by_key(|it| self.last_maintenance(it));
+            outdated.sort_by_key(|member| self.last_maintenance(member));
         }
         outdated
     }
@@ -140,16 +141,16 @@ impl<'s> Planner<'s> {
         let mut outdated = self.outdated_members(group);
         // The next manager goes instead of a paused one.
         outdated.retain(|member| self.check_not_paused(&member.address).is_ok());
-        outdated.retain(|it| match self.check_update_is_due(it) {
+        outdated.retain(|member| match self.check_update_is_due(member) {
             Ok(()) => true,
             Err(condition) => {
-                self.wait(Some(&it.address), condition);
+                self.wait(Some(&member.address), condition);
                 false
             }
         });
         let next = outdated
             .iter()
-            .find(|it| it.address != *self.input.me)
+            .find(|member| member.address != *self.input.me)
             .or_else(|| outdated.first());
         let Some(next) = next else { return };
         for other in outdated
@@ -255,27 +256,27 @@ impl<'s> Planner<'s> {
                 in_wave += 1;
                 continue;
             }
-            let it = MemberContext::new(input, group, &address);
+            let slot = MemberContext::new(input, group, &address);
             let is_idle = batch.is_none() && !is_single;
-            let is_ending = it
+            let is_ending = slot
                 .observed
                 .live()
                 .any(|machine| input.inventory.ending.contains(&machine.id));
-            if is_healthy_slot(&it) && !is_ending {
+            if is_healthy_slot(&slot) && !is_ending {
                 healthy += u32::from(!is_single);
                 if is_single {
-                    broken.push(it);
-                } else if is_idle && self.is_outdated(&it) {
-                    outdated.push(it);
+                    broken.push(slot);
+                } else if is_idle && self.is_outdated(&slot) {
+                    outdated.push(slot);
                 }
                 continue;
             }
             unfinished.extend(batch.map(|batch| batch.generation));
 
             let is_empty = is_idle
-                && it.observed.live().next().is_none()
+                && slot.observed.live().next().is_none()
                 && !state.failures.contains_key(&address);
-            if is_empty { &mut empty } else { &mut broken }.push(it);
+            if is_empty { &mut empty } else { &mut broken }.push(slot);
         }
         self.next_state.retain_batches(|batch| {
             batch.group != group.name
@@ -286,10 +287,10 @@ impl<'s> Planner<'s> {
         });
 
         // Open operations first, because their number is limited.
-        broken.sort_by_key(|it| !state.operations.contains_key(&it.address));
+        broken.sort_by_key(|slot| !state.operations.contains_key(&slot.address));
         let reported = self.blocked.len();
-        for it in &broken {
-            self.plan_member(it);
+        for slot in &broken {
+            self.plan_member(slot);
         }
         if self.blocked.len() - reported > MAX_REPORTED_SLOTS {
             let conditions = self.blocked.split_off(reported);
@@ -344,9 +345,9 @@ impl<'s> Planner<'s> {
         }
 
         let (ordinary, mut others): (Vec<_>, Vec<_>) =
-            outdated.into_iter().partition(|it| self.fits_wave(it));
+            outdated.into_iter().partition(|slot| self.fits_wave(slot));
         if self.stopped_update(group).is_some() && others.len() > MAX_REPORTED_SLOTS {
-            others.sort_by_key(|it| !self.is_ordered(it));
+            others.sort_by_key(|slot| !self.is_ordered(slot));
             others.truncate(1);
         }
         let before = self.next_state.state().operations.len();
@@ -391,7 +392,7 @@ impl<'s> Planner<'s> {
                 input.now.wall,
             ),
             group: group.name.clone(),
-            slots: ranges(slots.iter().filter_map(|it| it.address.slot())),
+            slots: ranges(slots.iter().filter_map(|slot| slot.address.slot())),
 
             request: leader_request(
                 &input.state.uid,
@@ -416,17 +417,17 @@ impl<'s> Planner<'s> {
         let free = self.free_slots(group, 0)?;
         let reported = self.blocked.len();
         let mut chosen: Vec<&MemberContext<'s>> = Vec::new();
-        for it in empty {
+        for slot in empty {
             if chosen.len() >= room.min(free) || self.blocked.len() - reported > MAX_REPORTED_SLOTS
             {
                 break;
             }
-            let mut result = self.may_create_slot(it);
-            if input.reconcile_state.is_unconfirmed(&it.address) {
-                result = result.and_then(|()| input.check_no_late_machine(&it.address));
+            let mut result = self.may_create_slot(slot);
+            if input.reconcile_state.is_unconfirmed(&slot.address) {
+                result = result.and_then(|()| input.check_no_late_machine(&slot.address));
             }
-            chosen.extend(result.is_ok().then_some(it));
-            self.report(&it.address, result);
+            chosen.extend(result.is_ok().then_some(slot));
+            self.report(&slot.address, result);
         }
         limit_ranges(&mut chosen);
         let (Some(first), Some(last)) = (chosen.first(), chosen.last()) else {
@@ -435,8 +436,9 @@ impl<'s> Planner<'s> {
         // Providers still list the machines that autoscaling removed. A machine that failed also
         // has a node.
         let has_failed =
-            |it: &MemberContext<'s>| it.observed.dead().is_some() && group.autoscale.is_none();
-        let was_used = |it: &&MemberContext<'s>| has_failed(it) || !it.observed.nodes.is_empty();
+            |slot: &MemberContext<'s>| slot.observed.dead().is_some() && group.autoscale.is_none();
+        let was_used =
+            |slot: &&MemberContext<'s>| has_failed(slot) || !slot.observed.nodes.is_empty();
         let kind = if chosen.iter().any(was_used) {
             OperationKind::Repair
         } else {
@@ -458,7 +460,7 @@ impl<'s> Planner<'s> {
             return Ok(());
         };
         self.next_state.start_batch(batch)?;
-        for request in chosen.iter().filter_map(|it| request(&it.address)) {
+        for request in chosen.iter().filter_map(|slot| request(&slot.address)) {
             let address = request.address.clone();
             let result = self.send_creation(&address, request, "none exists".to_owned());
             self.report(&address, result);
@@ -529,6 +531,7 @@ impl<'s> Planner<'s> {
         let existing = self
             .input
             .group_sizes
+            .get_or_init(|| group_sizes(self.input))
             .get(group.name.as_str())
             .copied()
             .unwrap_or(0);
@@ -559,11 +562,13 @@ impl<'s> Planner<'s> {
 }
 
 /// Returns the number of machines in each group, with requested ones that no listing shows yet.
-pub(crate) fn group_sizes<'a>(
-    inventory: &'a Inventory,
-    reconcile_state: &'a ReconcileState,
-    observed: &ObservedState<'_>,
-) -> BTreeMap<&'a str, usize> {
+fn group_sizes<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, usize> {
+    let PlanInput {
+        inventory,
+        reconcile_state,
+        observed,
+        ..
+    } = *input;
     let live = inventory
         .machines
         .iter()
@@ -608,9 +613,9 @@ pub(crate) fn is_healthy_slot(member: &MemberContext<'_>) -> bool {
 /// Keeps the slots of the first [`MAX_RANGES`] ranges.
 pub(crate) fn limit_ranges(slots: &mut Vec<&MemberContext<'_>>) {
     if let Some(&(first, _)) =
-        ranges(slots.iter().filter_map(|it| it.address.slot())).get(MAX_RANGES)
+        ranges(slots.iter().filter_map(|slot| slot.address.slot())).get(MAX_RANGES)
     {
-        slots.retain(|it| it.address.slot() < Some(first));
+        slots.retain(|slot| slot.address.slot() < Some(first));
     }
 }
 

@@ -70,14 +70,14 @@ impl<'s> Planner<'s> {
             .filter(|address| *address == target || !is_member);
         let is_updated = |address: &Address| {
             let intent = input.state.intent(address);
-            intent.is_some_and(|it| it.kind == OperationKind::Update)
+            intent.is_some_and(|operation| operation.kind == OperationKind::Update)
         };
         // A host that does not answer has no report, so it counts as due.
         let is_due = |address: &Address| {
             let mut live = input.observed.member(address).live().peekable();
             let is_due = |machine| {
-                Maintenance::is_due(input.state, input.spec, input.inventory, machine, |it| {
-                    it == order
+                Maintenance::is_due(input.state, input.spec, input.inventory, machine, |other| {
+                    other == order
                 })
             };
             live.peek().is_none() || live.any(is_due)
@@ -86,7 +86,9 @@ impl<'s> Planner<'s> {
             MaintenanceCause::Window(_) => {
                 is_in_force(order, input.window_of(group)) || members.any(is_updated)
             }
-            MaintenanceCause::Operator(_) => members.any(|it| is_updated(it) || is_due(it)),
+            MaintenanceCause::Operator(_) => {
+                members.any(|address| is_updated(address) || is_due(address))
+            }
         }
     }
 

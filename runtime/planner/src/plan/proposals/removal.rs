@@ -23,17 +23,17 @@ impl<'s> Planner<'s> {
         let mut voters = self.removed(|address| input.is_manager(address));
         // Open operations first, the leader last. Voters that do not answer go before others, which
         // makes the quorum safer.
-        voters.sort_by_key(|it| {
-            let is_open = input.state.operations.contains_key(&it.address);
+        voters.sort_by_key(|voter| {
+            let is_open = input.state.operations.contains_key(&voter.address);
             (
-                it.address == *input.me,
+                voter.address == *input.me,
                 !is_open,
-                it.observed.has_healthy_voter(),
+                voter.observed.has_healthy_voter(),
             )
         });
-        for it in &voters {
-            let result = self.remove(it);
-            self.finish_step(it, result);
+        for voter in &voters {
+            let result = self.remove(voter);
+            self.finish_step(voter, result);
         }
     }
 
@@ -42,7 +42,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let mut workers = self.removed(|address| !input.is_manager(address));
         // A wave first gives its nodes back, or terminates their machines.
-        workers.retain(|it| input.state.wave_of(&it.address).is_none());
+        workers.retain(|worker| input.state.wave_of(&worker.address).is_none());
         workers.retain(|worker| !self.has_new_slots(worker.address.group()));
         // Kit repairs the member of a service until it has left.
         workers.retain(|worker| {
@@ -51,18 +51,18 @@ impl<'s> Planner<'s> {
                 || self.service_member(worker).is_none()
         });
         // Open operations first, because their number is limited. Slots go from the last one down.
-        workers.sort_by_cached_key(|it| {
+        workers.sort_by_cached_key(|worker| {
             (
-                !input.state.operations.contains_key(&it.address),
-                it.address.group().to_owned(),
-                Reverse(it.address.slot()),
+                !input.state.operations.contains_key(&worker.address),
+                worker.address.group().to_owned(),
+                Reverse(worker.address.slot()),
             )
         });
 
-        for it in &workers {
-            let result = self.remove(it);
+        for worker in &workers {
+            let result = self.remove(worker);
             let is_full = result == Err(Condition::TooManyOperations);
-            self.finish_step(it, result);
+            self.finish_step(worker, result);
             if is_full {
                 break;
             }

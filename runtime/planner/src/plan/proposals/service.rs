@@ -19,7 +19,7 @@ use kit_model::{
 
 use crate::plan::gate::{Cause, Disruption, Harm, wait_for};
 use crate::plan::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
-use crate::quorum::leaving_service_members;
+use crate::quorum::{leaving_service_members, service_address};
 use crate::timers::Timer;
 
 /// Member that leaves a service.
@@ -32,7 +32,7 @@ struct Removal {
 }
 
 /// Returns the members of the service of `address`, for the orders of its machine. `None` if
-/// neither the revision nor the service has this member, or the service was not created yet.
+/// the service does not have this member, or its join is cancelled.
 #[must_use]
 pub fn membership(
     state: &ClusterState,
@@ -44,22 +44,23 @@ pub fn membership(
         .group_of(address)
         .filter(|group| group.service.is_some())?;
     let (id, members) = (address.within_group()?, state.services.get(&group.name)?);
-    let recorded = members
-        .get(id)
-        .filter(|member| member.stage != ServiceStage::Joining);
+    let own = members.get(id)?;
+    let is_member = own.stage != ServiceStage::Joining;
     // A member that has to leave still counts for the quorum of the service, so it must be able to
-    // start.
-    let ip = spec.ip_of(address).or(recorded.map(|member| member.ip))?;
-    let is_member = recorded.is_some();
-    let others = members.iter().map(|(id, member)| (id.clone(), member.ip));
-    let members = others.chain([(id.to_owned(), ip)]).collect();
+    // start. One that has yet to join could do so after its removal.
+    if !is_member && !stays(group, id, own) {
+        return None;
+    }
     let is_ordered = |removal: &Removal| {
         removal.by == *address && removal.member.removed_by == Some(removal.by_ip)
     };
     let removal = next_removal(state, group, services).filter(is_ordered);
     Some(Membership {
-        ip,
-        members,
+        ip: own.ip,
+        members: members
+            .iter()
+            .map(|(id, member)| (id.clone(), member.ip))
+            .collect(),
         is_member,
         remove: removal.map(|removal| (removal.address, removal.member)),
     })
@@ -142,7 +143,7 @@ fn next_removal(
     let is_complete = joined.len() == group.members.len();
     let all = members
         .iter()
-        .map(|(id, member)| (Address::new(format!("{}.{id}", group.name)), *member));
+        .map(|(id, member)| (service_address(group, id), *member));
     let leaving = all.filter(|(address, member)| {
         member.removed_by.is_some()
             || (!group.members.contains(address) && (is_complete || !is_healthy(address)))
@@ -280,7 +281,7 @@ impl<'s> Planner<'s> {
             }
         }
         for (id, member) in &mut members {
-            let address = Address::new(format!("{}.{id}", group.name));
+            let address = service_address(group, id);
             // The former machine of a member that joins again may still seem healthy.
             let is_new = |machine: &Machine| machine.ownership.generation >= member.since;
             if input.observed.is_healthy(&address)
@@ -298,7 +299,7 @@ impl<'s> Planner<'s> {
         if member.stage != ServiceStage::First || !input.inventory.complete {
             return false;
         }
-        let address = Address::new(format!("{}.{id}", group.name));
+        let address = service_address(group, id);
         input.observed.member(&address).machines.is_empty()
             && !input.state.failures.contains_key(&address)
             && input
@@ -320,6 +321,7 @@ impl<'s> Planner<'s> {
         let mut members = members.clone();
         if let Some(removal) =
             next_removal(self.next_state.state(), group, &self.input.swarm.services)
+            && !self.may_be_joining(&removal)
             && let Some(member) = removal
                 .address
                 .within_group()
@@ -344,6 +346,20 @@ impl<'s> Planner<'s> {
                 .for_each(|member| member.removed_by = None);
         }
         self.next_state.set_service(&group.name, members);
+    }
+
+    /// True if a script may still add a member to its service, with orders from before the revision.
+    fn may_be_joining(&self, removal: &Removal) -> bool {
+        let (input, address) = (self.input, &removal.address);
+        removal.member.stage == ServiceStage::Joining
+            && removal.member.removed_by.is_none()
+            && !input
+                .left(
+                    Timer::Demotion,
+                    address.as_str(),
+                    Membership::VALID_FOR + Membership::SCRIPT_TIMEOUT,
+                )
+                .is_zero()
     }
 
     /// Returns the record of a member in its service.
@@ -479,7 +495,7 @@ impl<'s> Planner<'s> {
         member: &MemberContext<'s>,
     ) -> impl Iterator<Item = (Address, ServiceMember)> {
         let all = self.members_of(member.group).into_iter().flatten();
-        all.map(|(id, peer)| (Address::new(format!("{}.{id}", member.group.name)), *peer))
+        all.map(|(id, peer)| (service_address(member.group, id), *peer))
             .filter(|(address, _)| *address != member.address)
     }
 

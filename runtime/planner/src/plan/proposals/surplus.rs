@@ -105,17 +105,18 @@ impl<'s> Planner<'s> {
     /// Removes a machine of a slot. Its node is drained like that of an update.
     fn remove_surplus_of_slot(
         &mut self,
-        it: &MemberContext<'s>,
+        slot: &MemberContext<'s>,
         survivor: &Machine,
         surplus: &'s Machine,
     ) -> StepResult {
-        let (input, address) = (self.input, &it.address);
-        it.check_nodes_known()?;
+        let (input, address) = (self.input, &slot.address);
+        slot.check_nodes_known()?;
         let operation = input.state.intent(address);
-        let node = it.observed.node_of(surplus);
-        let is_awaited = operation.is_some_and(|it| it.generation == surplus.ownership.generation);
-        if is_awaited && node.is_none() && !self.start_left(it, surplus).is_zero() {
-            return Err(self.start_condition(it, surplus));
+        let node = slot.observed.node_of(surplus);
+        let is_awaited =
+            operation.is_some_and(|operation| operation.generation == surplus.ownership.generation);
+        if is_awaited && node.is_none() && !self.start_left(slot, surplus).is_zero() {
+            return Err(self.start_condition(slot, surplus));
         }
         if input
             .state
@@ -123,15 +124,15 @@ impl<'s> Planner<'s> {
             .get(address)
             .is_some_and(|operation| operation.phase == Phase::Undo)
         {
-            return self.undo(it);
+            return self.undo(slot);
         }
         // The choice changes with a rollback, and when a node fails.
-        if let Some(node) = it.observed.node_of(survivor)
+        if let Some(node) = slot.observed.node_of(survivor)
             && self.restore_availability(address, node)?.is_sent()
         {
             return Ok(());
         }
-        if node.is_some() && !it.observed.serves(surplus, Role::Worker) {
+        if node.is_some() && !slot.observed.serves(surplus, Role::Worker) {
             input.check_election()?;
         }
         if self
@@ -143,10 +144,10 @@ impl<'s> Planner<'s> {
         {
             if operation.is_none() {
                 self.begin(self.admit(
-                    Disruption::new(Harm::Begin, Cause::Removal, it).of_machine(surplus),
+                    Disruption::new(Harm::Begin, Cause::Removal, slot).of_machine(surplus),
                 )?)?;
             }
-            let revision = self.repair_revision(it.group, address, None);
+            let revision = self.repair_revision(slot.group, address, None);
             self.next_state.start(
                 address,
                 OperationKind::Remove,
@@ -155,11 +156,11 @@ impl<'s> Planner<'s> {
             )?;
         }
         self.next_state.advance(address, Some(Phase::Drain));
-        if self.vacate(it, surplus, Cause::Removal)?.is_sent() {
+        if self.vacate(slot, surplus, Cause::Removal)?.is_sent() {
             return Ok(());
         }
         self.end_machine(
-            it,
+            slot,
             surplus,
             Cause::Removal,
             &format!(
