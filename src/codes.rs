@@ -76,11 +76,8 @@ pub(crate) fn all() -> impl Iterator<Item = Page> {
         title: info.title,
         page: info.page,
     });
-    let reasons = kit_model::REASONS.iter().map(|info| Page {
-        code: info.code,
-        title: info.title,
-        page: info.page,
-    });
+    let reasons =
+        kit_model::condition_pages().map(|[code, title, page]| Page { code, title, page });
     let runtime = kit_system::codes::CODES.iter().copied();
     let mut all: Vec<Page> = language.chain(reasons).chain(runtime).collect();
     // The numbers of the crates are interleaved.

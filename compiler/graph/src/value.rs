@@ -135,6 +135,15 @@ impl Value {
         }
     }
 
+    /// Returns the script, if the value is one.
+    #[must_use]
+    pub fn as_script(&self) -> Option<&Script> {
+        match self {
+            Self::Script(script) => Some(script),
+            _ => None,
+        }
+    }
+
     /// Returns a field of a record or map.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {

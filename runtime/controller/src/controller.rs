@@ -15,8 +15,8 @@ use kit_model::{
     Action, Address, Authority, BootId, BootInstant, Call, ClusterState, ClusterUid, CommitResult,
     ControllerIdentity, Effect, EffectError, EffectId, Event, Host, HostState, Inventory,
     LeaderDetector, Leadership, Level, MachineRequest, Now, Observation, Outcome, Policy, Provider,
-    Report, RevisionId, Spec, StateError, StateStore, StateVersion, StoreError, SwarmControl,
-    SwarmView, Versioned,
+    Report, RevisionId, Spec, StateStore, StateVersion, StoreError, SwarmControl, SwarmView,
+    Versioned,
 };
 use kit_planner::{LeaseGuard, Reconciler};
 use kit_swarm::failpoints::{Point, fail_point};
@@ -531,7 +531,6 @@ impl Executor {
             begun,
             leadership: Leadership::Unknown(why.to_owned()),
             cluster_state: Err(StoreError::Unavailable(why.to_owned())),
-            state_unreadable: None,
             inventory: full.then(|| Err(EffectError::new(why))),
             swarm: full.then(|| Err(EffectError::new(why))),
             boot_reports: Vec::new(),
@@ -568,10 +567,6 @@ impl Executor {
                 .await
                 .unwrap_or_else(|why| Err(StoreError::Unavailable(why.into()))),
         };
-        let state_unreadable = match &read {
-            Err(StoreError::TooNew { format }) => Some(StateError::TooNew { format: *format }),
-            _ => None,
-        };
         if let Ok(Some(cluster_state)) = &read {
             self.remember(cluster_state);
         }
@@ -582,7 +577,6 @@ impl Executor {
             begun,
             leadership,
             cluster_state: read.map(|state| state.map(|state| state.map(Arc::new))),
-            state_unreadable,
             inventory: None,
             swarm: None,
             boot_reports,

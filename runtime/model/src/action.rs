@@ -219,9 +219,9 @@ impl MachineRequest {
         let boot = serde_json::to_vec(boot).unwrap_or_default();
         let ip = ip.map(|ip| ip.to_string()).unwrap_or_default();
         ContentHash::of(&[
-            address.as_str().as_bytes(),
+            address.as_bytes(),
             &generation.0.to_be_bytes(),
-            content.as_str().as_bytes(),
+            content.as_bytes(),
             ip.as_bytes(),
             &boot,
         ])
@@ -229,18 +229,15 @@ impl MachineRequest {
 }
 
 /// Number of a request, unique for one reconciler.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
 /// Permission of a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authority {
     /// The lease of this epoch, which recorded its operation.
     Lease(Epoch),
     /// Quorum recovery: nothing can be committed, and IP address and volume are the lock.
-    #[serde(rename = "rescue")]
     Recovery,
     /// An operator: before the cluster is formed, in a recovery, and in a destruction.
     Operator,
@@ -256,7 +253,7 @@ pub struct Lease {
 }
 
 /// Request with its permission. It is sent once; the next plan decides about a repetition.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
     pub id: CallId,
     /// Member, slot or resource.
@@ -264,15 +261,13 @@ pub struct Call {
     /// Permission.
     pub authority: Authority,
     /// Time until which it may be sent.
-    #[serde(rename = "not_after_boot_ms")]
     pub not_after: BootInstant,
     /// The request.
     pub action: Action,
 }
 
 /// Result of a request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// Accepted. Its effect may become visible later.
     Done,

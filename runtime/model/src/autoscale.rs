@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_graph::{Script, Value, parse_duration};
+use kit_graph::{Script, Value};
 use serde::{Deserialize, Serialize};
 
+use crate::fields::{Parsed, duration, from_text, optional, record, required, script};
 use crate::{ClusterState, Spec, Timestamp};
 
 /// Maximum time of one run of a hook.
@@ -70,31 +71,24 @@ pub struct Scaling {
 
 impl Autoscale {
     /// Reads the field `autoscale` of a group with the range `min..=max`.
-    pub(crate) fn of(min: u32, max: u32, fields: Option<&Value>) -> Result<Self, String> {
-        let fields = fields
-            .filter(|_| min <= max)
-            .ok_or("its count must be a range of machines with `autoscale`")?;
-        let text = |name: &str| {
-            fields
-                .get(name)
-                .and_then(Value::as_str)
-                .ok_or(format!("autoscale has no {name}"))
-        };
-        let duration =
-            |name: &str| parse_duration(text(name)?).map_err(|error| format!("{name}: {error}"));
-        let hook = match fields.get("command") {
-            Some(Value::Script(script)) => Hook::Command(Script::clone(script)),
-            _ => Hook::Prometheus {
-                url: text("prometheus")?.to_owned(),
-                query: text("query")?.to_owned(),
+    pub(crate) fn from_field(min: u32, max: u32, field: &Value) -> Parsed<Self> {
+        if min > max {
+            return Err("the count must be a range of machines".into());
+        }
+        let fields = record(field)?;
+        let hook = match optional(fields, "command", script)? {
+            Some(command) => Hook::Command(command),
+            None => Hook::Prometheus {
+                url: required(fields, "prometheus", from_text)?,
+                query: required(fields, "query", from_text)?,
             },
         };
         Ok(Self {
             min,
             max,
             hook,
-            interval: duration("interval")?,
-            cooldown: duration("cooldown")?,
+            interval: required(fields, "interval", duration)?,
+            cooldown: required(fields, "cooldown", duration)?,
         })
     }
 

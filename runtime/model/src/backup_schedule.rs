@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use kit_graph::{Script, Value, parse_duration};
+use kit_graph::{Script, Value};
 
 use crate::Timestamp;
+use crate::fields::{Parsed, duration, from_text, list, record, required, script};
 
 /// Settings of scheduled backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,18 +19,15 @@ pub struct BackupSchedule {
 }
 
 impl BackupSchedule {
-    /// Reads the field `backup`. None if it is invalid.
-    pub(crate) fn from_value(fields: &Value) -> Option<Self> {
-        let (Value::List(recipients), Value::Script(upload)) =
-            (fields.get("recipients")?, fields.get("upload")?)
-        else {
-            return None;
-        };
-        let recipients = recipients.iter().map(|it| Some(it.as_str()?.to_owned()));
-        Some(Self {
-            every: parse_duration(fields.get("every")?.as_str()?).ok()?,
-            recipients: recipients.collect::<Option<_>>()?,
-            upload: Script::clone(upload),
+    /// Reads the field `backup`.
+    pub(crate) fn from_field(field: &Value) -> Parsed<Self> {
+        let fields = record(field)?;
+        Ok(Self {
+            every: required(fields, "every", duration)?,
+            recipients: required(fields, "recipients", |keys| {
+                list(keys)?.iter().map(from_text).collect()
+            })?,
+            upload: required(fields, "upload", script)?,
         })
     }
 

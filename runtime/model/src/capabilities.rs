@@ -30,19 +30,13 @@ pub struct HostPlan {
 }
 
 /// Price of a cluster for a month, without taxes.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, derive_more::Display)]
+#[display("{}.{:02} {currency}", cents / 100, cents % 100)]
 pub struct MonthlyCost {
     /// Hundredths of the currency's unit.
     pub cents: u64,
     /// Code of ISO 4217, such as `EUR`.
     pub currency: String,
-}
-
-impl std::fmt::Display for MonthlyCost {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { cents, currency } = self;
-        write!(f, "{}.{:02} {currency}", cents / 100, cents % 100)
-    }
 }
 
 /// Console output of machines.

@@ -13,6 +13,7 @@ use crate::{
 };
 
 /// Format that controllers of this version write. They also read that of the version before.
+/// A new field of the standard library raises it too, because older controllers would ignore it.
 pub const STATE_FORMAT: u32 = 12;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every
@@ -345,13 +346,12 @@ impl Approval {
     /// it.
     #[must_use]
     pub fn asks_for_repair_of(&self, member: &Address) -> bool {
-        self.address() == member
-            && (self.discards_swarm_state() || matches!(self, Self::Replace { .. }))
+        self.address() == member && !matches!(self, Self::Outage(_))
     }
 }
 
 /// Error of a cluster state.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum StateError {
     /// A newer kitc wrote it.
     #[error(
@@ -360,7 +360,7 @@ pub enum StateError {
     TooNew { format: u64 },
     /// It cannot be parsed.
     #[error("cannot parse the cluster state: {0}")]
-    Malformed(String),
+    Malformed(#[from] serde_json::Error),
     /// It exceeds [`MAX_STATE_BYTES`].
     #[error("the cluster state would have {bytes} bytes, and the limit is {MAX_STATE_BYTES}")]
     TooLarge {
@@ -537,11 +537,8 @@ impl ClusterState {
             }
             .to_bytes();
         }
-        let bytes =
-            serde_json::to_vec(self).map_err(|error| StateError::Malformed(error.to_string()))?;
-        if bytes.len() > MAX_STATE_BYTES {
-            return Err(StateError::TooLarge { bytes: bytes.len() });
-        }
+        let bytes = serde_json::to_vec(self)?;
+        check_size(&bytes)?;
         Ok(bytes)
     }
 
@@ -554,16 +551,20 @@ impl ClusterState {
         struct Format {
             format: u64,
         }
-        if bytes.len() > MAX_STATE_BYTES {
-            return Err(StateError::TooLarge { bytes: bytes.len() });
-        }
-        let malformed = |error: serde_json::Error| StateError::Malformed(error.to_string());
+        check_size(bytes)?;
         // First, because a newer format may have unknown fields.
-        let Format { format } = serde_json::from_slice(bytes).map_err(malformed)?;
+        let Format { format } = serde_json::from_slice(bytes)?;
         if format > u64::from(STATE_FORMAT) {
             return Err(StateError::TooNew { format });
         }
 
-        serde_json::from_slice(bytes).map_err(malformed)
+        Ok(serde_json::from_slice(bytes)?)
+    }
+}
+
+fn check_size(state: &[u8]) -> Result<(), StateError> {
+    match state.len() {
+        ..=MAX_STATE_BYTES => Ok(()),
+        bytes => Err(StateError::TooLarge { bytes }),
     }
 }

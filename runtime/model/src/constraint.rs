@@ -53,12 +53,7 @@ impl<'a> Constraint<'a> {
     /// Returns its key as [`NodeAttributes`] has it, or `None` if Docker does not know it.
     #[must_use]
     pub fn attribute(&self) -> Option<String> {
-        let label = |prefix: &str| {
-            let (start, name) = self.key.split_at_checked(prefix.len())?;
-            start
-                .eq_ignore_ascii_case(prefix)
-                .then(|| format!("{prefix}{name}"))
-        };
+        let label = |prefix| Some(format!("{prefix}{}", self.key_after(prefix)?));
         let fixed = KEYS
             .into_iter()
             .find(|key| key.eq_ignore_ascii_case(self.key))
@@ -71,8 +66,12 @@ impl<'a> Constraint<'a> {
     /// Returns the name of its node label, if it is about one.
     #[must_use]
     pub fn node_label(&self) -> Option<&'a str> {
-        let (start, name) = self.key.split_at_checked(NODE_LABELS.len())?;
-        start.eq_ignore_ascii_case(NODE_LABELS).then_some(name)
+        self.key_after(NODE_LABELS)
+    }
+
+    fn key_after(&self, prefix: &str) -> Option<&'a str> {
+        let (start, name) = self.key.split_at_checked(prefix.len())?;
+        start.eq_ignore_ascii_case(prefix).then_some(name)
     }
 
     /// True if a node fits whose label, role or name has this value.

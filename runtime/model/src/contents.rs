@@ -45,7 +45,11 @@ impl NodeContents {
     /// volume that existed before its service keeps its own driver and options.
     #[must_use]
     pub fn locate<'a>(&'a self, data: &'a LocalData) -> Option<&'a LocalData> {
-        let place = self.volume(data).map_or(Some(data), Option::as_ref)?;
+        let volume = self
+            .volumes
+            .iter()
+            .find(|(name, _)| matches!(data, LocalData::Volume(wanted) if wanted == name));
+        let place = volume.map_or(Some(data), |(_, place)| place.as_ref())?;
         let is_shared = self.shared_paths.iter().any(|path| place.is_in(path));
         (!is_shared).then_some(place)
     }
@@ -61,14 +65,6 @@ impl NodeContents {
             }
             None => name == wanted,
         })
-    }
-
-    fn volume(&self, data: &LocalData) -> Option<&Option<LocalData>> {
-        let LocalData::Volume(wanted) = data else {
-            return None;
-        };
-        let found = self.volumes.iter().find(|(name, _)| name == wanted);
-        found.map(|(_, place)| place)
     }
 
     /// Limits the size, and removes characters that a terminal, a shell or a chat would interpret.

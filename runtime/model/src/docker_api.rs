@@ -22,11 +22,7 @@ impl DockerApiVersion {
     #[must_use]
     pub fn negotiate(newest: Option<&str>, oldest: Option<&str>) -> Option<Self> {
         let common = Self::parse(newest?)?.min(Self::NEWEST);
-        Some(
-            oldest
-                .and_then(Self::parse)
-                .map_or(common, |oldest| common.max(oldest)),
-        )
+        Some(common).max(oldest.and_then(Self::parse))
     }
 
     /// Returns `url` with `version` at the start of its path, in place of any other one. With

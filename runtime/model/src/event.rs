@@ -7,12 +7,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Address, BootId, BootInstant, BootReport, Call, CallId, ClusterClaim, ClusterState, ClusterUid,
     CommitResult, Condition, EffectError, HookRun, Inventory, Leadership, Now, Outcome, RevisionId,
-    Spec, StateError, StateVersion, StoreError, SwarmView, Versioned,
+    Spec, StateVersion, StoreError, SwarmView, Versioned,
 };
 
 /// Number of an effect, unique for one reconciler. Its answer has the same one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EffectId(pub u64);
 
 /// One observation of the cluster. Parts without an answer are errors, never absent.
@@ -24,8 +23,6 @@ pub struct Observation {
     pub leadership: Leadership,
     /// Cluster state, or `Ok(None)` if the store has none.
     pub cluster_state: Result<Option<Versioned<Arc<ClusterState>>>, StoreError>,
-    /// Error of a cluster state that this version cannot parse.
-    pub state_unreadable: Option<StateError>,
     /// Machines and volumes, in a full observation.
     pub inventory: Option<Result<Arc<Inventory>, EffectError>>,
     /// Nodes of the Swarm, in a full observation.

@@ -22,10 +22,7 @@ impl<'a> GuardedCall<'a> {
     /// Returns an admission for additional requests that leave nothing unfinished.
     #[must_use]
     pub const fn aside(&self) -> Self {
-        Self {
-            admission: self.admission,
-            changed: false,
-        }
+        Self::by(self.admission)
     }
 
     /// Asks the guard, right before a request is sent.
@@ -34,13 +31,9 @@ impl<'a> GuardedCall<'a> {
     /// If the guard refuses: `NotSent` for the first request of the call, `Unknown` for a later
     /// one.
     pub fn check_lease(&mut self) -> Result<(), Outcome> {
-        match (self.admission)() {
-            Ok(()) => {
-                self.changed = true;
-                Ok(())
-            }
-            Err(why) => Err(self.unsent(Outcome::NotSent(why))),
-        }
+        (self.admission)().map_err(|why| self.unsent(Outcome::NotSent(why)))?;
+        self.changed = true;
+        Ok(())
     }
 
     /// Returns the outcome of the call if one of its requests was not sent.

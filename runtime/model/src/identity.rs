@@ -19,7 +19,7 @@ macro_rules! text_id {
             /// Creates an identifier.
             #[must_use]
             pub fn new(text: impl Into<String>) -> Self {
-                Self(Text::new(text.into()))
+                Self(Text::from(text.into()))
             }
 
             /// Returns the text.
@@ -27,6 +27,12 @@ macro_rules! text_id {
             #[inline]
             pub fn as_str(&self) -> &str {
                 self.0.as_str()
+            }
+
+            /// Returns the text as the input of a hash.
+            #[inline]
+            pub fn as_bytes(&self) -> &[u8] {
+                self.0.as_str().as_bytes()
             }
         }
 
@@ -77,13 +83,15 @@ text_id!(
 );
 
 impl RevisionId {
+    /// Returns the hash without `sha256:`.
+    pub fn digits(&self) -> &str {
+        self.as_str().trim_start_matches("sha256:")
+    }
+
     /// Returns the first digits, for messages.
     #[must_use]
     pub fn short(&self) -> &str {
-        let digits = self
-            .as_str()
-            .strip_prefix("sha256:")
-            .unwrap_or(self.as_str());
+        let digits = self.digits();
         digits.get(..12).unwrap_or(digits)
     }
 }
@@ -157,8 +165,8 @@ impl Token {
     pub fn of_generation(uid: &ClusterUid, address: &Address, generation: Generation) -> Self {
         Self::new(digest(&[
             b"kit generation",
-            uid.as_str().as_bytes(),
-            address.as_str().as_bytes(),
+            uid.as_bytes(),
+            address.as_bytes(),
             &generation.0.to_be_bytes(),
         ]))
     }
@@ -168,8 +176,8 @@ impl Token {
     pub fn of_volume(uid: &ClusterUid, address: &Address, generation: Generation) -> Self {
         Self::new(digest(&[
             b"kit volume",
-            uid.as_str().as_bytes(),
-            address.as_str().as_bytes(),
+            uid.as_bytes(),
+            address.as_bytes(),
             &generation.0.to_be_bytes(),
         ]))
     }
@@ -185,10 +193,10 @@ impl Token {
     ) -> Self {
         Self::new(digest(&[
             b"kit rescue",
-            uid.as_str().as_bytes(),
-            address.as_str().as_bytes(),
-            dead.as_str().as_bytes(),
-            content.as_str().as_bytes(),
+            uid.as_bytes(),
+            address.as_bytes(),
+            dead.as_bytes(),
+            content.as_bytes(),
         ]))
     }
 
@@ -196,7 +204,7 @@ impl Token {
     /// even if their machines do not, and a provider refuses a token with other parameters.
     #[must_use]
     pub fn in_revision(&self, revision: &RevisionId) -> Self {
-        let end = digest(&[b"kit revision", revision.as_str().as_bytes()]);
+        let end = digest(&[b"kit revision", revision.as_bytes()]);
         Self::new(format!("{}{}", self.stem(), &end[STEM_DIGITS..]))
     }
 
@@ -214,7 +222,7 @@ impl Token {
     /// Returns the next token, if the result of this one is lost.
     #[must_use]
     pub fn after(&self) -> Self {
-        Self::new(digest(&[b"kit after", self.as_str().as_bytes()]))
+        Self::new(digest(&[b"kit after", self.as_bytes()]))
     }
 }
 

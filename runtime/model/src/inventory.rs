@@ -22,13 +22,12 @@ pub struct ClusterClaim {
 }
 
 /// One listing of all resources of a cluster, and of unmanaged resources at its IP addresses.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inventory {
     /// Machines in order of ID. Terminated ones are included while the provider lists them.
     pub machines: Vec<Machine>,
     /// Machines that were created and never started. They hold no IP address and no volume, and
     /// only a repetition of their request starts them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfinished: Vec<UnfinishedMachine>,
     /// Volumes in order of ID.
     pub volumes: Vec<Volume>,
@@ -38,7 +37,6 @@ pub struct Inventory {
     /// Other resources in order of address.
     pub resources: Vec<LiveResource>,
     /// Unmanaged resources at IP addresses of the cluster.
-    #[serde(rename = "strangers")]
     pub unmanaged: Vec<UnmanagedResource>,
     /// True if the listing is complete. Anything missing in an incomplete one is unknown, never
     /// absent.
@@ -49,33 +47,24 @@ pub struct Inventory {
     pub strong: bool,
     /// True if a creation takes several requests, each with its own lease check. A late one then
     /// starts no machine other than an `unfinished` one, however late it is.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub creates_in_steps: bool,
     /// True if each machine reports its own state, as hosts do. A stolen one can then lie about it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub self_reported: bool,
     /// Machines that the provider will end within minutes, such as interrupted spot instances.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ending: BTreeSet<MachineId>,
     /// Time of the last snapshot of each volume, or else of its creation, in milliseconds since 1970.
     /// So a volume that was lost and starts empty has no snapshot for a while, and the last one is
     /// that of the former volume.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub snapshots: BTreeMap<VolumeId, Timestamp>,
     /// Load balancers that are ready, by address.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub load_balancers: BTreeMap<Address, LoadBalancer>,
     /// Problems of hosts that Kit did not create, by machine.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub problems: BTreeMap<MachineId, HostProblem>,
     /// Work on hosts that Kit must not interrupt, by machine.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub busy: BTreeMap<MachineId, HostWork>,
     /// Maintenance of the hosts that answer, unless their `kitc` is too old to report it.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub maintenance: BTreeMap<MachineId, crate::MaintenanceReport>,
     /// Details by provider ID, for `kitc status`. No decision depends on them.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Details>,
     /// Start time of the listing.
     pub at: Now,
@@ -121,28 +110,24 @@ pub enum HostWork {
 }
 
 /// Details of a machine or volume, as far as the provider reports them.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Details {
     /// Instance type of a machine.
     pub type_name: Option<String>,
     /// Size of a volume, such as `20GiB`.
     pub size: Option<String>,
     /// Creation time.
-    #[serde(rename = "created_wall_ms")]
     pub created_at: Option<Timestamp>,
     /// Public address of a running machine.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_ip: Option<IpAddr>,
     /// Why the provider terminated a machine without a request, as `CODE: message`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub termination_reason: Option<String>,
     /// The login to a machine, if the provider has no console output that shows it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<MachineLogin>,
 }
 
 /// User and SSH host key of a machine, as recorded when it was created.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MachineLogin {
     pub user: String,
     /// Type and Base64 data of the public key.
@@ -191,11 +176,7 @@ impl OwnershipTags {
             content: ContentHash::of(&[&fields]),
             token: token.clone(),
         };
-        let request = [
-            address.as_str().as_bytes(),
-            &generation.0.to_be_bytes(),
-            &fields,
-        ];
+        let request = [address.as_bytes(), &generation.0.to_be_bytes(), &fields];
         (ownership, ContentHash::of(&request))
     }
 }
@@ -212,7 +193,7 @@ pub struct Machine {
 }
 
 /// Machine whose creation was interrupted, refused halfway, or arrived late.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnfinishedMachine {
     /// Provider's ID.
     pub id: MachineId,
@@ -294,7 +275,7 @@ pub struct Snapshot {
 }
 
 /// Existing resource, such as a network or a role.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveResource {
     /// Provider's ID.
     pub id: ResourceId,
@@ -337,7 +318,7 @@ pub enum TargetState {
 }
 
 /// Unmanaged resource at an IP address of the cluster. It is reported and never changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnmanagedResource {
     pub ip: IpAddr,
     /// Name with the provider.

@@ -26,6 +26,7 @@ mod docker_api;
 mod effect_error;
 mod event;
 mod facts;
+mod fields;
 mod guarded_call;
 mod identity;
 mod inventory;
@@ -68,7 +69,7 @@ pub use cluster_state::{
     STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned, VolumeSource,
     VoterRecord,
 };
-pub use codes::{ConditionPage, REASONS};
+pub use codes::condition_pages;
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
 pub use contents::{Container, NodeContents};
 pub use data::{DATA_LABEL, DATA_LABEL_VALUES, LocalData, Mount, MountKind, is_on_local_disk};

@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
-use jiff::civil::{Date, Time, Weekday};
+use jiff::civil::{Date, Time};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Span, Zoned};
-use kit_graph::{Value, parse_duration};
+use kit_graph::Value;
 use serde::{Deserialize, Serialize};
 
+use crate::fields::{Parsed, duration, from_text, list, record, required, text};
 use crate::{Address, ClusterState, Generation, Inventory, Machine, Spec, Timestamp};
 
 /// Names of the days in a file, from Monday.
@@ -19,8 +20,8 @@ const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 /// Weekly times in which a group may be patched, rebooted and updated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MaintenanceWindow {
-    /// Days on which it opens. Never empty.
-    days: Vec<Weekday>,
+    /// Days on which it opens, as indexes of [`DAYS`]. Never empty.
+    days: Vec<usize>,
     start: Time,
     /// At most a day.
     length: Duration,
@@ -39,25 +40,22 @@ pub enum WindowState {
 }
 
 impl MaintenanceWindow {
-    /// Reads the field `maintenance` of a role. `None` if a part of it is invalid.
-    #[must_use]
-    pub fn from_field(fields: &Value) -> Option<Self> {
-        let text = |name| fields.get(name).and_then(Value::as_str);
-        let day = |day: &Value| {
-            let index = DAYS.iter().position(|name| day.as_str() == Some(name))?;
-            Weekday::from_monday_zero_offset(i8::try_from(index).ok()?).ok()
-        };
-        let Value::List(days) = fields.get("days")? else {
-            return None;
-        };
-        let days: Vec<Weekday> = days.iter().map(day).collect::<Option<_>>()?;
-        Some(Self {
-            start: text("start")?.parse().ok()?,
-            length: parse_duration(text("length")?).ok()?,
+    /// Reads the field `maintenance` of a role.
+    pub fn from_field(field: &Value) -> Parsed<Self> {
+        let fields = record(field)?;
+        let index = |day: &Value| DAYS.iter().position(|name| day.as_str() == Some(name));
+        let days: Option<Vec<_>> = required(fields, "days", list)?.iter().map(index).collect();
+        Ok(Self {
+            days: days
+                .filter(|days| !days.is_empty())
+                .ok_or("days are invalid")?,
+            start: required(fields, "start", from_text)?,
+            length: required(fields, "length", duration)?,
             // The system's database would be I/O, and could differ between the managers.
-            zone: TimeZoneDatabase::bundled().get(text("time_zone")?).ok()?,
-            limits_updates: fields.get("updates")?.as_bool()?,
-            days: Some(days).filter(|days| !days.is_empty())?,
+            zone: TimeZoneDatabase::bundled().get(required(fields, "time_zone", text)?)?,
+            limits_updates: required(fields, "updates", Ok)?
+                .as_bool()
+                .ok_or("updates is invalid")?,
         })
     }
 
@@ -90,7 +88,7 @@ impl MaintenanceWindow {
         let start = self.zone.to_timestamp(day.to_datetime(self.start)).ok()?;
         let millis = u64::try_from(start.as_millisecond()).ok()?;
         self.days
-            .contains(&day.weekday())
+            .contains(&(day.weekday().to_monday_zero_offset() as usize))
             .then_some(Timestamp::from_millis(millis))
     }
 }
@@ -174,16 +172,20 @@ impl Maintenance {
         applies: impl Fn(&MaintenanceOrder) -> bool,
     ) -> Option<Self> {
         // No other manager could start the only one again.
-        if state.maintenance.is_empty() || spec.managers() == std::slice::from_ref(address) {
+        if state.maintenance.is_empty() || spec.is_only_manager(address) {
             return None;
         }
-        let fields = &spec.members.get(address)?.machine.properties;
-        let has_script = matches!(fields.get("patch"), Some(Value::Script(_)));
+        let member = spec.members.get(address)?;
         let work = |order: &MaintenanceOrder| match order.cause {
             MaintenanceCause::Operator(work) => work,
             MaintenanceCause::Window(_) => Self {
                 patch: true,
-                reboot: match fields.get("reboot").and_then(Value::as_str) {
+                reboot: match member
+                    .machine
+                    .properties
+                    .get("reboot")
+                    .and_then(Value::as_str)
+                {
                     Some("never") => RebootPolicy::Never,
                     Some("always") => RebootPolicy::Always,
                     _ => RebootPolicy::IfRequired,
@@ -203,7 +205,7 @@ impl Maintenance {
             reboot: one.reboot.max(other.reboot),
         })?;
         Some(Self {
-            patch: work.patch && has_script,
+            patch: work.patch && member.can_patch(),
             ..work
         })
     }

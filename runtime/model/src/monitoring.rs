@@ -6,10 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_graph::{Graph, Properties, Script, Value, parse_percent};
+use kit_graph::Script;
 use serde::{Deserialize, Serialize};
 
-use crate::{SpecError, Timestamp};
+use crate::Timestamp;
 
 /// Maximum number of open alerts. Further ones are sent when others have ended.
 pub const MAX_OPEN_ALERTS: usize = 300;
@@ -25,81 +25,19 @@ const ENDED_ALERT_LIFETIME: Duration = Duration::from_hours(30 * 24);
 pub struct Monitoring {
     /// The managers' script `notify`.
     pub notify: Option<Arc<Script>>,
-    metrics_port: Option<u16>,
-    metrics_ip: Option<IpAddr>,
+    pub(crate) metrics_port: Option<u16>,
+    pub(crate) metrics_ip: Option<IpAddr>,
     /// Disk usage in percent above which machines remove unused images, by group.
     pub prune_images_above: BTreeMap<String, u32>,
 }
 
 impl Monitoring {
-    pub(crate) fn from_graph(graph: &Graph) -> Result<Self, SpecError> {
-        let mut monitoring = Self::default();
-        for group in &graph.groups {
-            let fields = &group.role.properties;
-            let error = |why: &str| SpecError {
-                address: group.name.clone(),
-                why: why.to_owned(),
-            };
-            let percent = read(fields, "prune_images_above", |value| {
-                parse_percent(value.as_str()?).ok()
-            });
-            if let Some(percent) = percent.map_err(|it| error(&it.to_string()))? {
-                let groups = &mut monitoring.prune_images_above;
-                groups.insert(group.name.clone(), percent);
-            }
-            if graph.cluster.leader.as_ref() == Some(&group.name) {
-                let result = monitoring.read_managers(fields);
-                result.map_err(|it| error(&it.to_string()))?;
-            }
-        }
-        Ok(monitoring)
-    }
-
-    fn read_managers(&mut self, fields: &Properties) -> Result<(), FieldError> {
-        self.metrics_ip = read(fields, "metrics_ip", |value| value.as_str()?.parse().ok())?;
-        self.metrics_port = read(fields, "metrics_port", |value| match value {
-            Value::Int(port) => u16::try_from(*port).ok(),
-            _ => None,
-        })?;
-        if let Some(Value::Script(script)) = fields.get("notify") {
-            let mut runtime_field = None;
-            for value in script.variables.values() {
-                value.each_ref(&mut |name| runtime_field = Some(name.to_owned()));
-            }
-            if let Some(field) = runtime_field {
-                return Err(FieldError::RuntimeField(field));
-            }
-            self.notify = Some(Arc::new(Script::clone(script)));
-        }
-        Ok(())
-    }
-
     /// Returns the address at which the manager with the IP address `own` serves its metrics to
     /// other machines.
     #[must_use]
     pub fn metrics_address(&self, own: IpAddr) -> Option<SocketAddr> {
         Some((self.metrics_ip.unwrap_or(own), self.metrics_port?).into())
     }
-}
-
-#[derive(Debug, thiserror::Error)]
-enum FieldError {
-    #[error("{0} is invalid")]
-    Invalid(&'static str),
-    #[error("the script notify reads {0}, which only `setup` can do")]
-    RuntimeField(String),
-}
-
-/// Reads an optional field.
-fn read<T>(
-    fields: &Properties,
-    name: &'static str,
-    parse: impl Fn(&Value) -> Option<T>,
-) -> Result<Option<T>, FieldError> {
-    let value = fields.get(name).filter(|value| **value != Value::Null);
-    value
-        .map(|value| parse(value).ok_or(FieldError::Invalid(name)))
-        .transpose()
 }
 
 /// Last notification about one alert.

@@ -2,11 +2,10 @@
 //! and the results of probes. The planner does not use the results.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_graph::{Properties, Value};
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
 use crate::{Address, NodeId};
@@ -39,7 +38,11 @@ pub struct SwarmSettings {
 }
 
 /// Setting that a Swarm has with another value than a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(
+    "{field} would change from {formed} to {new}; Docker fixes it when the Swarm is formed: \
+     write `{field} = {formed}` in the group that leads"
+)]
 pub struct SettingDifference {
     /// Name of the field in the managers' group.
     pub field: &'static str,
@@ -50,20 +53,6 @@ pub struct SettingDifference {
 }
 
 impl SwarmSettings {
-    /// Reads the fields of the managers' role. The error is the name of an invalid field.
-    pub(crate) fn from_fields(fields: &Properties) -> Result<Self, &'static str> {
-        let number = |name: &'static str| match fields.get(name) {
-            None | Some(Value::Null) => Ok(None),
-            Some(Value::Int(number)) => u16::try_from(*number).map(Some).map_err(|_| name),
-            Some(_) => Err(name),
-        };
-        Ok(Self {
-            data_path_port: number("data_path_port")?,
-            overlay_prefix: number("overlay_prefix")?,
-            ingress_mtu: number("ingress_mtu")?,
-        })
-    }
-
     /// Returns the settings of a Swarm from Docker's fields `DataPathPort` and `SubnetSize`. A Swarm
     /// from before Docker 19.03 has 0 in them.
     #[must_use]
@@ -100,17 +89,6 @@ impl SwarmSettings {
             let new = new.filter(|new| *new != formed)?;
             Some(SettingDifference { field, formed, new })
         })
-    }
-}
-
-impl fmt::Display for SettingDifference {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { field, formed, new } = self;
-        write!(
-            formatter,
-            "{field} would change from {formed} to {new}; Docker fixes it when the Swarm is formed: \
-             write `{field} = {formed}` in the group that leads"
-        )
     }
 }
 
@@ -187,28 +165,29 @@ pub fn describe_closed_port(
     data_path_port: u16,
     paths: &[(&Address, &Address)],
 ) -> String {
-    let names = |members: &[&Address]| {
-        let named = Vec::from_iter(members.iter().take(MAX_NAMED).map(|it| it.as_str()));
-        match members.len() - named.len() {
-            0 => named.join(", "),
-            more => format!("{} and {more} more", named.join(", ")),
+    let names = |members: Vec<&Address>| {
+        let named = members.iter().take(MAX_NAMED).join(", ");
+        match members.len().saturating_sub(MAX_NAMED) {
+            0 => named,
+            more => format!("{named} and {more} more"),
         }
     };
-    let mut sources: BTreeMap<&Address, Vec<&Address>> = BTreeMap::new();
-    for (from, to) in paths {
-        sources.entry(to).or_default().push(from);
+    let mut text = format!("port {} is closed", port.name(data_path_port));
+    let mut targets = BTreeSet::from_iter(paths.iter().map(|(_, to)| *to));
+    if let Some(first) = targets.pop_first() {
+        let sources = paths
+            .iter()
+            .filter_map(|&(from, to)| (to == first).then_some(from));
+        text += &format!(" from {} to {first}", names(sources.collect()));
     }
-    let mut targets = sources.iter();
-    let first = targets.next();
-    let first = first.map(|(to, from)| format!(" from {} to {to}", names(from)));
-    let others = Vec::from_iter(targets.map(|(to, _)| *to));
-    let others =
-        (!others.is_empty()).then(|| format!(", and from some nodes to {}", names(&others)));
+    if !targets.is_empty() {
+        text += &format!(
+            ", and from some nodes to {}",
+            names(Vec::from_iter(targets))
+        );
+    }
     format!(
-        "port {} is closed{}{}, so {}. Open it in the firewall, to the other nodes only",
-        port.name(data_path_port),
-        first.unwrap_or_default(),
-        others.unwrap_or_default(),
+        "{text}, so {}. Open it in the firewall, to the other nodes only",
         port.consequence()
     )
 }

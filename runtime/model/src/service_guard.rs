@@ -142,16 +142,19 @@ fn key_of(service: &str) -> String {
 
 impl fmt::Display for ServiceShortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(why) = self.why.as_ref().filter(|_| self.running >= self.wanted) {
-            return write!(f, "service {} runs, but {why}", self.service);
+        let Self {
+            service,
+            running,
+            wanted,
+            why,
+        } = self;
+        match why {
+            Some(why) if running >= wanted => write!(f, "service {service} runs, but {why}"),
+            Some(why) => write!(
+                f,
+                "service {service} has {running} of {wanted} tasks ({why})"
+            ),
+            None => write!(f, "service {service} has {running} of {wanted} tasks"),
         }
-        write!(
-            f,
-            "service {} has {} of {} tasks",
-            self.service, self.running, self.wanted
-        )?;
-        self.why
-            .as_ref()
-            .map_or(Ok(()), |why| write!(f, " ({why})"))
     }
 }

@@ -20,8 +20,7 @@ use serde::{Deserialize, Serialize};
 pub struct StateVersion(pub u64);
 
 /// Result of a write.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CommitResult {
     /// Committed with this version.
     Committed(StateVersion),
@@ -31,8 +30,7 @@ pub enum CommitResult {
     Unknown(String),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The Swarm has no leader, or the store does not answer.
     #[error("the store does not answer: {0}")]

@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Address, Container, Generation, NodeId, ServiceReport, SwarmService, Workload};
 
 /// Leadership, as reported by the local Docker Engine. Only a committed write proves it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Leadership {
     /// It reports itself as leader. A partitioned leader does so for another 11 to 20 s.
     Leader,
@@ -115,8 +114,9 @@ pub enum NodeRole {
 }
 
 /// Availability of a node for tasks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::EnumString)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Availability {
     /// Accepts tasks.
     Active,

@@ -6,23 +6,25 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 
 /// Number of bytes in [`Inner::prefix`].
 const PREFIX_BYTES: usize = size_of::<u128>();
 
-/// Shared, immutable text with the order of `str`.
-#[derive(Clone)]
+/// Shared, immutable text with the order of `str`. `Arc` tests for equal pointers first.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(from = "String")]
 pub(crate) struct Text(Arc<Inner>);
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Inner {
     /// The first bytes as a big-endian number, padded with zeros. It decides most comparisons.
     prefix: u128,
     text: String,
 }
 
-impl Text {
-    pub(crate) fn new(text: String) -> Self {
+impl From<String> for Text {
+    fn from(text: String) -> Self {
         let mut prefix = [0; PREFIX_BYTES];
         let length = text.len().min(PREFIX_BYTES);
         prefix[..length].copy_from_slice(&text.as_bytes()[..length]);
@@ -31,7 +33,9 @@ impl Text {
             text,
         }))
     }
+}
 
+impl Text {
     #[inline]
     pub(crate) fn as_str(&self) -> &str {
         &self.0.text
@@ -44,10 +48,7 @@ impl Ord for Text {
         if Arc::ptr_eq(&self.0, &other.0) {
             return Ordering::Equal;
         }
-        self.0
-            .prefix
-            .cmp(&other.0.prefix)
-            .then_with(|| self.as_str().cmp(other.as_str()))
+        self.0.cmp(&other.0)
     }
 }
 
@@ -57,16 +58,6 @@ impl PartialOrd for Text {
         Some(self.cmp(other))
     }
 }
-
-impl PartialEq for Text {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-            || (self.0.prefix == other.0.prefix && self.as_str() == other.as_str())
-    }
-}
-
-impl Eq for Text {}
 
 impl Hash for Text {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
@@ -83,12 +74,6 @@ impl fmt::Debug for Text {
 impl Serialize for Text {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.as_str())
-    }
-}
-
-impl<'de> Deserialize<'de> for Text {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer).map(Self::new)
     }
 }
 
@@ -111,7 +96,7 @@ mod tests {
         ];
         for one in texts {
             for other in texts {
-                let (left, right) = (Text::new(one.to_owned()), Text::new(other.to_owned()));
+                let (left, right) = (Text::from(one.to_owned()), Text::from(other.to_owned()));
                 assert_eq!(left.cmp(&right), one.cmp(other), "{one:?} and {other:?}");
                 assert_eq!(left == right, one == other, "{one:?} and {other:?}");
             }

@@ -1,6 +1,5 @@
 //! Join tickets of new machines, and how a machine verifies the managers.
 
-use std::fmt;
 use std::net::IpAddr;
 
 use base64::Engine as _;
@@ -9,6 +8,7 @@ use hmac::{Hmac, Mac as _};
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use sha2::{Digest as _, Sha256};
+use subtle::ConstantTimeEq as _;
 
 use crate::identity::{Address, ClusterUid, Generation, NodeId};
 use crate::swarm::NodeRole;
@@ -22,8 +22,8 @@ const NONCE_DIGITS: usize = 32;
 /// Length of a digest in base 36, with leading zeros.
 const DIGEST_DIGITS: usize = 50;
 
-/// Line length of PEM, as Docker writes it.
-const PEM_LINE: usize = 64;
+/// Bytes in a line of PEM, which has 64 characters as Docker writes it.
+const PEM_LINE_BYTES: usize = 48;
 
 /// Key for the join tickets of a cluster. It is not the key of the secrets, which operators have.
 #[derive(Debug, Clone)]
@@ -41,34 +41,12 @@ impl TicketKey {
     pub fn expose(&self) -> &[u8; KEY_BYTES] {
         self.0.expose()
     }
-
-    /// Returns the keyed hash of a machine and its generation.
-    fn hash(
-        &self,
-        uid: &ClusterUid,
-        address: &Address,
-        generation: Generation,
-    ) -> Option<Hmac<Sha256>> {
-        let mut mac = Hmac::<Sha256>::new_from_slice(self.expose()).ok()?;
-        let generation = generation.0.to_be_bytes();
-        for part in [
-            b"kit ticket".as_slice(),
-            uid.as_str().as_bytes(),
-            address.as_str().as_bytes(),
-            &generation,
-        ] {
-            // The length prevents collisions between different lists of parts.
-            mac.update(&(part.len() as u64).to_be_bytes());
-            mac.update(part);
-        }
-        Some(mac)
-    }
 }
 
 /// Join ticket of one machine. It works once, in time, and from its IP address. It is never
 /// printed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Ticket(SecretText);
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ticket(HexSecret<TICKET_DIGITS>);
 
 impl Ticket {
     /// Returns the ticket for a machine.
@@ -79,12 +57,18 @@ impl Ticket {
         address: &Address,
         generation: Generation,
     ) -> Self {
-        let hash = key
-            .hash(uid, address, generation)
-            .map(|mac| mac.finalize().into_bytes());
-        Self(SecretText::new(
-            hash.map(|hash| hex(&hash)).unwrap_or_default(),
-        ))
+        let mut mac = Hmac::<Sha256>::new_from_slice(key.expose()).expect("HMAC takes any key");
+        for part in [
+            b"kit ticket",
+            uid.as_bytes(),
+            address.as_bytes(),
+            &generation.0.to_be_bytes(),
+        ] {
+            // The length prevents collisions between different lists of parts.
+            mac.update(&(part.len() as u64).to_be_bytes());
+            mac.update(part);
+        }
+        Self(HexSecret::new(&mac.finalize().into_bytes()))
     }
 
     /// Returns true if the ticket belongs to the machine, in constant time.
@@ -96,70 +80,27 @@ impl Ticket {
         address: &Address,
         generation: Generation,
     ) -> bool {
-        let (Some(mac), Some(presented)) = (
-            key.hash(uid, address, generation),
-            bytes_of(self.0.expose()),
-        ) else {
-            return false;
-        };
-        mac.verify_slice(&presented).is_ok()
-    }
-}
-
-impl fmt::Debug for Ticket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Ticket(…)")
-    }
-}
-
-/// Only for the boot document and the request to a manager.
-impl Serialize for Ticket {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.0.expose())
-    }
-}
-
-impl<'de> Deserialize<'de> for Ticket {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        secret_digits(deserializer, TICKET_DIGITS, "invalid join ticket").map(Self)
+        let expected = Self::of(key, uid, address, generation);
+        self.0.expose().ct_eq(expected.0.expose()).into()
     }
 }
 
 /// Random number that identifies a machine when it repeats a request.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Nonce(SecretText);
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Nonce(HexSecret<NONCE_DIGITS>);
 
 impl Nonce {
     /// Creates a nonce from random bytes.
     #[must_use]
     pub fn new(bytes: [u8; NONCE_DIGITS / 2]) -> Self {
-        Self(SecretText::new(hex(&bytes)))
+        Self(HexSecret::new(&bytes))
     }
 
     /// Returns the hash for the cluster state.
     #[must_use]
     pub fn hash(&self) -> NonceHash {
-        let digest = Sha256::digest([b"kit nonce ", self.0.expose().as_bytes()].concat());
+        let digest = Sha256::digest([b"kit nonce ", self.0.expose()].concat());
         NonceHash(hex(&digest[..NONCE_DIGITS / 2]))
-    }
-}
-
-impl fmt::Debug for Nonce {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Nonce(…)")
-    }
-}
-
-/// Only for the disk of the machine and the request to a manager.
-impl Serialize for Nonce {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.0.expose())
-    }
-}
-
-impl<'de> Deserialize<'de> for Nonce {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        secret_digits(deserializer, NONCE_DIGITS, "invalid nonce").map(Self)
     }
 }
 
@@ -189,13 +130,9 @@ impl CaDigest {
     #[must_use]
     pub fn of_der(der: &[u8]) -> Self {
         let mut pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
-        let text = STANDARD.encode(der);
-        let mut rest = text.as_str();
-        while !rest.is_empty() {
-            let (line, after) = rest.split_at(rest.len().min(PEM_LINE));
-            pem.push_str(line);
+        for line in der.chunks(PEM_LINE_BYTES) {
+            STANDARD.encode_string(line, &mut pem);
             pem.push('\n');
-            rest = after;
         }
         pem.push_str("-----END CERTIFICATE-----\n");
         Self(in_base_36(Sha256::digest(pem).into()))
@@ -241,29 +178,38 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Reads a secret of this number of lowercase hexadecimal digits.
-fn secret_digits<'de, D: Deserializer<'de>>(
-    deserializer: D,
-    digits: usize,
-    error: &str,
-) -> Result<SecretText, D::Error> {
-    let secret = SecretText::new(String::deserialize(deserializer)?);
-    let text = secret.expose();
-    if text.len() != digits
-        || !text
-            .bytes()
-            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
-    {
-        return Err(de::Error::custom(error));
+/// Secret of this number of lowercase hexadecimal digits. It is serialized only for the boot
+/// document, the disk of the machine and the request to a manager.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct HexSecret<const DIGITS: usize>(SecretText);
+
+impl<const DIGITS: usize> HexSecret<DIGITS> {
+    fn new(bytes: &[u8]) -> Self {
+        Self(SecretText::new(hex(bytes)))
     }
-    Ok(secret)
+
+    fn expose(&self) -> &[u8] {
+        self.0.expose().as_bytes()
+    }
 }
 
-fn bytes_of(hex: &str) -> Option<Vec<u8>> {
-    (0..hex.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok())
-        .collect()
+impl<const DIGITS: usize> Serialize for HexSecret<DIGITS> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.0.expose())
+    }
+}
+
+impl<'de, const DIGITS: usize> Deserialize<'de> for HexSecret<DIGITS> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let secret = Self(SecretText::new(String::deserialize(deserializer)?));
+        let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        if secret.expose().len() != DIGITS || !secret.expose().iter().all(is_digit) {
+            return Err(de::Error::custom(format!(
+                "invalid join ticket or nonce: expected {DIGITS} digits"
+            )));
+        }
+        Ok(secret)
+    }
 }
 
 fn in_base_36(mut number: [u8; 32]) -> String {
@@ -293,6 +239,11 @@ mod tests {
         let (uid, address) = ("u".into(), "managers.m2".into());
         let ticket = Ticket::of(&key(1), &uid, &address, Generation(4));
         assert_eq!(ticket, Ticket::of(&key(1), &uid, &address, Generation(4)));
+        // Managers of other versions must accept it.
+        assert_eq!(
+            ticket.0.expose(),
+            b"f3149a66d8cdc6d11e1398472b12fccfd4c5d9657e66c6611355fe947fbbd7f5"
+        );
         assert!(ticket.is_of(&key(1), &uid, &address, Generation(4)));
         assert!(!ticket.is_of(&key(2), &uid, &address, Generation(4)));
         assert!(!ticket.is_of(&key(1), &"v".into(), &address, Generation(4)));
@@ -320,10 +271,10 @@ mod tests {
             serde_json::from_str::<JoinCredentials>(&text).unwrap(),
             entry
         );
-        let hidden = entry.ticket.0.expose();
+        let hidden = entry.ticket.0.0.expose();
         assert!(text.contains(hidden) && !format!("{entry:?} {:?}", key(1)).contains(hidden));
         let nonce = Nonce::new([7; 16]);
-        assert_eq!(format!("{nonce:?}"), "Nonce(…)");
+        assert_eq!(format!("{nonce:?}"), "Nonce(HexSecret(SecretText(…)))");
         assert_eq!(
             serde_json::from_str::<Nonce>(&serde_json::to_string(&nonce).unwrap()).unwrap(),
             nonce

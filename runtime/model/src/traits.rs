@@ -2,7 +2,6 @@
 //! of `kit-conformance`.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -24,7 +23,8 @@ pub type Admission<'a> = &'a (dyn Fn() -> Result<(), String> + Send + Sync);
 pub const TRACE_TARGET: &str = "kit::trace";
 
 /// Error of a provider query.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{code}{}{message}", if .code.is_empty() { "" } else { ": " })]
 pub struct ProviderError {
     /// Error code. Empty without an answer.
     pub code: String,
@@ -54,17 +54,6 @@ impl ProviderError {
         }
     }
 }
-
-impl fmt::Display for ProviderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.code.as_str() {
-            "" => f.write_str(&self.message),
-            code => write!(f, "{code}: {}", self.message),
-        }
-    }
-}
-
-impl std::error::Error for ProviderError {}
 
 /// Provider of machines, volumes and networks.
 #[async_trait]

@@ -29,7 +29,6 @@ fn condition_for(cluster_state: StoreError) -> (Level, Condition) {
         begun: now,
         leadership: Leadership::Leader,
         cluster_state: Err(cluster_state),
-        state_unreadable: None,
         inventory: None,
         swarm: None,
         boot_reports: Vec::new(),

@@ -144,7 +144,6 @@ impl Recovery {
                 begun: at(second),
                 leadership: leadership.clone(),
                 cluster_state,
-                state_unreadable: None,
                 inventory: self.full.then(|| Ok(Arc::new(inventory))),
                 swarm: self.full.then(|| match leadership {
                     Leadership::Leader => Ok(Arc::new(self.cluster.swarm.clone())),

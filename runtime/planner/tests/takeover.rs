@@ -59,7 +59,6 @@ fn acts(lease: LeaseState, observed_at: Duration, read_at: Duration) -> bool {
             begun: at(begun_at),
             leadership: leadership.clone(),
             cluster_state: Ok(Some(state.clone().map(Arc::new))),
-            state_unreadable: None,
             inventory: Some(Ok(Arc::new(Inventory {
                 complete: true,
                 strong: true,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kit_model::{
     BootInstant, ClusterState, Condition, Effect, EffectError, EffectId, Inventory, Leadership,
-    LeaseHolder, LeaseState, Level, Now, Observation, OperationKind, RevisionId, Spec, StateError,
-    StoreError, SwarmView, Versioned, Workload,
+    LeaseHolder, LeaseState, Level, Now, Observation, OperationKind, RevisionId, Spec, StoreError,
+    SwarmView, Versioned, Workload,
 };
 
 use super::hooks::count_changes;
@@ -55,7 +55,7 @@ impl Reconciler {
             self.last.swarm = Some(Arc::clone(swarm));
         }
         self.note_dead_managers();
-        if let Some(StateError::TooNew { format }) = &seen.state_unreadable {
+        if let Err(StoreError::TooNew { format }) = &seen.cluster_state {
             self.stand_down(ControllerRole::TooOld);
             self.wait(Condition::TooOld { format: *format }, now, out);
             return;
@@ -209,11 +209,7 @@ impl Reconciler {
                 state
             }
         };
-        if let Some(error) = &seen.state_unreadable {
-            return Err(Condition::RevisionUnreadable {
-                why: error.to_string(),
-            });
-        }
+
         if self
             .identity
             .uid

@@ -142,7 +142,6 @@ impl Simulation {
             begun: controller.clocks.now(self.at),
             leadership: Leadership::Unknown(String::new()),
             cluster_state: Err(StoreError::Unavailable(String::new())),
-            state_unreadable: None,
             inventory: None,
             swarm: None,
             boot_reports: Vec::new(),

@@ -1,0 +1,213 @@
+//! Which changes replace a machine, and which happen in place. Running machines have these hashes
+//! in their tags, so the inputs must not change.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use itertools::Itertools;
+use kit_graph::{Instance, Properties, Script, Value, parse_bytes};
+
+use crate::{ContentHash, ServiceSpec};
+
+/// Fingerprints of secrets by name.
+type Fingerprints = BTreeMap<String, String>;
+
+/// Returns the hash of a configuration. Machines with another hash are replaced.
+pub(super) fn content_of(instance: &Instance, fingerprints: &Fingerprints) -> ContentHash {
+    let properties = fields_requiring_replacement(instance);
+    let mut names = BTreeSet::new();
+    // Saves time for groups with thousands of members.
+    if !fingerprints.is_empty() {
+        kit_graph::secrets_in(&properties, &mut names);
+    }
+    let known = names.into_iter().filter_map(|name| fingerprints.get(name));
+    let secrets = known.fold(String::new(), |all, one| all + one + "\n");
+    ContentHash::of(&[
+        instance.kind.as_bytes(),
+        &json(&properties),
+        secrets.as_bytes(),
+    ])
+}
+
+/// Adds the service to the content of a machine: a changed service restarts one member after
+/// another, each on a new machine.
+pub(super) fn with_service(content: ContentHash, service: Option<&ServiceSpec>) -> ContentHash {
+    let Some(ServiceSpec { data, scripts }) = service else {
+        return content;
+    };
+    let scripts = ["run", "health"].map(|name| scripts.get(name).map(hashed_lines));
+    ContentHash::of(&[content.as_bytes(), data.as_bytes(), &json(&scripts)])
+}
+
+fn json(value: &impl serde::Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("each value of a graph is JSON")
+}
+
+/// End of a line in the scripts `run` and `health` that is not part of the hash. Only new machines
+/// get such a line, so the standard library can add one without replacing any.
+const UNHASHED_LINE: &str = " # replaces no machine\n";
+
+fn hashed_lines(script: &Script) -> Script {
+    let lines = script.text.split_inclusive('\n');
+    Script {
+        text: lines
+            .filter(|line| !line.ends_with(UNHASHED_LINE))
+            .collect(),
+        variables: script.variables.clone(),
+    }
+}
+
+/// Returns the fields that a running machine cannot change. It can change those that its schema
+/// marks, the size and speed of its data volume, the subnets of its network, and a `setup` that is
+/// only for new machines. The hash of a resource has all fields, because it shows each change.
+fn fields_requiring_replacement(instance: &Instance) -> Cow<'_, Properties> {
+    let mut properties = Cow::Borrowed(&instance.properties);
+    for subnets in ["subnets", "public_subnets"] {
+        if properties
+            .get("network")
+            .is_some_and(|network| network.get(subnets).is_some())
+            && let Some(Value::Map(network)) = properties.to_mut().get_mut("network")
+        {
+            network.remove(subnets);
+        }
+    }
+    for field in instance.properties.keys() {
+        if instance.kind.ends_with(".Machine")
+            && kit_stdlib::changes_in_place(&instance.kind, field)
+        {
+            properties.to_mut().remove(field);
+        }
+    }
+    if let Some(mount) = properties
+        .get("data_volume")
+        .and_then(|volume| volume.get("mount"))
+        .cloned()
+    {
+        properties.to_mut().insert("data_volume".to_owned(), mount);
+    }
+    if let Some(machines) = properties.get("setup_for").cloned() {
+        properties.to_mut().remove("setup_for");
+        if machines.as_str() == Some("new") {
+            properties.to_mut().remove("setup");
+        }
+    }
+    properties
+}
+
+/// Returns the fields of a machine that differ, and that its schema marks as changing in place.
+pub fn changes_in_place<'a>(from: &'a Instance, to: &'a Instance) -> impl Iterator<Item = &'a str> {
+    changed_fields(&from.properties, &to.properties)
+        .filter(|name| kit_stdlib::changes_in_place(&to.kind, name))
+}
+
+/// True if a resource or a volume of the type `kind`, such as `aws.Volume`, can get other fields
+/// while the cluster uses it. Its schema must mark each changed field, it cannot shrink, and it
+/// stays in its network.
+#[must_use]
+pub fn can_change(kind: &str, from: &Properties, to: &Properties) -> bool {
+    let size = |fields: &Properties| parse_bytes(fields.get("size")?.as_str()?).ok();
+    let network = |fields: &Properties| fields.get("network")?.get("id").cloned();
+    size(from) <= size(to)
+        && network(from) == network(to)
+        && changed_fields(from, to).all(|name| kit_stdlib::changes_in_place(kind, name))
+}
+
+fn changed_fields<'a>(from: &'a Properties, to: &'a Properties) -> impl Iterator<Item = &'a str> {
+    let names = from.keys().merge(to.keys()).dedup().map(String::as_str);
+    names.filter(|name| from.get(*name) != to.get(*name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hash_without_secrets_is_stable() {
+        let machine = Instance {
+            kind: "sim.Machine".to_owned(),
+            properties: Properties::new(),
+        };
+        let content = |fingerprints: &Fingerprints| content_of(&machine, fingerprints);
+        let before = ContentHash::of(&[b"sim.Machine", b"{}", b""]);
+        assert_eq!(content(&Fingerprints::new()), before);
+        // Other secrets change nothing.
+        assert_eq!(
+            content(&Fingerprints::from([("token".to_owned(), "01".to_owned())])),
+            before
+        );
+    }
+
+    #[test]
+    fn setup_for_new_machines_replaces_none() {
+        let content = |setup: &str, machines: Option<&str>| {
+            let setup = Value::Script(Box::new(Script {
+                text: setup.to_owned(),
+                variables: Properties::new(),
+            }));
+            let mut properties = Properties::from_iter([("setup".to_owned(), setup)]);
+            properties
+                .extend(machines.map(|machines| ("setup_for".to_owned(), Value::from(machines))));
+            content_of(
+                &Instance {
+                    kind: "sim.Machine".to_owned(),
+                    properties,
+                },
+                &Fingerprints::new(),
+            )
+        };
+        assert_eq!(content("a", Some("new")), content("b", Some("new")));
+        assert_ne!(content("a", Some("all")), content("b", Some("all")));
+        assert_eq!(content("a", Some("all")), content("a", None), "the default");
+    }
+
+    #[test]
+    fn marked_line_of_a_service_replaces_no_machine() {
+        let content = |run: &str| {
+            let scripts = serde_json::json!({ "run": { "$script": { "text": run } } });
+            let service = ServiceSpec {
+                data: "/data".to_owned(),
+                scripts: serde_json::from_value(scripts).unwrap(),
+            };
+            with_service(ContentHash::of(&[]), Some(&service))
+        };
+        let before = content("exec etcd\n");
+        assert_eq!(content("A=1 # replaces no machine\nexec etcd\n"), before);
+        assert_ne!(content("A=1\nexec etcd\n"), before);
+    }
+
+    #[test]
+    fn changes_in_place_replace_no_machine() {
+        let content = |fields: &str| {
+            let machine = Instance {
+                kind: "aws.Machine".to_owned(),
+                properties: serde_json::from_str(fields).unwrap(),
+            };
+            content_of(&machine, &Fingerprints::new())
+        };
+        let before =
+            content(r#"{"data_volume": {"mount": "/data", "size": "1GiB"}, "network": {}}"#);
+        let after = r#"{"data_volume": {"mount": "/data", "size": "2GiB"}, "load_balancers": [{"$ref": "web"}],
+            "network": {"public_subnets": ["subnet-1"]}, "tags": {"team": "shop"}}"#;
+        assert_eq!(content(after), before);
+        assert_ne!(content(&after.replace("/data", "/srv")), before);
+    }
+
+    #[test]
+    fn changed_secret_changes_the_hash() {
+        let secret = Value::Concat(vec!["Bearer ".into(), Value::Secret("token".to_owned())]);
+        let properties = Properties::from_iter([("labels".to_owned(), secret)]);
+        let machine = Instance {
+            kind: "sim.Machine".to_owned(),
+            properties,
+        };
+        let content = |name: &str, fingerprint: &str| {
+            content_of(
+                &machine,
+                &Fingerprints::from([(name.to_owned(), fingerprint.to_owned())]),
+            )
+        };
+        assert_eq!(content("token", "01"), content("token", "01"));
+        assert_ne!(content("token", "01"), content("token", "02"));
+        assert_eq!(content("other", "01"), content("other", "02"));
+    }
+}
