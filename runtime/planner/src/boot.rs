@@ -176,10 +176,12 @@ pub fn boot(document: &BootDocument, found: &Found) -> BootStep {
     }
     match &found.swarm {
         FoundSwarm::Unreadable(why) => BootStep::Refuse(BootRefusal::Unreadable(why.clone())),
-        FoundSwarm::Node { node, .. } if known.is_some_and(|known| known != node) => {
-            let record = known.unwrap_or(node).clone();
+        FoundSwarm::Node { node, .. }
+            if let Some(known) = known
+                && known != node =>
+        {
             BootStep::Refuse(BootRefusal::AnotherNode {
-                record,
+                record: known.clone(),
                 found: node.clone(),
             })
         }
@@ -309,12 +311,15 @@ pub fn disk(
         FoundDisk::Blank if was_mounted => {
             "it is blank, but this machine mounted its file system before".to_owned()
         }
-        FoundDisk::Blank if disk.is_new && disk.bytes.is_some_and(|expected| expected != bytes) => {
-            let expected = disk.bytes.unwrap_or_default();
-            format!("it is blank and has {bytes} bytes; the disk of this member has {expected}")
+        FoundDisk::Blank if !disk.is_new => {
+            "it is blank, but had the state of this member before".to_owned()
         }
-        FoundDisk::Blank if disk.is_new => return DiskStep::Format,
-        FoundDisk::Blank => "it is blank, but had the state of this member before".to_owned(),
+        FoundDisk::Blank => match disk.bytes {
+            Some(expected) if expected != bytes => {
+                format!("it is blank and has {bytes} bytes; the disk of this member has {expected}")
+            }
+            _ => return DiskStep::Format,
+        },
         FoundDisk::Written => "it has data without a known file system".to_owned(),
         FoundDisk::DamagedSuperblock { uuid } if *uuid == name.uuid => {
             "its file system belongs to this member, but its first superblock is lost".to_owned()

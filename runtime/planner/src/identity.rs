@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, Claim, Generation, Inventory, Leadership, MEMBER_LABEL, Machine, MachineState, Node,
-    NodeState, Observation, SwarmView,
+    Address, Claim, Generation, Inventory, Leadership, MEMBER_LABEL, Machine, Node, NodeState,
+    Observation, SwarmView,
 };
 
 use crate::plan::service_reports;
@@ -20,39 +20,28 @@ use crate::plan::service_reports;
 #[must_use]
 pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
     let machines = LiveMachines::from_inventory(inventory);
-    let identified = |node: &Node| {
-        let (address, generation) = match node.labels.get(MEMBER_LABEL) {
-            Some(member) => {
-                // The claim usually has the same address, which saves an allocation.
-                let claimed = node
-                    .claim
-                    .as_ref()
-                    .map(|claim| &claim.address)
-                    .filter(|it| it.as_str() == member);
-                let member = claimed
-                    .cloned()
-                    .unwrap_or_else(|| Address::from(member.as_str()));
-                let generation = machines.generation_of_recorded(node, &member);
-                (Some(member), generation)
-            }
+    let mut swarm = swarm.clone();
+    for node in &mut swarm.nodes {
+        (node.address, node.generation) = match node.labels.get(MEMBER_LABEL) {
+            Some(member) => match &node.claim {
+                Some(claim) if claim.address.as_str() == member => {
+                    (Some(claim.address.clone()), Some(claim.generation))
+                }
+                // Its engine has lost Kit's labels, for example because a person wrote
+                // `daemon.json` again.
+                _ => {
+                    let member = Address::new(member);
+                    let generation = machines.generation_of_recorded(node, &member);
+                    (Some(member), generation)
+                }
+            },
             None => machines
                 .identity_of(node)
                 .map(|claim| (claim.address, claim.generation))
                 .unzip(),
         };
-        Node {
-            address,
-            generation,
-            ..node.clone()
-        }
-    };
-    let nodes = swarm.nodes.iter().map(identified).collect();
-    SwarmView {
-        nodes,
-        services: swarm.services.clone(),
-        workload: swarm.workload.clone(),
-        containers: swarm.containers.clone(),
     }
+    swarm
 }
 
 /// Returns the nodes and services of an observation on the manager `me`, as in [`identify_nodes`].
@@ -69,13 +58,12 @@ pub fn identify_observed(
         services: service_reports(&seen.boot_reports),
         ..identify_nodes(swarm, inventory)
     };
-    let is_anonymous_leader =
-        |node: &&mut Node| node.address.is_none() && node.manager.is_some_and(|it| it.leader);
+    let is_anonymous_leader = |node: &&mut Node| {
+        node.address.is_none() && node.manager.is_some_and(|status| status.leader)
+    };
     if seen.leadership == Leadership::Leader
         && let Some(node) = swarm.nodes.iter_mut().find(is_anonymous_leader)
-        && let Some(machine) = inventory
-            .machines_of(me)
-            .find(|machine| machine.state == MachineState::Running)
+        && let Some(machine) = inventory.running_machine_of(me)
     {
         (node.address, node.generation) = (Some(me.clone()), Some(machine.ownership.generation));
     }
@@ -116,19 +104,15 @@ impl<'a> LiveMachines<'a> {
 
     /// Returns the generation of the machine that runs, or ran, as the recorded node of `member`.
     fn generation_of_recorded(&self, node: &Node, member: &'a Address) -> Option<Generation> {
-        if let Some(claim) = node.claim.as_ref().filter(|claim| claim.address == *member) {
-            return Some(claim.generation);
-        }
-        // Its engine has lost Kit's labels, for example because a person wrote `daemon.json` again.
         let at_its_ip = node
             .ip
             .and_then(|ip| self.by_ip.get(&ip).copied())
-            .filter(|it| it.ownership.address == *member);
+            .filter(|machine| machine.ownership.address == *member);
         // The newest machine of a slot may be the successor of this node's.
         let is_slot = member.slot().is_some() && node.ip.is_some();
         let machine = at_its_ip.or_else(|| {
             self.newest_of(member)
-                .filter(|it| !is_slot || it.ip.is_none())
+                .filter(|machine| !is_slot || machine.ip.is_none())
         })?;
         let runs_there =
             node.state == NodeState::Ready || node.ip.is_none() || node.ip == machine.ip;
@@ -155,19 +139,17 @@ impl<'a> LiveMachines<'a> {
             // A node stays ready for some seconds after its machine is gone. It must not speak for
             // a member that has a machine.
             return claim
-                .filter(|it| {
-                    node.state != NodeState::Ready || self.newest_of(&it.address).is_none()
+                .filter(|claim| {
+                    node.state != NodeState::Ready || self.newest_of(&claim.address).is_none()
                 })
                 .cloned();
         };
-        // A node that claims a terminated machine had this IP address before, or it lies and harms
-        // only itself.
-        let former = claim
-            .filter(|_| claimed.is_none())
-            .map(|claim| claim.generation);
-        let generation = former.map_or(ownership.generation, |former| {
-            former.min(ownership.generation)
-        });
+        let generation = match (claim, claimed) {
+            // A node that claims a terminated machine had this IP address before, or it lies and
+            // harms only itself.
+            (Some(claim), None) => claim.generation.min(ownership.generation),
+            _ => ownership.generation,
+        };
         Some(Claim {
             address: ownership.address.clone(),
             generation,
@@ -177,7 +159,9 @@ impl<'a> LiveMachines<'a> {
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{Availability, ManagerStatus, NodeRole, OwnershipTags, Reachability, Token};
+    use kit_model::{
+        Availability, MachineState, ManagerStatus, NodeRole, OwnershipTags, Reachability, Token,
+    };
 
     use super::*;
 

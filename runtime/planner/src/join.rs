@@ -7,8 +7,7 @@ use std::net::IpAddr;
 use derive_more::Display;
 use kit_model::{
     Address, Approval, ClusterState, ClusterUid, Generation, Inventory, Machine, MachineState,
-    Node, NodeRole, NodeState, NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec,
-    SwarmView,
+    NodeRole, NodeState, NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec, SwarmView,
 };
 
 use crate::plan::state_limit;
@@ -56,7 +55,8 @@ pub struct TicketAccepted {
 }
 
 /// Reason why a join ticket was rejected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum TicketRejected {
     /// The ticket belongs to another cluster, machine or generation.
     #[display("its join ticket belongs to another machine")]
@@ -79,13 +79,6 @@ pub enum TicketRejected {
     /// The cluster state is full.
     #[display("too many operations are running")]
     JournalFull,
-    /// The machine may not join.
-    Denied(JoinDenied),
-}
-
-/// Reason why a machine may not join.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
-pub enum JoinDenied {
     /// The cluster is paused or being destroyed.
     #[display("the cluster is paused or being destroyed")]
     Stopped,
@@ -109,109 +102,52 @@ pub enum JoinDenied {
     NoVolume,
 }
 
-impl JoinDenied {
-    const fn code(self) -> &'static str {
-        match self {
-            Self::Stopped => "stopped",
-            Self::NotRunning => "not-running",
-            Self::NotIntended => "not-intended",
-            Self::TooLate => "too-late",
-            Self::Listed => "listed",
-            Self::Formed => "formed",
-            Self::NoVolume => "no-volume",
-        }
-    }
-}
-
 impl TicketRejected {
     /// Stable code for logs.
     #[must_use]
-    pub const fn code(self) -> &'static str {
-        match self {
-            Self::WrongTicket => "wrong-ticket",
-            Self::OtherAddress => "other-address",
-            Self::OtherNonce => "other-nonce",
-            Self::PartialListing => "partial-listing",
-            Self::NoMachine => "no-machine",
-            Self::TooMany => "too-many",
-            Self::JournalFull => "journal-full",
-            Self::Denied(why) => why.code(),
-        }
+    pub fn code(self) -> &'static str {
+        self.into()
     }
 
     /// True if the same request may succeed later.
     #[must_use]
     pub const fn passes(self) -> bool {
-        use JoinDenied::{Formed, TooLate};
         !matches!(
             self,
-            Self::WrongTicket | Self::OtherNonce | Self::Denied(TooLate | Formed)
+            Self::WrongTicket | Self::OtherNonce | Self::TooLate | Self::Formed
         )
     }
 }
 
-/// Checks that an operation creates a machine of this generation, and that its ticket is still
-/// valid.
-fn check_creation(
-    state: &ClusterState,
-    address: &Address,
-    generation: Generation,
-    policy: &Policy,
-    now: Now,
-) -> Result<(), JoinDenied> {
-    if state.paused.is_some() || state.destroying {
-        return Err(JoinDenied::Stopped);
-    }
-    let intent = state
-        .intent(address)
-        .filter(|it| it.generation == generation && it.kind != OperationKind::Remove);
-    let intent = intent.ok_or(JoinDenied::NotIntended)?;
-    let is_valid = now.wall <= intent.begun_at + policy.ticket_lifetime;
-    if is_valid {
-        Ok(())
-    } else {
-        Err(JoinDenied::TooLate)
-    }
-}
-
-/// Checks that `machine` may join as a new node: an operation creates it, the Swarm has no node of
-/// it, and its volume has no state.
+/// Checks that `machine` may join as a new node: it runs, the Swarm has no node of it, and its
+/// volume has no state.
 fn may_join(
     state: &ClusterState,
     inventory: &Inventory,
     nodes: &SwarmView,
     machine: &Machine,
-    policy: &Policy,
-    now: Now,
-) -> Result<(), JoinDenied> {
+) -> Result<(), TicketRejected> {
     let (address, generation) = (&machine.ownership.address, machine.ownership.generation);
     if machine.state != MachineState::Running {
-        return Err(JoinDenied::NotRunning);
+        return Err(TicketRejected::NotRunning);
     }
-    check_creation(state, address, generation, policy, now)?;
     if machine.ownership.uid != state.uid {
-        return Err(JoinDenied::NotIntended);
+        return Err(TicketRejected::NotIntended);
     }
     // A second voter at one address would be a stale voter.
-    let is_listed = |node: &Node| node.manager.is_some() || is_node_of(node, address, generation);
-    if nodes.nodes_of(address).any(is_listed) {
-        return Err(JoinDenied::Listed);
+    let has_voter = nodes.nodes_of(address).any(|node| node.manager.is_some());
+    if has_voter || has_joined(nodes, address, generation) {
+        return Err(TicketRejected::Listed);
     }
-    match inventory.volume_of(address) {
-        None => Ok(()),
-        Some(volume)
-            if volume.formed && !state.approvals.contains(&Approval::Rejoin(address.clone())) =>
-        {
-            Err(JoinDenied::Formed)
-        }
-        Some(volume)
-            if volume.holder().is_some_and(|attachment| {
-                attachment.attached && attachment.machine == machine.id
-            }) =>
-        {
-            Ok(())
-        }
-        Some(_) => Err(JoinDenied::NoVolume),
+    let Some(volume) = inventory.volume_of(address) else {
+        return Ok(());
+    };
+    if volume.formed && !state.approvals.contains(&Approval::Rejoin(address.clone())) {
+        return Err(TicketRejected::Formed);
+    }
+    match volume.holder() {
+        Some(holder) if holder.attached && holder.machine == machine.id => Ok(()),
+        _ => Err(TicketRejected::NoVolume),
     }
 }
 
@@ -229,8 +165,18 @@ pub fn precheck(
     if !request.has_valid_ticket || request.uid != state.uid {
         return Err(TicketRejected::WrongTicket);
     }
-    check_creation(state, &request.address, request.generation, policy, now)
-        .map_err(TicketRejected::Denied)?;
+    if state.paused.is_some() || state.destroying {
+        return Err(TicketRejected::Stopped);
+    }
+    let intent = state
+        .intent(&request.address)
+        .filter(|intent| {
+            intent.generation == request.generation && intent.kind != OperationKind::Remove
+        })
+        .ok_or(TicketRejected::NotIntended)?;
+    if now.wall > intent.begun_at + policy.ticket_lifetime {
+        return Err(TicketRejected::TooLate);
+    }
     match redemption(state, request) {
         Some(redeemed) if redeemed.nonce != request.nonce => Err(TicketRejected::OtherNonce),
         _ => Ok(()),
@@ -266,9 +212,9 @@ pub fn redeem(
     }
     let joins = request.purpose == JoinPurpose::ToJoin;
     if joins {
-        may_join(state, inventory, nodes, machine, policy, now).map_err(TicketRejected::Denied)?;
+        may_join(state, inventory, nodes, machine)?;
         if spec.has_volume(address) && inventory.volume_of(address).is_none() {
-            return Err(TicketRejected::Denied(JoinDenied::NoVolume));
+            return Err(TicketRejected::NoVolume);
         }
     }
     let role = match spec.group_of(address).map(|group| group.role) {
@@ -277,7 +223,7 @@ pub fn redeem(
         // It only gets the secrets of its `setup`.
         Some(Role::Stateful) if !joins => NodeRole::Worker,
         Some(Role::Plain | Role::Stateful) | None => {
-            return Err(TicketRejected::Denied(JoinDenied::NotIntended));
+            return Err(TicketRejected::NotIntended);
         }
     };
     let is_redeemed = redemption(state, request).is_some();
@@ -289,12 +235,8 @@ pub fn redeem(
     }
     // `setup` runs before Docker. Afterwards the nonce is forgotten, and any process that can read
     // the user data could use the ticket again.
-    if !joins
-        && nodes
-            .nodes_of(address)
-            .any(|node| is_node_of(node, address, request.generation))
-    {
-        return Err(TicketRejected::Denied(JoinDenied::Listed));
+    if !joins && has_joined(nodes, address, request.generation) {
+        return Err(TicketRejected::Listed);
     }
     let mut next = Box::new(state.clone());
     next.redeemed
@@ -369,16 +311,16 @@ fn is_joining(
         intent.generation == redeemed.generation
             && now.wall <= intent.begun_at + policy.ticket_lifetime
     });
-    is_valid
-        && !nodes
-            .nodes_of(address)
-            .any(|node| is_node_of(node, address, redeemed.generation))
+    is_valid && !has_joined(nodes, address, redeemed.generation)
 }
 
-/// True if the machine of this generation has joined as `node`. A node that is down and has no
-/// engine labels may be from an earlier one.
-fn is_node_of(node: &Node, address: &Address, generation: Generation) -> bool {
-    node.generation == Some(generation) && (node.claims(address) || node.state == NodeState::Ready)
+/// True if the machine of this generation has a node. A node that is down and has no engine labels
+/// may be from an earlier one.
+fn has_joined(nodes: &SwarmView, address: &Address, generation: Generation) -> bool {
+    nodes.nodes_of(address).any(|node| {
+        node.generation == Some(generation)
+            && (node.claims(address) || node.state == NodeState::Ready)
+    })
 }
 
 #[cfg(test)]
@@ -478,64 +420,70 @@ mod tests {
     #[test]
     fn machine_joins_only_with_a_matching_operation() {
         type Change = fn(&mut World);
-        let table: [(Change, Result<(), JoinDenied>); 14] = [
+        let table: [(Change, Result<(), TicketRejected>); 14] = [
             (|_| {}, Ok(())),
             (|it| it.inventory.volumes.clear(), Ok(())),
             (|it| it.nodes.nodes.push(node(3, false)), Ok(())),
             (
                 |it| it.nodes.nodes.push(node(3, true)),
-                Err(JoinDenied::Listed),
+                Err(TicketRejected::Listed),
             ),
             (
                 |it| it.nodes.nodes.push(node(4, false)),
-                Err(JoinDenied::Listed),
+                Err(TicketRejected::Listed),
             ),
             (
                 |it| it.inventory.volumes[0].formed = true,
-                Err(JoinDenied::Formed),
+                Err(TicketRejected::Formed),
             ),
             (
                 |it| it.inventory.volumes[0].state = VolumeState::Available,
-                Err(JoinDenied::NoVolume),
+                Err(TicketRejected::NoVolume),
             ),
             (
                 |it| it.inventory.machines[0].state = MachineState::Stopped,
-                Err(JoinDenied::NotRunning),
+                Err(TicketRejected::NotRunning),
             ),
             (
                 |it| it.inventory.machines[0].ownership.generation = Generation(3),
-                Err(JoinDenied::NotIntended),
+                Err(TicketRejected::NotIntended),
             ),
             (
                 |it| it.inventory.machines[0].ownership.uid = "v".into(),
-                Err(JoinDenied::NotIntended),
+                Err(TicketRejected::NotIntended),
             ),
             (
                 |it| it.state.operations.clear(),
-                Err(JoinDenied::NotIntended),
+                Err(TicketRejected::NotIntended),
             ),
             (
                 |it| it.now.wall = Timestamp::from_millis(1001) + Policy::default().ticket_lifetime,
-                Err(JoinDenied::TooLate),
+                Err(TicketRejected::TooLate),
             ),
-            (|it| it.state.destroying = true, Err(JoinDenied::Stopped)),
+            (
+                |it| it.state.destroying = true,
+                Err(TicketRejected::Stopped),
+            ),
             (
                 |it| it.state.paused = Some("maintenance".to_owned()),
-                Err(JoinDenied::Stopped),
+                Err(TicketRejected::Stopped),
             ),
         ];
         for (number, (change, expected)) in table.into_iter().enumerate() {
             let mut it = world();
             change(&mut it);
             let machine = it.inventory.machines[0].clone();
-            let result = may_join(
-                &it.state,
-                &it.inventory,
-                &it.nodes,
-                &machine,
-                &Policy::default(),
-                it.now,
-            );
+            let request = JoinRequest {
+                uid: it.state.uid.clone(),
+                address: machine.ownership.address.clone(),
+                generation: machine.ownership.generation,
+                has_valid_ticket: true,
+                nonce: kit_model::Nonce::new([1; 16]).hash(),
+                from: [10, 0, 0, 2].into(),
+                purpose: JoinPurpose::ToJoin,
+            };
+            let result = precheck(&it.state, &request, &Policy::default(), it.now)
+                .and_then(|()| may_join(&it.state, &it.inventory, &it.nodes, &machine));
             assert_eq!(result, expected, "row {number}");
         }
     }

@@ -1,16 +1,12 @@
 //! Final lease check before a request is sent.
 
-use std::fmt;
 use std::time::Duration;
 
-use kit_model::{Action, Authority, BootInstant, Call, Epoch, Lease, Now, Policy, serde_millis};
-use serde::{Deserialize, Serialize};
+use kit_model::{Action, Authority, BootInstant, Call, Epoch, Lease, Now, Policy};
 
 /// The requests that a process may send now. The driver copies it after each event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct LeaseGuard {
-    allowed: Allowed,
-}
+pub struct LeaseGuard(Allowed);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Allowed {
@@ -24,87 +20,52 @@ enum Allowed {
 }
 
 /// Reason why a request must not be sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// This process has no lease.
-    #[serde(rename = "no-permit")]
+    #[error("no lease")]
     NoLease,
     /// The request belongs to another lease.
+    #[error("the lease of epoch {call} was replaced by epoch {open}")]
     OtherEpoch {
         /// Epoch of the request.
         call: Epoch,
         /// Epoch of the current lease.
         open: Epoch,
     },
+    #[error("the lease has expired")]
+    Expired,
     /// The lease is about to expire.
-    TooLate {
-        #[serde(rename = "left_ms", with = "serde_millis")]
-        left: Duration,
-        #[serde(rename = "needed_ms", with = "serde_millis")]
-        needed: Duration,
-    },
+    #[error("the lease expires in {} ms; {} ms are needed", .left.as_millis(), .needed.as_millis())]
+    TooLate { left: Duration, needed: Duration },
     /// Quorum recovery may not send this request.
-    #[serde(rename = "not-for-rescue")]
+    #[error("automatic quorum recovery may not send this request")]
     NotForRecovery,
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoLease => write!(f, "no lease"),
-            Self::OtherEpoch { call, open } => {
-                write!(f, "the lease of epoch {call} was replaced by epoch {open}")
-            }
-            Self::TooLate { left, .. } if left.is_zero() => write!(f, "the lease has expired"),
-            Self::TooLate { left, needed } => {
-                write!(
-                    f,
-                    "the lease expires in {} ms; {} ms are needed",
-                    left.as_millis(),
-                    needed.as_millis()
-                )
-            }
-            Self::NotForRecovery => {
-                write!(f, "automatic quorum recovery may not send this request")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 impl LeaseGuard {
     /// Allows no request.
     #[must_use]
     pub const fn closed() -> Self {
-        Self {
-            allowed: Allowed::Nothing,
-        }
+        Self(Allowed::Nothing)
     }
 
     /// Allows the requests of this lease.
     #[must_use]
     pub const fn lease(lease: Lease) -> Self {
-        Self {
-            allowed: Allowed::Lease(lease),
-        }
+        Self(Allowed::Lease(lease))
     }
 
     /// Allows the requests of a quorum recovery.
     #[must_use]
     pub const fn recovery(not_after: BootInstant) -> Self {
-        Self {
-            allowed: Allowed::Recovery { not_after },
-        }
+        Self(Allowed::Recovery { not_after })
     }
 
     /// Allows only requests of an operator.
     #[must_use]
     pub const fn operator() -> Self {
-        Self {
-            allowed: Allowed::Operator,
-        }
+        Self(Allowed::Operator)
     }
 
     /// Checks that `call` may be sent now.
@@ -112,7 +73,7 @@ impl LeaseGuard {
     /// # Errors
     /// The reason why it must not.
     pub fn admit(&self, call: &Call, policy: &Policy, now: Now) -> Result<(), Refusal> {
-        match (self.allowed, call.authority) {
+        let not_after = match (self.0, call.authority) {
             (Allowed::Lease(lease), Authority::Lease(epoch)) => {
                 if epoch != lease.epoch {
                     return Err(Refusal::OtherEpoch {
@@ -120,7 +81,7 @@ impl LeaseGuard {
                         open: lease.epoch,
                     });
                 }
-                in_time(lease.not_after.min(call.not_after), policy, now)
+                lease.not_after
             }
             (Allowed::Recovery { not_after }, Authority::Recovery) => {
                 let is_allowed = matches!(
@@ -133,21 +94,17 @@ impl LeaseGuard {
                 if !is_allowed {
                     return Err(Refusal::NotForRecovery);
                 }
-                in_time(not_after.min(call.not_after), policy, now)
+                not_after
             }
-            (Allowed::Operator, Authority::Operator) => in_time(call.not_after, policy, now),
-            _ => Err(Refusal::NoLease),
+            (Allowed::Operator, Authority::Operator) => call.not_after,
+            _ => return Err(Refusal::NoLease),
+        };
+        let needed = policy.lease_margin;
+        match not_after.min(call.not_after) - now.boot {
+            Duration::ZERO => Err(Refusal::Expired),
+            left if left < needed => Err(Refusal::TooLate { left, needed }),
+            _ => Ok(()),
         }
-    }
-}
-
-fn in_time(not_after: BootInstant, policy: &Policy, now: Now) -> Result<(), Refusal> {
-    let left = not_after - now.boot;
-    let needed = policy.lease_margin;
-    if left < needed || left.is_zero() {
-        Err(Refusal::TooLate { left, needed })
-    } else {
-        Ok(())
     }
 }
 

@@ -46,7 +46,7 @@ pub use boot::{
 };
 pub use budget::{ServiceHealth, service_health};
 pub use change::{
-    ChangeRefused, MAX_HISTORY, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order,
+    ChangeRefused, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order,
     order_maintenance, pause, pause_member, resume, rollback_target,
 };
 pub use data::{DataEffect, DataFate, choose_slots, data_at_risk};
@@ -57,8 +57,8 @@ pub use forecast::{
 };
 pub use identity::{identify_nodes, identify_observed};
 pub use join::{
-    JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck,
-    redeem, tokens_rotated, tokens_to_rotate,
+    JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,
+    tokens_rotated, tokens_to_rotate,
 };
 pub use lease_guard::{LeaseGuard, Refusal};
 pub use moves::{Move, addresses_in_plan, missing_moves, moves_between};

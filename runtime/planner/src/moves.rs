@@ -3,33 +3,30 @@
 //! A [`Spec`] has first addresses, so repairs and updates need none of this.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use kit_graph::{Instance, Moves, Value, address_below, address_prefixes};
-use kit_model::{GroupSpec, MemberSpec, ResourceSpec, Spec};
+use kit_model::{GroupSpec, MemberSpec, Spec};
 use serde::Serialize;
 
 use crate::ChangeRefused;
 
 /// Change of an address. It is displayed as its declaration: `moved dbs.db1 -> dbs.pg1`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
+#[display("moved {from} -> {to}")]
 pub struct Move {
     pub from: String,
     pub to: String,
 }
 
-impl fmt::Display for Move {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "moved {} -> {}", self.from, self.to)
-    }
-}
-
 /// Returns the first address and the kind of each resource, group and member.
 fn kinds(spec: &Spec) -> BTreeMap<&str, &'static str> {
     let resources = spec.resources.iter();
-    let resources = resources.map(|it| (it.address.as_str(), "resource"));
-    let groups = spec.groups.keys().map(|it| (it.as_str(), "group"));
-    let members = spec.members.keys().map(|it| (it.as_str(), "member"));
+    let resources = resources.map(|resource| (resource.address.as_str(), "resource"));
+    let groups = spec.groups.keys().map(|name| (name.as_str(), "group"));
+    let members = spec
+        .members
+        .keys()
+        .map(|address| (address.as_str(), "member"));
     resources.chain(groups).chain(members).collect()
 }
 
@@ -59,11 +56,13 @@ pub(crate) fn check_moves(committed: &Spec, new: &Spec) -> Result<(), ChangeRefu
         if address == first || kind == "member" {
             continue;
         }
-        let around = address_prefixes(first).skip(1).find(|it| is_deleted(it));
+        let around = address_prefixes(first)
+            .skip(1)
+            .find(|prefix| is_deleted(prefix));
         let has_parts = || {
             before
                 .keys()
-                .any(|it| is_deleted(it) && address_below(it, first).is_some())
+                .any(|part| is_deleted(part) && address_below(part, first).is_some())
         };
         let (from, former_kind, kind) = match (before.get(first), around) {
             (Some(&former_kind), _) if former_kind == kind => continue,
@@ -89,11 +88,16 @@ pub fn moves_between(committed: &Spec, new: &Spec) -> Vec<Move> {
     if committed.moves == new.moves {
         return Vec::new();
     }
-    let after = kinds(new);
-    let common = kinds(committed).into_keys();
-    let common = common.filter(|first| after.contains_key(first));
     let pair = |first| (committed.moves.current(first), new.moves.current(first));
-    fewest_moves(&common.map(pair).collect())
+    fewest_moves(&in_both(committed, new).map(pair).collect())
+}
+
+/// Returns the first addresses that both revisions have.
+fn in_both<'s>(committed: &'s Spec, new: &'s Spec) -> impl Iterator<Item = &'s str> {
+    let after = kinds(new);
+    kinds(committed)
+        .into_keys()
+        .filter(move |first| after.contains_key(first))
 }
 
 /// Returns the declarations that `new` probably lacks: it deletes something, and creates the same
@@ -101,68 +105,56 @@ pub fn moves_between(committed: &Spec, new: &Spec) -> Vec<Move> {
 #[must_use]
 pub fn missing_moves(committed: &Spec, new: &Spec) -> Vec<Move> {
     let mut renamed = BTreeMap::new();
-    let resources = |spec: &'_ Spec, other: &Spec| -> Vec<ResourceSpec> {
-        let is_in_other =
-            |it: &&ResourceSpec| other.resources.iter().any(|one| one.address == it.address);
-        spec.resources
-            .iter()
-            .filter(|it| !is_in_other(it))
-            .cloned()
-            .collect()
-    };
-    let (deleted, created) = (resources(committed, new), resources(new, committed));
-    let same_resource =
-        |one: &ResourceSpec, other: &ResourceSpec| is_alike(&one.instance, &other.instance);
-    for (old, new) in paired(deleted.iter(), created.iter(), same_resource, |it| {
-        it.address.within_group()
-    }) {
-        renamed.insert(old.address.to_string(), new.address.to_string());
+    let both_ways = [(committed, new), (new, committed)];
+    for (old, resource) in paired(
+        both_ways.map(|(spec, other)| {
+            spec.resources
+                .iter()
+                .filter(|resource| other.resource(&resource.address).is_none())
+        }),
+        |old, resource| is_alike(&old.instance, &resource.instance),
+        |resource| resource.address.within_group(),
+    ) {
+        renamed.insert(old.address.as_str(), resource.address.as_str());
     }
-    let deleted = committed
-        .groups
-        .values()
-        .filter(|it| !new.groups.contains_key(&it.name));
-    let created = new
-        .groups
-        .values()
-        .filter(|it| !committed.groups.contains_key(&it.name));
-    let same_group =
-        |old: &GroupSpec, group: &GroupSpec| is_same_group((committed, old), (new, group));
-    let unchanged = committed
-        .groups
-        .values()
-        .filter_map(|it| Some((it, new.groups.get(&it.name)?)));
-    for (old, group) in paired(deleted, created, same_group, |it| {
-        (it.count, &it.labels, it.tasks)
-    })
-    .into_iter()
-    .chain(unchanged)
-    {
-        renamed.insert(old.name.clone(), group.name.clone());
-        let deleted =
-            members_of(committed, old).filter(|it| !new.members.contains_key(&it.address));
-        let created =
-            members_of(new, group).filter(|it| !committed.members.contains_key(&it.address));
-        for (old, member) in paired(deleted, created, is_same_member, |it| {
-            it.address.within_group()
+    let mut groups = paired(
+        both_ways.map(|(spec, other)| {
+            spec.groups
+                .values()
+                .filter(|group| !other.groups.contains_key(&group.name))
+        }),
+        |old, group| is_same_group((committed, old), (new, group)),
+        |group| (group.count, &group.labels, group.tasks),
+    );
+    groups.extend(
+        committed
+            .groups
+            .values()
+            .filter_map(|old| Some((old, new.groups.get(&old.name)?))),
+    );
+    for (old, group) in groups {
+        renamed.insert(&old.name, &group.name);
+        let members =
+            [(committed, old, new), (new, group, committed)].map(|(spec, group, other)| {
+                members_of(spec, group)
+                    .filter(|member| !other.members.contains_key(&member.address))
+            });
+        for (old, member) in paired(members, is_same_member, |member| {
+            member.address.within_group()
         }) {
-            renamed.insert(old.address.to_string(), member.address.to_string());
+            renamed.insert(old.address.as_str(), member.address.as_str());
         }
     }
     if renamed.iter().all(|(old, new)| old == new) {
         return Vec::new();
     }
-    let after = kinds(new);
-    let unchanged = kinds(committed)
-        .into_keys()
-        .filter(|it| after.contains_key(it));
     // A line must continue those that the file has: after them if they lead away from the deleted
     // address, and otherwise before them.
-    let in_file = |(old, created): (String, String)| match new.moves.current(&old) {
-        current if current != old => (current, new.moves.current(&created)),
-        _ => (old, created),
+    let in_file = |(old, created)| match new.moves.current(old) {
+        current if current != old => (current, new.moves.current(created)),
+        current => (current, created.to_owned()),
     };
-    let unchanged = unchanged.map(|it| (it.to_owned(), it.to_owned()));
+    let unchanged = in_both(committed, new).map(|first| (first, first));
     fewest_moves(&unchanged.chain(renamed).map(in_file).collect())
 }
 
@@ -172,29 +164,30 @@ pub fn addresses_in_plan(committed: &Spec, new: &Spec) -> Moves {
     if committed.moves.is_empty() {
         return Moves::clone(&new.moves);
     }
-    let current = |spec: &Spec| -> Vec<(String, String)> {
-        let firsts = kinds(spec).into_keys();
-        firsts
-            .map(|it| (it.to_owned(), spec.moves.current(it)))
-            .collect()
-    };
-    let by_first = BTreeMap::from_iter(current(committed).into_iter().chain(current(new)));
+    let mut by_first = BTreeMap::new();
+    for spec in [committed, new] {
+        for first in kinds(spec).into_keys() {
+            by_first.insert(first.to_owned(), spec.moves.current(first));
+        }
+    }
     by_first.into_iter().collect()
 }
 
 fn members_of<'s>(spec: &'s Spec, group: &'s GroupSpec) -> impl Iterator<Item = &'s MemberSpec> {
-    group.members.iter().filter_map(|it| spec.members.get(it))
+    group
+        .members
+        .iter()
+        .filter_map(|address| spec.members.get(address))
 }
 
 /// Pairs deleted things with created ones that are the same. Pairs that also have equal `details`
 /// come first.
 fn paired<'s, T, D: PartialEq>(
-    deleted: impl Iterator<Item = &'s T>,
-    created: impl Iterator<Item = &'s T>,
+    deleted_and_created: [impl Iterator<Item = &'s T>; 2],
     is_same: impl Fn(&T, &T) -> bool,
     details: impl Fn(&'s T) -> D,
 ) -> Vec<(&'s T, &'s T)> {
-    let (mut deleted, mut created) = (Vec::from_iter(deleted), Vec::from_iter(created));
+    let [mut deleted, mut created] = deleted_and_created.map(Vec::from_iter);
     let mut pairs = Vec::new();
     for is_exact in [true, false] {
         deleted.retain(|&old| {
@@ -220,7 +213,7 @@ fn is_alike(one: &Instance, other: &Instance) -> bool {
 
 fn is_same_group((committed, old): (&Spec, &GroupSpec), (spec, new): (&Spec, &GroupSpec)) -> bool {
     let has_member =
-        |member: &MemberSpec| members_of(spec, new).any(|it| is_same_member(member, it));
+        |member: &MemberSpec| members_of(spec, new).any(|other| is_same_member(member, other));
     old.role == new.role
         && match old.members.is_empty() {
             true => new.members.is_empty() && is_alike(&old.machine, &new.machine),

@@ -16,8 +16,8 @@ use kit_model::{
     StateVersion, SwarmView, Timestamp, Versioned, Volume, VolumeState,
 };
 use kit_planner::{
-    JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, Reconciler, TicketRejected, precheck,
-    redeem, tokens_rotated, tokens_to_rotate,
+    JoinPurpose, JoinRequest, MAX_JOINING, Reconciler, TicketRejected, precheck, redeem,
+    tokens_rotated, tokens_to_rotate,
 };
 
 struct Cluster {
@@ -148,7 +148,6 @@ fn only_the_created_machine_can_redeem_its_ticket() {
     type Change = fn(&mut Cluster);
     let ticket_lifetime = Policy::default().ticket_lifetime;
     assert_eq!(ticket_lifetime, Duration::from_mins(15));
-    let denied = |why: JoinDenied| Err(TicketRejected::Denied(why));
     let table: [(&str, Change, Result<(), TicketRejected>); 23] = [
         ("valid", |_| {}, Ok(())),
         (
@@ -159,7 +158,7 @@ fn only_the_created_machine_can_redeem_its_ticket() {
         (
             "too late",
             |it| it.now.wall = Timestamp::from_millis(1001) + Policy::default().ticket_lifetime,
-            denied(JoinDenied::TooLate),
+            Err(TicketRejected::TooLate),
         ),
         (
             "another ticket",
@@ -174,12 +173,12 @@ fn only_the_created_machine_can_redeem_its_ticket() {
         (
             "another member",
             |it| it.request.address = "managers.m3".into(),
-            denied(JoinDenied::NotIntended),
+            Err(TicketRejected::NotIntended),
         ),
         (
             "another generation",
             |it| it.request.generation = Generation(3),
-            denied(JoinDenied::NotIntended),
+            Err(TicketRejected::NotIntended),
         ),
         (
             "from another address",
@@ -222,27 +221,27 @@ fn only_the_created_machine_can_redeem_its_ticket() {
         (
             "stopped",
             |it| it.inventory.machines[0].state = MachineState::Stopped,
-            denied(JoinDenied::NotRunning),
+            Err(TicketRejected::NotRunning),
         ),
         (
             "in the Swarm",
             |it| it.nodes.nodes.push(node("managers.m2", 4)),
-            denied(JoinDenied::Listed),
+            Err(TicketRejected::Listed),
         ),
         (
             "formed volume",
             |it| it.inventory.volumes[0].formed = true,
-            denied(JoinDenied::Formed),
+            Err(TicketRejected::Formed),
         ),
         (
             "without its volume",
             |it| it.inventory.volumes[0].state = VolumeState::Available,
-            denied(JoinDenied::NoVolume),
+            Err(TicketRejected::NoVolume),
         ),
         (
             "volume not listed",
             |it| it.inventory.volumes.clear(),
-            denied(JoinDenied::NoVolume),
+            Err(TicketRejected::NoVolume),
         ),
         (
             "incomplete listing",
@@ -252,12 +251,12 @@ fn only_the_created_machine_can_redeem_its_ticket() {
         (
             "paused",
             |it| it.state.paused = Some("maintenance".to_owned()),
-            denied(JoinDenied::Stopped),
+            Err(TicketRejected::Stopped),
         ),
         (
             "destroying",
             |it| it.state.destroying = true,
-            denied(JoinDenied::Stopped),
+            Err(TicketRejected::Stopped),
         ),
         (
             "state is full",
@@ -325,7 +324,7 @@ fn secrets_redeem_the_ticket_without_a_token() {
         purpose: JoinPurpose::ToJoin,
         ..it.request
     };
-    assert_eq!(it.redeem(), Err(TicketRejected::Denied(JoinDenied::Formed)));
+    assert_eq!(it.redeem(), Err(TicketRejected::Formed));
     it.inventory.volumes[0].formed = false;
     let it = it.redeemed();
     assert_eq!(it.state.tokens_used, BTreeSet::from([NodeRole::Manager]));
@@ -376,7 +375,7 @@ fn slot_joins_only_from_its_listed_address() {
 fn former_node_without_engine_labels_does_not_block_a_join() {
     let mut it = cluster();
     it.nodes.nodes.push(node("managers.m2", 4));
-    assert_eq!(it.redeem(), Err(TicketRejected::Denied(JoinDenied::Listed)));
+    assert_eq!(it.redeem(), Err(TicketRejected::Listed));
     it.nodes.nodes[0].state = NodeState::Down;
     assert!(it.redeem().is_ok());
 }
@@ -457,13 +456,13 @@ fn rejections_have_unique_codes() {
         TicketRejected::NoMachine,
         TicketRejected::TooMany,
         TicketRejected::JournalFull,
-        TicketRejected::Denied(JoinDenied::Stopped),
-        TicketRejected::Denied(JoinDenied::NotRunning),
-        TicketRejected::Denied(JoinDenied::NotIntended),
-        TicketRejected::Denied(JoinDenied::TooLate),
-        TicketRejected::Denied(JoinDenied::Listed),
-        TicketRejected::Denied(JoinDenied::Formed),
-        TicketRejected::Denied(JoinDenied::NoVolume),
+        TicketRejected::Stopped,
+        TicketRejected::NotRunning,
+        TicketRejected::NotIntended,
+        TicketRejected::TooLate,
+        TicketRejected::Listed,
+        TicketRejected::Formed,
+        TicketRejected::NoVolume,
     ];
     let words: BTreeSet<&str> = all.iter().map(|one| one.code()).collect();
     assert_eq!(words.len(), all.len());
@@ -539,7 +538,6 @@ fn acts(
                                 version: StateVersion(version),
                                 value: Arc::new(it.state.clone()),
                             })),
-                            state_unreadable: None,
                             inventory: full.then(|| Ok(Arc::new(it.inventory.clone()))),
                             swarm: full.then(|| Ok(Arc::new(it.nodes.clone()))),
                             boot_reports: Vec::new(),

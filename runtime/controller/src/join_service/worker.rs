@@ -16,8 +16,8 @@ use kit_model::{
     ServiceReport, Spec, StateVersion, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
-    JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck,
-    redeem, service_reports, tokens_rotated, tokens_to_rotate,
+    JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
+    service_reports, tokens_rotated, tokens_to_rotate,
 };
 use kit_swarm::failpoints::{Point, fail_point};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -422,8 +422,7 @@ impl JoinWorker {
                 .spec
                 .group_of(&join_request.address)
                 .is_some_and(|group| group.service.is_some());
-            return Ok((!is_own || !has_service)
-                .then_some(TicketRejected::Denied(JoinDenied::NotIntended)));
+            return Ok((!is_own || !has_service).then_some(TicketRejected::NotIntended));
         }
         // The ticket of a replaced machine is still valid, and the machine may boot once more.
         if !needs_listing
