@@ -2,9 +2,8 @@
 //! healthy and up to date.
 
 use kit_model::{
-    Address, Availability, ClusterState, Condition, GroupSpec, HostProblem, HostWork, Inventory,
-    Machine, MachineState, Maintenance, Node, NodeState, Reachability, Role, Spec, SwarmView,
-    Wording,
+    Address, Availability, ClusterState, Condition, GroupSpec, HostProblem, Inventory, Machine,
+    MachineState, Maintenance, Node, NodeState, Reachability, Role, Spec, SwarmView, Wording,
 };
 
 use self::DriftKind::{NotReady, Outdated, Stabilizing, Unknown};
@@ -51,31 +50,30 @@ pub fn drift(
     let observed = ObservedState::new(spec, inventory, swarm.unwrap_or(&no_nodes));
     let wording = inventory.wording();
     let mut drifts = Vec::new();
-    let mut add = |address: Option<&Address>, difference: Difference| {
-        drifts.extend(difference.map(|(kind, why)| Drift {
+    let mut add = |address: Option<&Address>, kind, why| {
+        drifts.push(Drift {
             address: address.cloned(),
             kind,
             why,
-        }));
+        })
     };
     if let Some(state) = cluster_state {
         if state.revision != spec.revision {
             add(
                 None,
-                Outdated.because(format!("revision {} is committed", state.revision.short())),
+                Outdated,
+                format!("revision {} is committed", state.revision.short()),
             );
         }
         if let Some(why) = &state.paused {
-            add(
-                None,
-                NotReady.because(format!("the cluster is paused: {why}")),
-            );
+            add(None, NotReady, format!("the cluster is paused: {why}"));
         }
     }
     if !inventory.complete {
         add(
             None,
-            NotReady.because(Condition::PartialListing.message_in(wording)),
+            NotReady,
+            Condition::PartialListing.message_in(wording),
         );
     }
     for resource in &spec.resources {
@@ -84,7 +82,7 @@ pub fn drift(
             Some(live) if !live.ready => "is being created",
             Some(_) => continue,
         };
-        add(Some(&resource.address), NotReady.because(why));
+        add(Some(&resource.address), NotReady, why.into());
     }
     for (address, balancer) in &inventory.load_balancers {
         let is_wrong = |machine: &&Machine| {
@@ -96,41 +94,36 @@ pub fn drift(
         {
             add(
                 Some(address),
-                Stabilizing.because(format!("its target {} is not up to date", machine.id)),
+                Stabilizing,
+                format!("its target {} is not up to date", machine.id),
             );
         }
     }
     for group in spec.groups.values() {
         for address in group.addresses() {
-            let difference = match member_drift(&observed, group.role, &address, swarm.is_some()) {
-                Some((kind, _))
-                    if kind != Outdated
-                        && let Some(problem) = host_problem(inventory, &address) =>
-                {
-                    kind.because(problem)
-                }
-                None => pending_work(&observed, group, &address, cluster_state),
-                difference => difference,
-            };
-            add(Some(&address), difference);
+            if let Some((kind, why)) =
+                member_drift(&observed, group.role, &address, swarm.is_some())
+            {
+                let problem = (kind != Outdated).then(|| host_problem(inventory, &address));
+                add(Some(&address), kind, problem.flatten().unwrap_or(why));
+            } else if let Some((kind, why)) =
+                pending_work(&observed, group, &address, cluster_state)
+            {
+                add(Some(&address), kind, why);
+            }
         }
     }
     for address in &observed.removed {
         let member = observed.member(address);
-        let ids = Vec::from_iter(member.live().map(|machine| machine.id.as_str()));
+        let ids = Vec::from_iter(member.live().map(|machine| machine.id.as_str())).join(", ");
         if !ids.is_empty() || inventory.has_unreachable_host(address) {
-            let machine = format!("machine {}", ids.join(", "));
-            add(
-                Some(address),
-                NotReady.because(format!(
-                    "{} is being removed",
-                    wording.choose(&*machine, "the host")
-                )),
-            );
+            let what = wording.choose(format!("machine {ids}"), "the host".into());
+            add(Some(address), NotReady, format!("{what} is being removed"));
         } else if !member.nodes.is_empty() {
             add(
                 Some(address),
-                NotReady.because("node is being removed from the Swarm"),
+                NotReady,
+                "node is being removed from the Swarm".into(),
             );
         }
     }
@@ -309,26 +302,19 @@ pub fn describe_machine(machine: &Machine, wording: Wording) -> String {
 /// Describes the problem of a member's host, if it has one.
 #[must_use]
 pub fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> {
-    let problem = inventory.problem_of(address);
-    if !matches!(problem, Some(HostProblem::BootFailed(_)))
-        && let Some(work) = boot_work(inventory, address)
-    {
-        return Some(work.to_string());
-    }
-    Some(match problem? {
-        HostProblem::Unreachable { why, .. } => format!("host does not answer ({why})"),
-        HostProblem::DockerDown => "Docker does not answer".to_owned(),
-        HostProblem::BootFailed(why) => Condition::BootFailed { why: why.clone() }.to_string(),
+    let boot_work = |machine: &Machine| inventory.boot_work(&machine.id);
+    Some(match inventory.problem_of(address).cloned() {
+        Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why }.to_string(),
+        // The first check saves a search in clusters with thousands of machines.
+        _ if !inventory.busy.is_empty()
+            && let Some(work) = inventory.machines_of(address).find_map(boot_work) =>
+        {
+            work.to_string()
+        }
+        Some(HostProblem::Unreachable { why, .. }) => format!("host does not answer ({why})"),
+        Some(HostProblem::DockerDown) => "Docker does not answer".to_owned(),
+        None => return None,
     })
-}
-
-fn boot_work(inventory: &Inventory, address: &Address) -> Option<HostWork> {
-    // The check saves a search in clusters with thousands of machines.
-    if inventory.busy.is_empty() {
-        return None;
-    }
-    let mut machines = inventory.machines_of(address);
-    machines.find_map(|machine| inventory.boot_work(&machine.id))
 }
 
 /// A machine's state as the end of a sentence: `is stopped`.

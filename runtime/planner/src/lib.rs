@@ -74,7 +74,7 @@ pub use quorum::{Voters, majority};
 pub use rebalance::{RebalanceObstacle, UnevenService, uneven_services};
 pub use reconcile_state::ReconcileState;
 pub use reconciler::{ControllerRole, GroupStatus, Reconciler, Status};
-pub use repair::machine_request;
+pub use repair::{leader_request, machine_request};
 pub use restore::{
     RESTORE_PAUSE, begin_restore, finish_restore, machines_outside, restore_generation,
     restore_manager,

@@ -1,9 +1,11 @@
 //! Next steps of Kit, and problems that it leaves to a person. `kitc status`, the web page and the
 //! metrics print this, and the simulator checks it (I24).
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use derive_more::Display;
 use kit_model::{
     Address, BlockedCondition, Condition, Inventory, MachineState, Spec, serde_millis,
     short_duration,
@@ -17,7 +19,7 @@ use crate::reconciler::{ControllerRole, Status};
 pub const MAX_REPORT_AGE: Duration = Duration::from_mins(1);
 
 /// Next steps in a cluster, as the plan of a controller has them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Outlook {
     /// The next step of Kit, or the reason why it has none.
     pub next: Next,
@@ -26,24 +28,33 @@ pub struct Outlook {
 }
 
 /// The next step of Kit, or the reason why it has none.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Display)]
 #[serde(rename_all = "kebab-case", tag = "kind")]
 pub enum Next {
-    /// No current plan of the responsible controller is known.
-    Unknown,
-    /// Nothing: the controller found everything as the revision wants it.
-    Nothing,
     /// It acts by itself.
+    #[display("{}", promises[0])]
     Acts {
         /// The first step or timer of each group, the earliest first. Never empty.
         promises: Vec<Promise>,
     },
     /// It has no step and no timer for one, and waits until a condition ends.
+    #[display("Kit waits for this, and then plans its next step.")]
     Waits,
     /// It waits until the managers elect a leader.
+    #[display(
+        "Kit waits for the managers to elect a leader. If they do not, `kitc recover` looks for the reason."
+    )]
     WaitsForElection,
     /// It has no step, and a condition needs a person.
+    #[display("Kit has no step planned for this.")]
     NeedsPerson,
+    /// Nothing: the controller found everything as the revision wants it.
+    #[display("The controller had not seen this at its last check, and has no step planned.")]
+    Nothing,
+    /// No current plan of the responsible controller is known.
+    #[default]
+    #[display("What Kit does next is unknown: no current plan of a controller is known here.")]
+    Unknown,
 }
 
 /// A step of the plan, or a timer at whose end the planner takes one. A new Swarm leader starts the
@@ -59,9 +70,8 @@ pub struct Promise {
 
 /// Returns what happens next, from the plans of the controllers.
 ///
-/// `reports` has the status of each running controller that is known, with the age of its plan in
-/// milliseconds. `cluster` is the last known revision with a listing: it shows if no controller is
-/// left.
+/// `reports` has the status of each running controller that is known, with the age of its plan.
+/// `cluster` is the last known revision with a listing: it shows if no controller is left.
 #[must_use]
 pub fn outlook(
     has_leader: bool,
@@ -95,16 +105,11 @@ pub fn outlook(
         .filter(|(status, age)| *age < MAX_REPORT_AGE && is_responsible(status));
     // Without a leader, each controller plans a recovery. The first one to act decides, and the
     // turns of the others may never come.
-    let is_recovering = |status: &Status| status.role == ControllerRole::Recovering;
-    let has_started = current.clone().any(|(status, _)| is_recovering(status));
-    let current = current.filter(|(status, _)| is_recovering(status) || !has_started);
-    let first = current
-        .map(|(status, _)| Outlook::from_status(status))
-        .min_by_key(|outlook| outlook.next.rank());
-    first.unwrap_or(Outlook {
-        next: Next::Unknown,
-        conditions: Vec::new(),
-    })
+    current
+        .map(|(status, _)| (status.role, Outlook::from_status(status)))
+        .min_by_key(|(role, outlook)| (*role != ControllerRole::Recovering, outlook.next.rank()))
+        .map(|(_, outlook)| outlook)
+        .unwrap_or_default()
 }
 
 /// Returns why no controller is left, if the listing proves that.
@@ -114,7 +119,7 @@ fn without_managers(spec: &Spec, inventory: &Inventory) -> Option<&'static str> 
     let mut machines = inventory
         .machines
         .iter()
-        .filter(|it| spec.leader.as_deref() == Some(it.ownership.address.group()));
+        .filter(|machine| spec.leader.as_deref() == Some(machine.ownership.address.group()));
     let may_run = machines.any(|machine| match machine.state {
         MachineState::Pending | MachineState::Running => true,
         MachineState::Unknown => !inventory.is_unreachable(&machine.id),
@@ -143,25 +148,22 @@ impl Outlook {
                 within: time_to_step(&blocked.reason)?,
             })
         });
-        let mut candidates: Vec<Promise> = steps.chain(timers).collect();
-        candidates.sort_by_key(|promise| promise.within);
+        let mut promises = Vec::from_iter(steps.chain(timers));
+        promises.sort_by_key(|promise| promise.within);
         // Members of a group may have to take turns, so only the first one's time is certain.
-        let mut promises: Vec<Promise> = Vec::new();
-        for candidate in candidates {
-            if !promises
-                .iter()
-                .any(|promise| promise.group() == candidate.group())
-            {
-                promises.push(candidate);
-            }
-        }
-        let has = |holds: fn(&Condition) -> bool| {
-            status.blocked.iter().any(|blocked| holds(&blocked.reason))
-        };
+        let mut groups = BTreeSet::new();
+        promises.retain(|promise| groups.insert(promise.group().map(str::to_owned)));
+        let reasons = || status.blocked.iter().map(|blocked| &blocked.reason);
         let next = match () {
             () if !promises.is_empty() => Next::Acts { promises },
-            () if has(|it| it.needs_action() || it.command(None).is_some()) => Next::NeedsPerson,
-            () if has(|it| matches!(it, Condition::NoQuorum { .. })) => Next::WaitsForElection,
+            () if reasons()
+                .any(|reason| reason.needs_action() || reason.command(None).is_some()) =>
+            {
+                Next::NeedsPerson
+            }
+            () if reasons().any(|reason| matches!(reason, Condition::NoQuorum { .. })) => {
+                Next::WaitsForElection
+            }
             () if status.converged => Next::Nothing,
             () if status.blocked.is_empty() && status.role == ControllerRole::Standby => {
                 Next::Unknown
@@ -217,41 +219,15 @@ impl Next {
     /// Order of the plans of several controllers. One that waits may be in the middle of a recovery
     /// that the others cannot do, and one that asks for a person may only be cut off.
     fn rank(&self) -> (u8, Duration) {
-        match self {
-            Self::Acts { promises } => (
-                0,
-                promises
-                    .first()
-                    .map_or(Duration::ZERO, |promise| promise.within),
-            ),
-            Self::Waits => (1, Duration::ZERO),
-            Self::WaitsForElection => (2, Duration::ZERO),
-            Self::NeedsPerson => (3, Duration::ZERO),
-            Self::Nothing => (4, Duration::ZERO),
-            Self::Unknown => (5, Duration::ZERO),
-        }
-    }
-}
-
-impl fmt::Display for Next {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Acts { promises } => promises.first().map_or(Ok(()), |promise| promise.fmt(f)),
-            Self::Unknown => write!(
-                f,
-                "What Kit does next is unknown: no current plan of a controller is known here."
-            ),
-            Self::Nothing => write!(
-                f,
-                "The controller had not seen this at its last check, and has no step planned."
-            ),
-            Self::Waits => write!(f, "Kit waits for this, and then plans its next step."),
-            Self::WaitsForElection => write!(
-                f,
-                "Kit waits for the managers to elect a leader. If they do not, `kitc recover` looks for the reason."
-            ),
-            Self::NeedsPerson => write!(f, "Kit has no step planned for this."),
-        }
+        let rank = match self {
+            Self::Acts { promises } => return (0, promises[0].within),
+            Self::Waits => 1,
+            Self::WaitsForElection => 2,
+            Self::NeedsPerson => 3,
+            Self::Nothing => 4,
+            Self::Unknown => 5,
+        };
+        (rank, Duration::ZERO)
     }
 }
 

@@ -35,16 +35,11 @@ pub(crate) fn next_step(
     has_volume: bool,
     inventory: &Inventory,
 ) -> Result<RepairStep, Condition> {
-    let live: Vec<&Machine> = member.live().collect();
-    let machine = match live[..] {
-        [] => None,
-        [machine] => Some(machine),
-        _ => {
-            return Err(Condition::TwoMachines {
-                machines: live.iter().map(|machine| machine.id.clone()).collect(),
-            });
-        }
-    };
+    if member.live().count() > 1 {
+        let machines = member.live().map(|machine| machine.id.clone()).collect();
+        return Err(Condition::TwoMachines { machines });
+    }
+    let machine = member.newest();
     match machine {
         None => check_ip(ip, inventory)?,
         Some(machine) if machine.state == MachineState::Stopped => {
@@ -78,14 +73,14 @@ pub(crate) fn next_step(
 /// # Errors
 /// The condition that the machine waits for.
 pub(crate) fn check_running(machine: &Machine) -> Result<(), Condition> {
-    let id = machine.id.clone();
-    match machine.state {
-        MachineState::Pending => Err(Condition::MachinePending { machine: id }),
-        MachineState::Stopping => Err(Condition::MachineStopping { machine: id }),
-        MachineState::ShuttingDown => Err(Condition::ShuttingDown { machine: id }),
-        MachineState::Unknown => Err(Condition::StateUnknown { machine: id }),
-        MachineState::Running | MachineState::Stopped | MachineState::Terminated => Ok(()),
-    }
+    let (state, machine) = (machine.state, machine.id.clone());
+    Err(match state {
+        MachineState::Pending => Condition::MachinePending { machine },
+        MachineState::Stopping => Condition::MachineStopping { machine },
+        MachineState::ShuttingDown => Condition::ShuttingDown { machine },
+        MachineState::Unknown => Condition::StateUnknown { machine },
+        MachineState::Running | MachineState::Stopped | MachineState::Terminated => return Ok(()),
+    })
 }
 
 /// Checks that no machine and no unmanaged resource uses the IP address of a member without a
@@ -286,7 +281,8 @@ pub fn machine_request(
 }
 
 /// Returns the request with the idempotency token that a Swarm leader uses for this generation.
-pub(crate) fn leader_request(
+#[must_use]
+pub fn leader_request(
     uid: &ClusterUid,
     spec: &Spec,
     address: &Address,
