@@ -46,10 +46,7 @@ impl Hosts {
         only: Option<&str>,
     ) -> Result<Self, Failure> {
         let view = operator.view(None).await?;
-        let spec = view
-            .committed()
-            .or(view.cached.as_ref().map(|(_, spec)| spec))
-            .cloned();
+        let spec = view.last_spec().cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
         let moves = spec
             .as_ref()

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
-use kit_operator::Rebalancing;
+use kit_planner::UnevenService;
 
 use crate::cluster::ClusterArgs;
 use crate::output::printable::printable_line;
@@ -38,9 +38,9 @@ impl Rebalance {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
         let (mut restarted, mut skipped) = (0, 0);
-        let mut report = |service: &str, progress| {
-            let what = match progress {
-                Rebalancing::Restarts { parallelism } => {
+        let mut report = |uneven: &UnevenService<'_>| {
+            let what = match uneven.parallelism {
+                Ok(parallelism) => {
                     restarted += 1;
                     let verb = if self.dry_run {
                         "would restart"
@@ -49,13 +49,17 @@ impl Rebalance {
                     };
                     format!("{verb} its tasks, {parallelism} at a time")
                 }
-                Rebalancing::Stays(obstacle) => {
+                Err(obstacle) => {
                     skipped += 1;
                     format!("not restarted: {obstacle}")
                 }
             };
             // The summary below reports a closed output.
-            let _ = writeln!(console.out(), "{}: {what}", printable_line(service));
+            let _ = writeln!(
+                console.out(),
+                "{}: {what}",
+                printable_line(&uneven.service.name)
+            );
             let _ = console.flush();
         };
         operator

@@ -95,7 +95,9 @@ pub use maintenance::{
     RebootPolicy, WindowState,
 };
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
-pub use monitoring::{MAX_OPEN_ALERTS, Monitoring, NotifierRank, NotifierState, SentAlerts};
+pub use monitoring::{
+    Finding, MAX_OPEN_ALERTS, Monitoring, NotifierRank, NotifierState, SentAlerts,
+};
 pub use network::{
     DOCKER_DATA_PATH_PORT, NetworkFacts, PathMtu, ProbeTarget, ProbeTargets, SettingDifference,
     SwarmPort, SwarmSettings, describe_closed_port,

@@ -40,13 +40,31 @@ impl Monitoring {
     }
 }
 
+/// A problem, and what a person can do about it. The end of its alert repeats only the problem.
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{problem}{}{advice}", if advice.is_empty() { "" } else { ". " })]
+pub struct Finding {
+    pub problem: String,
+    /// Empty if there is none.
+    pub advice: String,
+}
+
+impl From<String> for Finding {
+    fn from(problem: String) -> Self {
+        Self {
+            problem,
+            advice: String::new(),
+        }
+    }
+}
+
 /// Last notification about one alert.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct SentAlert {
     /// Number of notifications about it. Of two copies, that with the higher number counts.
     count: u64,
     at: Timestamp,
-    /// Its message. None once it has ended.
+    /// Its message, without advice. None once it has ended.
     message: Option<String>,
 }
 

@@ -157,14 +157,13 @@ impl SwarmPort {
     }
 }
 
-/// Describes a port that is closed on `paths`, each from one member to another. The first sentence
-/// is the problem.
+/// Describes a port that is closed on `paths`, each from one member to another.
 #[must_use]
 pub fn describe_closed_port(
     port: SwarmPort,
     data_path_port: u16,
     paths: &[(&Address, &Address)],
-) -> String {
+) -> crate::Finding {
     let names = |members: Vec<&Address>| {
         let named = members.iter().take(MAX_NAMED).join(", ");
         match members.len().saturating_sub(MAX_NAMED) {
@@ -186,10 +185,9 @@ pub fn describe_closed_port(
             names(Vec::from_iter(targets))
         );
     }
-    format!(
-        "{text}, so {}. Open it in the firewall, to the other nodes only",
-        port.consequence()
-    )
+    let problem = format!("{text}, so {}", port.consequence());
+    let advice = "Open it in the firewall, to the other nodes only".to_owned();
+    crate::Finding { problem, advice }
 }
 
 /// State of the network, as one node sees it.
@@ -285,7 +283,7 @@ mod tests {
     fn closed_port_names_both_ends_of_a_path() {
         let [m1, m2, w1] = ["managers.m1", "managers.m2", "workers.w1"].map(Address::from);
         let paths = [(&m1, &w1), (&m1, &m2), (&w1, &m2)];
-        let text = describe_closed_port(SwarmPort::DataPath, 4790, &paths);
+        let text = describe_closed_port(SwarmPort::DataPath, 4790, &paths).problem;
         let start = "port 4790/udp is closed from managers.m1, workers.w1 to managers.m2, and from some nodes to workers.w1, so";
         assert!(text.starts_with(start), "{text}");
     }

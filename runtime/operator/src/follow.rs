@@ -4,10 +4,11 @@ mod obstacles;
 mod through_provider;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, ClusterState, Condition, EffectError, Spec, Versioned};
+use kit_model::{ClusterState, Condition, Spec, Versioned};
 use kit_planner::{Drift, DriftKind, drift};
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
@@ -47,11 +48,10 @@ impl Operator {
         loop {
             let error = match self.reach_for(Some(spec)).await {
                 Ok(reached) => match reached.cluster_state {
-                    Some(cluster_state) if restarts && cluster_state.value.destroying => {
-                        let why = "the leader has not taken over the restarted cluster yet";
-                        OperatorError::new(codes::NOT_CONVERGED, why)
+                    Some(state) if restarts && state.value.destroying => {
+                        not_converged("the leader has not taken over the restarted cluster yet")
                     }
-                    Some(cluster_state) => return Ok(cluster_state),
+                    Some(state) => return Ok(state),
                     None => self.not_formed(),
                 },
                 Err(error) => error,
@@ -81,74 +81,55 @@ impl Operator {
         let mut terminations = SeenTerminations::default();
         let mut election_until = Instant::now() + ELECTION_PATIENCE;
         loop {
-            let observe = self.view(Some(spec)).await;
-            let state = observe.as_ref().ok().and_then(state_with_next_slots);
+            let view = self.view(Some(spec)).await;
+            let state = view.as_ref().ok().and_then(state_with_next_slots);
             let spec = &state.map_or_else(|| Arc::clone(spec), |state| spec.scaled(&state));
-            let total = targets_of(spec);
-            let waits = match observe {
-                Ok(view) => match seen(spec, &view) {
-                    Ok(_) if let Some(error) = stopped_for_services(&view) => return Err(error),
-                    Ok(found) if found.iter().all(|drift| is_postponed(drift, spec, &view)) => {
-                        check_services_have_nodes(&view)?;
-                        let since = *complete_since.get_or_insert_with(Instant::now);
-                        let is_early =
-                            Instant::now() < poller.deadline.min(since + RETURN_PATIENCE);
-                        let Some(name) = returning_service(&view).filter(|_| is_early) else {
-                            progress.waiting(total, total, "done");
-                            return Ok(view);
-                        };
-                        let text = format!("service {name} to start");
-                        progress.waiting(total, total, &text);
-                        text
-                    }
-                    Ok(found) if let Some(error) = held_by_pause(&found, spec, &view) => {
+            let waits = match view.map(|view| (seen(spec, &view), view)) {
+                Ok((Ok(_), view)) if let Some(error) = stopped_for_services(&view) => {
+                    return Err(error);
+                }
+                Ok((Ok(found), view))
+                    if found.iter().all(|drift| is_postponed(drift, spec, &view)) =>
+                {
+                    check_services_have_nodes(&view)?;
+                    let since = *complete_since.get_or_insert_with(Instant::now);
+                    let is_early = since.elapsed() < RETURN_PATIENCE && !poller.is_over();
+                    let Some(name) = returning_service(&view).filter(|_| is_early) else {
+                        show(progress, spec, &[], "done");
+                        return Ok(view);
+                    };
+                    let text = format!("service {name} to start");
+                    show(progress, spec, &[], &text);
+                    text
+                }
+                Ok((Ok(found), view)) => {
+                    election_until = Instant::now() + ELECTION_PATIENCE;
+                    if let Some(error) = held_by_pause(&found, spec, &view) {
                         return Err(error);
                     }
-                    Ok(found) => {
-                        election_until = Instant::now() + ELECTION_PATIENCE;
-                        self.check_refusals(&view, &mut refusals)?;
-                        if let Ok(inventory) = &view.inventory {
-                            self.check_launches(inventory, &mut terminations, progress)?;
-                        }
-                        if let Some(why) = view
-                            .state()
-                            .and_then(|state| self.check_action_required(state))
-                        {
-                            return Err(why);
-                        }
-                        let text = view
-                            .leader_listing_error()
-                            .unwrap_or_else(|| summary(&found));
-                        progress.waiting(total.saturating_sub(missing(spec, &found)), total, &text);
-                        if let Some(state) =
-                            view.state().filter(|state| state.revision != spec.revision)
-                        {
-                            let why = format!(
-                                "another revision was committed: {}",
-                                state.revision.short()
-                            );
-                            return Err(OperatorError::new(codes::BASE_MOVED, why));
-                        }
-                        text
+                    self.check_refusals(&view, &mut refusals)?;
+                    self.check_launches(view.require_inventory()?, &mut terminations, progress)?;
+                    self.check_action_required(self.require_state(&view)?, spec)?;
+                    let text = view.leader_listing_error().unwrap_or(summary(&found));
+                    show(progress, spec, &found, &text);
+                    text
+                }
+                Ok((Err(why), view)) => {
+                    if let Some(over) = self.if_destroyed(Some(spec)).await {
+                        return Err(over);
                     }
-                    Err(why) => {
-                        if let Some(over) = self.if_destroyed(Some(spec)).await {
-                            return Err(over);
-                        }
-
-                        self.recover_if_lost(spec, &mut lost, progress).await;
-                        let why = if view.via.is_err()
-                            && view.inventory.is_ok()
-                            && Instant::now() < election_until
-                        {
-                            "a Swarm leader to answer; an election takes about 20 s".to_owned()
-                        } else {
-                            why.to_string()
-                        };
-                        progress.waits_for(&why);
-                        why
-                    }
-                },
+                    self.recover_if_lost(spec, &mut lost, progress).await;
+                    let why = if view.via.is_err()
+                        && view.inventory.is_ok()
+                        && Instant::now() < election_until
+                    {
+                        "a Swarm leader to answer; an election takes about 20 s".to_owned()
+                    } else {
+                        why.to_string()
+                    };
+                    progress.waits_for(&why);
+                    why
+                }
                 Err(error) => {
                     progress.waits_for(&error.in_one_line());
                     error.in_one_line()
@@ -182,35 +163,27 @@ fn returning_service(view: &ClusterView) -> Option<&str> {
 
 /// True if the leader has planned for `spec`, and leaves this difference for later.
 fn is_postponed(drift: &Drift, spec: &Spec, view: &ClusterView) -> bool {
-    let leader = view.leader_status();
-    let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&spec.revision));
-    let is_for = |address: &Address| {
-        let own = drift.address.as_ref();
-        own.is_some_and(|own| {
+    let (Some(plan), Some(own)) = (view.leader_plan(&spec.revision), &drift.address) else {
+        return false;
+    };
+    plan.blocked
+        .iter()
+        .filter(|blocked| blocked.reason.is_postponed())
+        .flat_map(|blocked| &blocked.address)
+        .any(|address| {
             own == address || (drift.kind == DriftKind::Outdated && own.group() == address.as_str())
         })
-    };
-    is_current
-        && view
-            .leader_conditions()
-            .iter()
-            .any(|it| it.reason.is_postponed() && it.address.as_ref().is_some_and(is_for))
 }
 
-fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
-    let inventory = view
-        .inventory
-        .as_ref()
-        .map_err(|error| EffectError::new(error.clone()))?;
-    let cluster_state = view.state().ok_or_else(|| {
-        let error = view.via.as_ref().err();
-        error.map_or(
-            "the first manager has not initialized the Swarm yet".to_owned(),
-            OperatorError::in_one_line,
-        )
-    })?;
-    let swarm = view.swarm.as_ref().map_err(Clone::clone)?;
-    let mut found = drift(spec, inventory, Some(swarm), Some(cluster_state));
+/// Returns the differences to `spec`, or why they are unknown.
+fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>> {
+    let inventory = view.require_inventory()?;
+    if view.via.is_ok() && view.state().is_none() {
+        return Err(not_converged(
+            "the first manager has not initialized the Swarm yet",
+        ));
+    }
+    let mut found = drift(spec, inventory, Some(view.require_swarm()?), view.state());
     // Only the leader has the boot reports of machines, the errors of the provider, and the service
     // that an update waits for.
     for blocked in view.leader_conditions() {
@@ -232,11 +205,17 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
         }
     }
     // Nodes that only wait for their turn come last.
-    found.sort_by_key(|drift| {
-        let is_in_progress = |address| cluster_state.intent(address).is_some();
-        drift.kind == DriftKind::Outdated && !drift.address.as_ref().is_some_and(is_in_progress)
-    });
+    found.sort_by_key(|drift| is_queued(drift, view));
     Ok(found)
+}
+
+/// True if an outdated node only waits for its turn.
+fn is_queued(drift: &Drift, view: &ClusterView) -> bool {
+    drift.kind == DriftKind::Outdated
+        && drift
+            .address
+            .iter()
+            .all(|address| view.operation_of(address).is_none())
 }
 
 /// Returns the number of resources, members and slots.
@@ -249,13 +228,17 @@ pub(crate) fn targets_of(spec: &Spec) -> usize {
             .sum::<usize>()
 }
 
-/// Returns the number of resources, members and slots that are not ready or outdated.
-fn missing(spec: &Spec, found: &[Drift]) -> usize {
-    let is_wanted = |address: &Address| spec.contains(address) || spec.resource(address).is_some();
-    let counts = |drift: &&Drift| {
-        drift.kind != DriftKind::Stabilizing && drift.address.as_ref().is_some_and(is_wanted)
-    };
-    found.iter().filter(counts).count()
+/// True if a resource, member or slot of `spec` is not ready or outdated.
+fn is_unfinished(drift: &Drift, spec: &Spec) -> bool {
+    let is_wanted = |address| spec.contains(address) || spec.resource(address).is_some();
+    drift.kind != DriftKind::Stabilizing && drift.address.iter().any(is_wanted)
+}
+
+/// Shows how much of `spec` is up to date, and what the command waits for.
+fn show(progress: &dyn Progress, spec: &Spec, found: &[Drift], text: &str) {
+    let total = targets_of(spec);
+    let unfinished = found.iter().filter(|drift| is_unfinished(drift, spec));
+    progress.waiting(total.saturating_sub(unfinished.count()), total, text);
 }
 
 /// The first few differences, and the number of the others.
@@ -269,13 +252,18 @@ fn summary(found: &[Drift]) -> String {
     texts.join("; ")
 }
 
+/// Returns the error of a wait that ends before the cluster is as wanted.
+pub(crate) fn not_converged(why: impl Display) -> OperatorError {
+    OperatorError::new(codes::NOT_CONVERGED, why)
+}
+
 /// Returns the error after `time_limit`. `who` continues without this process.
 fn not_up_to_date(time_limit: Duration, waits: &str, who: &str) -> OperatorError {
     let why = format!(
         "the cluster is not up to date after {} s: {waits}",
         time_limit.as_secs()
     );
-    OperatorError::new(codes::NOT_CONVERGED, why).with_help(format!(
+    not_converged(why).with_help(format!(
         "the {who} continue; `kitc status` shows the reason"
     ))
 }

@@ -54,7 +54,6 @@ pub use preview::{CostForecast, DryRun, PlannedStep, Refusal};
 pub use recovery::{Recovered, Recovery};
 pub use services::ServicesReport;
 pub use services::data_risks::DataRisk;
-pub use services::rebalance::Rebalancing;
 pub use state::Changed;
 pub use state::history::HistoryEntry;
 pub use state::orders::Order;

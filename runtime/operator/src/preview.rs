@@ -9,22 +9,22 @@ pub(crate) mod values;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use itertools::Itertools as _;
+use itertools::{Itertools as _, chain};
 use kit_graph::Moves;
 use kit_model::{
     Address, ClusterClaim, ClusterState, ClusterUid, Condition, ControllerIdentity, Generation,
-    Inventory, MonthlyCost, Now, Plan, RevisionId, Spec, SwarmView, Token, Wording,
+    Inventory, MonthlyCost, Now, Plan, RevisionId, Spec, Wording,
 };
 use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker};
 use kit_provider::Revision;
-use kit_system::{OperatorError, ResultExt as _, codes};
+use kit_system::{OperatorError, codes};
 use serde::Serialize;
 
 use self::changes::{ChangeKind, PlannedChange, changes};
 use self::review::Review;
 use self::values::{ChangedValue, changed_values};
 use crate::state::commit::refused;
-use crate::status::conditions::grouped;
+use crate::status::conditions::{grouped, use_current_addresses};
 use crate::{ClusterView, ConditionGroup, ConditionReport, Operator, Result, Route};
 
 /// Result of a dry run.
@@ -110,27 +110,9 @@ impl From<OperatorError> for Refusal {
     }
 }
 
-/// Returns a warning for each load balancer that `new` removes. Its cost is not in that of `new`.
-fn costs_that_stay(committed: &Spec, new: &Spec) -> Vec<String> {
-    let resources = committed.resources.iter();
-    let removed =
-        resources.filter(|it| it.is_load_balancer() && new.resource(&it.address).is_none());
-    let remedy = "until you delete it at the provider, or destroy the cluster";
-    Vec::from_iter(removed.map(|it| {
-        format!(
-            "{} stays, and costs money in addition, {remedy}",
-            it.address
-        )
-    }))
-}
-
 impl DryRun {
     /// Returns the changes from `committed` to `new`, without steps.
-    pub(crate) fn new(
-        new: &Spec,
-        committed: Option<(&ClusterState, &Spec)>,
-        inventory: &Inventory,
-    ) -> Self {
+    fn new(new: &Spec, committed: Option<(&ClusterState, &Spec)>, inventory: &Inventory) -> Self {
         let (state, committed) = committed.unzip();
         Self {
             cluster: new.cluster.clone(),
@@ -138,7 +120,7 @@ impl DryRun {
             restarts: false,
             base: state.map(|state| state.revision.clone()),
             revision: new.revision.clone(),
-            paused: None,
+            paused: state.and_then(|state| state.paused.clone()),
             values: Vec::new(),
             addresses: kit_planner::addresses_in_plan(committed.unwrap_or(new), new),
             moves: committed.map_or_else(Vec::new, |old| kit_planner::moves_between(old, new)),
@@ -169,7 +151,7 @@ impl DryRun {
     }
 
     /// Refuses the commit. If `moved` lines are missing, they are the remedy.
-    pub(crate) fn refuse(&mut self, mut error: OperatorError) {
+    fn refuse(&mut self, mut error: OperatorError) {
         if !self.missing_moves.is_empty() {
             error = error.with_help("add the `moved` lines above to the file");
         }
@@ -201,26 +183,16 @@ impl DryRun {
     }
 
     /// Returns the plan with the addresses of the file.
-    pub(crate) fn at_current_addresses(mut self) -> Self {
-        let moves = &std::mem::take(&mut self.addresses);
-        if moves.is_empty() {
-            return self;
+    fn at_current_addresses(mut self) -> Self {
+        let moves = &self.addresses;
+        for PlannedChange { address, why, .. } in &mut self.changes {
+            (*address, *why) = (address.current(moves), moves.in_text(why));
         }
-        let changes = self
-            .changes
-            .iter_mut()
-            .map(|it| (&mut it.address, &mut it.why));
-        let steps = self
-            .steps
-            .iter_mut()
-            .map(|it| (&mut it.address, &mut it.why));
-        for (address, why) in changes.chain(steps) {
+        for PlannedStep { address, why, .. } in &mut self.steps {
             (*address, *why) = (address.current(moves), moves.in_text(why));
         }
         self.review.forecast.use_current_addresses(moves);
-        for condition in &mut self.conditions {
-            condition.use_current_addresses(moves);
-        }
+        use_current_addresses(&mut self.conditions, moves);
         let refusal = self.refused.iter_mut().map(|refusal| &mut refusal.why);
         for text in self.warnings.iter_mut().chain(refusal) {
             *text = moves.in_text(text);
@@ -248,129 +220,96 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer, or the Swarm was initialized and no manager answers.
     pub async fn dry_run(&self, new: &Revision) -> Result<DryRun> {
-        let planned = self.plan_commit(new).await?;
-        let planned = self.with_checked_machines(planned, &new.spec).await;
-        Ok(planned.at_current_addresses())
-    }
-
-    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot
-    /// join.
-    async fn with_checked_machines(&self, mut planned: DryRun, spec: &Spec) -> DryRun {
-        if planned.refused.is_some() {
-            return planned;
-        }
-        if !planned.formed {
-            planned
-                .warnings
-                .extend(self.provider().warnings(spec, None).await);
-        }
-        if planned.base.is_none() {
-            self.add_cost(&mut planned, None, spec).await;
-        }
-        let checked = match self.check_machines(spec, &planned.changes).await {
-            Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
-            Err(error) => Err(error),
-        };
-        match checked {
-            Ok(warnings) => planned.warnings.extend(warnings),
-            Err(error) => planned.refused = Some(error.into()),
-        }
-        planned
-    }
-
-    async fn plan_commit(&self, new: &Revision) -> Result<DryRun> {
         let mut view = self.view_with_contents(Some(&new.spec)).await?;
-        let mut repair = None;
-        if let Some(base) = view.state().map(|state| state.revision.clone())
-            && view.committed().is_none()
-        {
-            let spec = match self.stored_revision(&base).await {
-                Ok(stored) => stored.spec,
-                Err(error)
-                    if base == new.spec.revision && error.code == codes::STATE_UNREADABLE =>
-                {
-                    repair = Some(format!(
-                        "{}; `kitc apply` with this file stores it again",
-                        error.message
-                    ));
-                    Arc::clone(&new.spec)
-                }
-                Err(error) => return Err(error),
-            };
-            view.specs.insert(spec);
-        }
-        let inventory = view
-            .inventory
-            .as_ref()
-            .map_err(Clone::clone)
-            .with_code(codes::PROVIDER_SILENT)?;
+        let repair = self.load_committed(&mut view, &new.spec).await?;
+        let inventory = view.require_inventory()?;
         if !kit_planner::is_formed(inventory) {
-            return Ok(DryRun::of_creation(
-                &new.spec,
-                view.cluster_claim.as_ref(),
-                inventory,
-            ));
+            let plan = DryRun::of_creation(&new.spec, view.cluster_claim.as_ref(), inventory);
+            return Ok(self.finish_plan(plan, &new.spec).await);
         }
-        let cluster_state = match (&view.cluster_state, &view.via) {
-            (Some(cluster_state), _) => &cluster_state.value,
-            (None, Err(why)) => {
-                if let Some(destroyed) = self.if_destroyed(Some(&new.spec)).await {
-                    return Err(destroyed);
-                }
-                if self.route() == Route::ProviderOnly {
-                    return Err(self.needs_a_manager(&new.spec).await);
-                }
-                return Err(why.clone().with_help(
+        let Some((state, committed)) = view.state().zip(view.committed()) else {
+            return Err(match view.via {
+                Ok(_) => self.state_lost(),
+                _ if let Some(destroyed) = self.if_destroyed(Some(&new.spec)).await => destroyed,
+                _ if self.route() == Route::ProviderOnly => self.needs_a_manager(&new.spec).await,
+                Err(why) => why.with_help(
                     "run `kitc status`: it shows if the cluster recovers by itself, or what to do",
-                ));
-            }
-            (None, Ok(_)) => return Err(self.state_lost()),
+                ),
+            });
         };
-        let swarm = view
-            .swarm
-            .as_ref()
-            .map_err(Clone::clone)
-            .with_code(codes::NO_MANAGER_ANSWERS)?;
-        let committed = view
-            .committed()
-            .expect("the committed revision was read above");
-        let mut plan = self
-            .plan_change(
-                &new.spec,
-                (cluster_state, committed),
-                &view,
-                inventory,
-                swarm,
-            )
-            .await;
-        plan.paused.clone_from(&cluster_state.paused);
+        let mut plan = self.plan_change(&view, state, committed, &new.spec).await?;
         if plan.paused.as_deref() == Some(kit_planner::RESTORE_PAUSE) {
             // The end of the restore orders the repairs that they ask for.
             plan.conditions.clear();
         }
-        plan.warnings
-            .extend(view.warnings(&new.spec.scaled(cluster_state)));
-        plan.warnings.extend(repair);
-        if plan.refused.is_none() {
-            let checked = self.check_swarm_settings(&view, &new.spec).await;
-            plan.refused = checked.err().map(Refusal::from);
+        if plan.refused.is_none()
+            && let Err(error) = self.check_swarm_settings(&view, &new.spec).await
+        {
+            plan.refused = Some(error.into());
         }
-        plan.warnings
-            .extend(self.network_warnings(&view, &new.spec).await);
-        plan.warnings
-            .extend(self.provider().warnings(&new.spec, Some(committed)).await);
-        let [before, after] = [committed, &new.spec].map(|spec| spec.scaled(cluster_state));
-        self.add_cost(&mut plan, Some(&before), &after).await;
-        if plan.monthly_cost.is_some() {
-            plan.warnings.extend(costs_that_stay(committed, &new.spec));
-        }
+        let after = new.spec.scaled(state);
+        let of_network = self.network_warnings(&view, committed, &new.spec).await;
+        let of_provider = self.provider().warnings(&new.spec, Some(committed)).await;
+        plan.warnings.extend(chain!(
+            view.warnings(&after),
+            repair,
+            of_network,
+            of_provider
+        ));
+        self.add_cost(&mut plan, Some(&committed.scaled(state)), &after)
+            .await;
         if committed.revision != new.spec.revision
             && let Some(engine) = &view.engine
             && let Ok(before) = self.revision_at(&**engine, &committed.revision).await
         {
             plan.values = changed_values(&before, new);
         }
-        Ok(plan)
+        Ok(self.finish_plan(plan, &new.spec).await)
+    }
+
+    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot
+    /// join. Returns it with the addresses of the file.
+    async fn finish_plan(&self, mut plan: DryRun, spec: &Spec) -> DryRun {
+        if plan.refused.is_none() {
+            if !plan.formed {
+                plan.warnings
+                    .extend(self.provider().warnings(spec, None).await);
+                self.add_cost(&mut plan, None, spec).await;
+            }
+            let checks = async {
+                self.check_machines(spec, &plan.changes).await?;
+                self.plan_hosts(spec, &mut plan.changes).await
+            };
+            match checks.await {
+                Ok(warnings) => plan.warnings.extend(warnings),
+                Err(error) => plan.refused = Some(error.into()),
+            }
+        }
+        plan.at_current_addresses()
+    }
+
+    /// Adds the committed revision to a view that lacks it. Returns a warning if it is damaged, and
+    /// `new` is the same revision.
+    async fn load_committed(
+        &self,
+        view: &mut ClusterView,
+        new: &Arc<Spec>,
+    ) -> Result<Option<String>> {
+        if let (Some(state), None) = (view.state(), view.committed()) {
+            match self.stored_revision(&state.revision).await {
+                Err(error)
+                    if state.revision == new.revision && error.code == codes::STATE_UNREADABLE =>
+                {
+                    view.specs.insert(Arc::clone(new));
+                    return Ok(Some(format!(
+                        "{}; `kitc apply` with this file stores it again",
+                        error.message
+                    )));
+                }
+                stored => view.specs.insert(stored?.spec),
+            }
+        }
+        Ok(None)
     }
 
     /// Plans `kitc apply`: like [`Operator::dry_run`], but a destroyed cluster starts again on its
@@ -379,39 +318,24 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer, or the Swarm was initialized and no manager answers.
     pub async fn plan_apply(&self, new: &Revision) -> Result<DryRun> {
-        if !self.is_destroyed(&new.spec).await {
+        let spec = &new.spec;
+        if !self.is_destroyed(spec).await {
             return self.dry_run(new).await;
         }
         let uid = self.existing_uid().await?;
-        let inventory = self.list(&uid, Some(&new.spec)).await?;
-        let (absent, mut attempts) = (BTreeSet::new(), RetryTracker::default());
-        let plan = kit_planner::restart(
-            &new.spec,
-            &uid,
-            &inventory,
-            &absent,
-            &mut attempts,
-            self.now(),
-        );
-        let planned = DryRun {
-            restarts: true,
-            refused: self.check_restart(&uid, new).await.err().map(Refusal::from),
-            ..DryRun::new(&new.spec, None, &inventory).with_plan(plan, self.wording())
-        };
-        let planned = self.with_checked_machines(planned, &new.spec).await;
-        Ok(planned.at_current_addresses())
-    }
-
-    /// Checks that `new` can be committed after a restart, if this machine has the last revision.
-    async fn check_restart(&self, uid: &ClusterUid, new: &Revision) -> Result<()> {
-        let Some((last, committed)) = self.cached(uid).await else {
-            return Ok(());
-        };
-        let state = ClusterState {
-            destroying: false,
-            ..last.value
-        };
-        state_after_commit(&state, &committed, &new.spec).map(drop)
+        let inventory = self.list(&uid, Some(spec)).await?;
+        let (absent, mut retries) = (BTreeSet::new(), RetryTracker::default());
+        let steps = kit_planner::restart(spec, &uid, &inventory, &absent, &mut retries, self.now());
+        let mut plan = DryRun::new(spec, None, &inventory).with_plan(steps, self.wording());
+        plan.restarts = true;
+        // If this machine has the last revision, it can check the commit that follows the restart.
+        if let Some((mut last, committed)) = self.cached(&uid).await {
+            last.value.destroying = false;
+            plan.refused = state_after_commit(&last.value, &committed, spec)
+                .err()
+                .map(Refusal::from);
+        }
+        Ok(self.finish_plan(plan, spec).await)
     }
 
     /// Adds the monthly cost to a plan, or a warning if the provider's prices cannot be read.
@@ -428,6 +352,18 @@ impl Operator {
                 .warnings
                 .push(format!("the monthly cost is unknown: {}", error.message)),
         }
+        // The cost of a load balancer that the plan removes is not in that of `after`.
+        for resource in before.iter().flat_map(|before| &before.resources) {
+            let address = &resource.address;
+            if planned.monthly_cost.is_some()
+                && resource.is_load_balancer()
+                && after.resource(address).is_none()
+            {
+                planned.warnings.push(format!(
+                    "{address} stays, and costs money in addition, until you delete it at the provider, or destroy the cluster"
+                ));
+            }
+        }
     }
 
     /// Checks that the provider can create the new machines of a revision, such as that their image
@@ -439,28 +375,14 @@ impl Operator {
     async fn check_machines(&self, spec: &Spec, changes: &[PlannedChange]) -> Result<()> {
         // The result does not depend on the cluster's ID, which may not exist yet.
         let uid = ClusterUid::from("00000000-0000-0000-0000-000000000000");
-        let mut known = BTreeSet::new();
-        let mut machines = Vec::new();
-        let creates = |change: &&PlannedChange| {
-            matches!(change.change, ChangeKind::Create | ChangeKind::Replace)
-        };
-        for address in changes.iter().filter(creates).map(|change| &change.address) {
+        let machines = changes
+            .iter()
+            .filter(|change| matches!(change.change, ChangeKind::Create | ChangeKind::Replace))
+            .map(|change| &change.address)
             // Members of a group usually have the same configuration.
-            if !known.insert((
-                address.group().to_owned(),
-                spec.content_of(address).cloned(),
-            )) {
-                continue;
-            }
-            let token = Token::of_generation(&uid, address, Generation(0));
-            machines.extend(kit_planner::machine_request(
-                &uid,
-                spec,
-                address,
-                Generation(0),
-                token,
-            ));
-        }
+            .unique_by(|&address| (address.group(), spec.content_of(address)))
+            .filter_map(|address| kit_planner::leader_request(&uid, spec, address, Generation(0)))
+            .collect_vec();
         self.provider()
             .check_machines(spec, &machines)
             .await
@@ -476,15 +398,15 @@ impl Operator {
     /// Plans the commit of `new` in a running cluster, as its leader would.
     async fn plan_change(
         &self,
-        new: &Arc<Spec>,
-        before: (&ClusterState, &Spec),
         view: &ClusterView,
-        inventory: &Inventory,
-        swarm: &SwarmView,
-    ) -> DryRun {
-        let (state, committed) = before;
-        let changes_under =
-            |state: &ClusterState| DryRun::new(&new.scaled(state), Some(before), inventory);
+        state: &ClusterState,
+        committed: &Spec,
+        new: &Arc<Spec>,
+    ) -> Result<DryRun> {
+        let (inventory, swarm) = (view.require_inventory()?, view.require_swarm()?);
+        let changes_under = |next: &ClusterState| {
+            DryRun::new(&new.scaled(next), Some((state, committed)), inventory)
+        };
         let accepted = async {
             let next = state_after_commit(state, committed, new)?;
             if next == *state {
@@ -497,14 +419,14 @@ impl Operator {
             Err(error) => {
                 let mut planned = changes_under(state);
                 planned.refuse(error);
-                return planned;
+                return Ok(planned);
             }
         };
         // The plan shows the steps after `kitc resume`, and the pause separately.
         next.paused = None;
         let mut specs = view.specs.clone();
         specs.insert(Arc::clone(new));
-        let review = self.review(view, &specs, &mut next, None);
+        let review = self.review(view, &specs, &mut next, None)?;
         let memory = self.leader_memory(state).await;
         let (policy, now) = (self.connection.policy(), self.now());
         let memory = memory.unwrap_or_else(|| {
@@ -521,11 +443,8 @@ impl Operator {
         let mut plan =
             kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
         // The forecast names all of them, and the flags.
-        let has_outages = review
-            .as_ref()
-            .is_ok_and(|review| review.forecast.outages().next().is_some());
         plan.blocked.retain(|blocked| match blocked.reason {
-            Condition::ServiceWouldEnd { .. } => !has_outages,
+            Condition::ServiceWouldEnd { .. } => review.forecast.outages().next().is_none(),
             Condition::DataAtRisk { .. } => false,
             _ => true,
         });
@@ -537,20 +456,12 @@ impl Operator {
                  `kitc upgrade` installs this one"
             ));
         }
-        match review {
-            Ok(review) => planned.review = review,
-            Err(error) => planned.refused = Some(error.into()),
-        }
-        planned
+        Ok(DryRun { review, ..planned })
     }
 }
 
 /// Returns the cluster state after a commit of `new`, which may be committed already.
-pub(crate) fn state_after_commit(
-    state: &ClusterState,
-    committed: &Spec,
-    new: &Spec,
-) -> Result<ClusterState> {
+fn state_after_commit(state: &ClusterState, committed: &Spec, new: &Spec) -> Result<ClusterState> {
     match kit_planner::commit_revision(state, &state.revision, committed, new) {
         Err(ChangeRefused::NothingChanged) => Ok(state.clone()),
         next => next.map_err(refused),

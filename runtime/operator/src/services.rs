@@ -2,11 +2,12 @@
 
 pub(crate) mod data_risks;
 mod drain;
-pub(crate) mod rebalance;
+mod rebalance;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, Availability, Node, NodeState, ServiceShortage, SwarmService, SwarmView, Workload,
+    Address, Availability, Node, NodeState, ServiceShortage, Spec, SwarmService, SwarmView,
+    Workload,
 };
 use kit_planner::{ServiceHealth, service_health, stranded_services};
 use serde::Serialize;
@@ -49,7 +50,7 @@ pub(crate) fn health_of_services(swarm: &SwarmView) -> Option<Vec<ServiceHealth<
     }
 }
 
-pub(crate) fn has_unknown_tasks(swarm: &SwarmView) -> bool {
+fn has_unknown_tasks(swarm: &SwarmView) -> bool {
     swarm
         .nodes
         .iter()
@@ -64,58 +65,11 @@ impl ClusterView {
             return Vec::new();
         };
         let condition = |service: &SwarmService| {
-            let name_of = |node: &Node| {
-                node.address
-                    .as_ref()
-                    .map_or_else(|| node.id.to_string(), ToString::to_string)
-            };
-            let fitting = Vec::from_iter(swarm.nodes.iter().filter(|node| service.fits(node)));
-            if fitting
-                .iter()
-                .any(|node| node.availability == Availability::Active)
-            {
-                let message = "Docker does not place its task, because the service was changed while that had no node";
-                return no_node(
-                    service,
-                    message.to_owned(),
-                    format!("docker service update --force {}", service.name),
-                );
+            let (message, command) = explain_stranded(service, swarm, spec);
+            ConditionReport {
+                address: Some(service.address()),
+                ..ConditionReport::urgent(NO_NODE, message, Some(command))
             }
-            let homes = swarm
-                .nodes
-                .iter()
-                .filter(|node| service.is_pinned_to(&node.id))
-                .map(name_of)
-                .join(", ");
-            let constraints = service
-                .constraints
-                .iter()
-                .map(|text| format!("`{text}`"))
-                .join(" and ");
-            let why = match fitting.first() {
-                Some(node) if node.availability == Availability::Drain => {
-                    format!("{} is drained", name_of(node))
-                }
-                Some(node) => format!("{} is paused", name_of(node)),
-                None if constraints.is_empty() => "none has its platform or its data".to_owned(),
-                None if homes.is_empty() => format!("none meets {constraints}"),
-                None => format!("its data is on {homes}, which does not meet {constraints}"),
-            };
-            let is_active_in_file = |address: &&Address| {
-                spec.contains(address)
-                    && spec
-                        .group_of(address)
-                        .is_some_and(|group| group.availability_of(address) == Availability::Active)
-            };
-            let command = match fitting
-                .first()
-                .and_then(|node| node.address.as_ref())
-                .filter(is_active_in_file)
-            {
-                Some(address) => format!("kitc drain {address} --undo"),
-                None => format!("kitc explain {NO_NODE}"),
-            };
-            no_node(service, format!("no node accepts it: {why}"), command)
         };
         stranded_services(swarm, spec, state)
             .map(condition)
@@ -123,9 +77,46 @@ impl ClusterView {
     }
 }
 
-fn no_node(service: &SwarmService, message: String, command: String) -> ConditionReport {
-    ConditionReport {
-        address: Some(service.address()),
-        ..ConditionReport::urgent(NO_NODE, message, Some(command))
+/// Returns why a service has no node, and the command that helps.
+fn explain_stranded(service: &SwarmService, swarm: &SwarmView, spec: &Spec) -> (String, String) {
+    let name_of = |node: &Node| {
+        node.address
+            .as_ref()
+            .map_or(node.id.to_string(), Address::to_string)
+    };
+    let fitting = || swarm.nodes.iter().filter(|node| service.fits(node));
+    if fitting().any(|node| node.availability == Availability::Active) {
+        let message = "Docker does not place its task, because the service was changed while that had no node";
+        return (
+            message.to_owned(),
+            format!("docker service update --force {}", service.name),
+        );
     }
+    let homes = swarm
+        .nodes
+        .iter()
+        .filter(|node| service.is_pinned_to(&node.id))
+        .map(name_of)
+        .join(", ");
+    let constraints = service.constraints.join("` and `");
+    let first = fitting().next();
+    let why = match first {
+        Some(node) if node.availability == Availability::Drain => {
+            format!("{} is drained", name_of(node))
+        }
+        Some(node) => format!("{} is paused", name_of(node)),
+        None if constraints.is_empty() => "none has its platform or its data".to_owned(),
+        None if homes.is_empty() => format!("none meets `{constraints}`"),
+        None => format!("its data is on {homes}, which does not meet `{constraints}`"),
+    };
+    let command = if let Some(address) = first.and_then(|node| node.address.as_ref())
+        && let Some(group) = spec.group_of(address)
+        && spec.contains(address)
+        && group.availability_of(address) == Availability::Active
+    {
+        format!("kitc drain {address} --undo")
+    } else {
+        format!("kitc explain {NO_NODE}")
+    };
+    (format!("no node accepts it: {why}"), command)
 }

@@ -18,30 +18,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use itertools::Itertools as _;
-use kit_model::{
-    Address, Inventory, LeaseState, LoadBalancer, RevisionId, Spec, SwarmView, Timestamp,
-};
-use kit_planner::{Next, drift, observe_members};
+use itertools::chain;
+use kit_graph::Moves;
+use kit_model::{Address, Inventory, LeaseState, LoadBalancer, RevisionId, Spec, Timestamp};
+use kit_planner::{Next, drift};
 use kit_system::codes;
 use serde::{Serialize, Serializer};
 
-use self::autoscale::AutoscaleReport;
-use self::conditions::{
-    ConditionReport, collect_conditions, conditions_of_no_member, unmanaged_nodes,
-};
-use self::controllers::{
-    ControllerReport, conditions_on, controller_down, controllers_of, outlook_of,
-};
-use self::health::Health;
-use self::members::{MemberReport, MemberReporter, NodeReport, node_report};
-use self::quorum::Quorum;
-use self::view::ClusterView;
 use crate::lifecycle::kept_volumes::kept_volumes;
-use crate::{DataRisk, Operator, Recovery, Result, Route, ServicesReport};
+use crate::{
+    AutoscaleReport, ClusterView, ConditionReport, ControllerReport, DataRisk, Health,
+    MemberReport, NodeReport, Operator, Quorum, Recovery, Result, Route, ServicesReport,
+};
 
 /// State of a cluster.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub struct Report {
     /// The cluster's name.
     pub cluster: String,
@@ -142,18 +133,15 @@ pub struct Report {
     /// [`Self::at_current_addresses`] uses them in the other fields.
     #[serde(
         serialize_with = "moves_by_first_address",
-        skip_serializing_if = "kit_graph::Moves::is_empty"
+        skip_serializing_if = "Moves::is_empty"
     )]
-    pub moves: Arc<kit_graph::Moves>,
+    pub moves: Arc<Moves>,
     /// When the state was collected.
     #[serde(rename = "observed_wall_ms")]
     pub observed_at: Timestamp,
 }
 
-fn moves_by_first_address<S: Serializer>(
-    moves: &kit_graph::Moves,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
+fn moves_by_first_address<S: Serializer>(moves: &Moves, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_map(moves.iter())
 }
 
@@ -163,58 +151,48 @@ impl Report {
     #[must_use]
     pub fn at_current_addresses(mut self) -> Self {
         let moves = &*Arc::clone(&self.moves);
-        if moves.is_empty() {
-            return self;
-        }
-        let mut addresses = vec![
+        let move_address = |address: &mut Address| *address = address.current(moves);
+        let move_in_text = |text: &mut String| *text = moves.in_text(text);
+        chain!(
             &mut self.leader,
             &mut self.via,
             &mut self.conditions_on,
-            &mut self.holder,
-        ]
-        .into_iter()
-        .flatten()
-        .chain(self.resources.iter_mut().map(|it| &mut it.address))
-        .chain(self.controllers.iter_mut().map(|it| &mut it.member))
-        .collect_vec();
+            &mut self.holder
+        )
+        .for_each(move_address);
+        for resource in &mut self.resources {
+            move_address(&mut resource.address);
+        }
+        for controller in &mut self.controllers {
+            move_address(&mut controller.member);
+        }
+        chain!(
+            &mut self.warnings,
+            &mut self.unreachable_causes,
+            &mut self.unreachable,
+            &mut self.controller_down,
+            &mut self.notify_failure
+        )
+        .for_each(move_in_text);
         if let Next::Acts { promises } = &mut self.next {
-            addresses.extend(promises.iter_mut().flat_map(|promise| &mut promise.address));
+            promises
+                .iter_mut()
+                .flat_map(|promise| &mut promise.address)
+                .for_each(move_address);
         }
-        let mut groups = self
-            .autoscaling
-            .iter_mut()
-            .map(|it| &mut it.group)
-            .collect_vec();
-        let mut conditions = self.conditions.iter_mut().collect_vec();
-        let mut texts = self
-            .warnings
-            .iter_mut()
-            .chain(&mut self.unreachable_causes)
-            .collect_vec();
-        texts.extend(
-            [
-                &mut self.unreachable,
-                &mut self.controller_down,
-                &mut self.notify_failure,
-            ]
-            .into_iter()
-            .flatten(),
-        );
+        for scaling in &mut self.autoscaling {
+            scaling.group = moves.current(&scaling.group);
+        }
+        conditions::use_current_addresses(&mut self.conditions, moves);
         for member in &mut self.members {
-            addresses.push(&mut member.address);
-            groups.push(&mut member.group);
-            conditions.extend(&mut member.conditions);
-            texts.extend(&mut member.drift);
+            move_address(&mut member.address);
+            member.group = moves.current(&member.group);
+            conditions::use_current_addresses(&mut member.conditions, moves);
+            member.drift.iter_mut().for_each(move_in_text);
         }
-        addresses.into_iter().for_each(|it| *it = it.current(moves));
-        groups.into_iter().for_each(|it| *it = moves.current(it));
-        conditions
-            .into_iter()
-            .for_each(|it| it.use_current_addresses(moves));
-        texts.into_iter().for_each(|it| *it = moves.in_text(it));
         let balancers = std::mem::take(&mut self.load_balancers).into_iter();
         self.load_balancers = balancers
-            .map(|(address, it)| (address.current(moves), it))
+            .map(|(address, balancer)| (address.current(moves), balancer))
             .collect();
         self
     }
@@ -242,139 +220,103 @@ impl Operator {
     /// If the provider does not answer.
     pub async fn report(&self, spec: Option<&Spec>) -> Result<Report> {
         let mut view = self.view(spec).await?;
+        let last_spec = view.last_spec().cloned();
+        let spec = last_spec.as_deref().or(spec);
         let mut report = self.report_of(&view, spec);
         if let Some(leader) = &report.leader
             && view.committed().is_some_and(|spec| spec.backup.is_some())
+            && let Some(failure) = self.backup_failure(leader).await
         {
-            let failure = self.backup_failure(leader).await;
-            report.conditions.extend(
-                failure.map(|message| ConditionReport::urgent(codes::BACKUP_FAILED, message, None)),
-            );
+            report
+                .conditions
+                .push(ConditionReport::urgent(codes::BACKUP_FAILED, failure, None));
         }
-        self.check_lost_states(&view, spec, &mut report).await;
-        let monitor = self.read_monitor(&view, &report.members).await;
+        // The controllers cannot see that too few managers have a Swarm state, and wait for an
+        // election. A Docker that looks for a leader has its state.
+        if let (Some(spec), Ok(inventory), Err(_)) = (spec, &view.inventory, &view.via)
+            && report.electing_managers() <= spec.managers().len() / 2
+            && let Some(lost) = self
+                .lost_states(spec, inventory, &Recovery::default())
+                .await
+        {
+            report
+                .conditions
+                .retain(|condition| condition.address.is_some());
+            report.conditions.push(lost.condition());
+            report.next = Next::NeedsPerson;
+            report.needs_recovery = true;
+            report.leader_moves = false;
+        }
+        let monitor = self.read_monitor(&view, &mut report.members).await;
         if let Ok(swarm) = &mut view.swarm {
             swarm.add_contents(monitor.contents());
         }
-        if let Some(committed) = view.committed() {
-            report.warnings = view.warnings(committed);
-        }
-        report.warnings.extend(view.container_warnings());
+        report.notify_failure = monitor.notify_failure;
+        report.warnings = spec.map(|spec| view.warnings(spec)).unwrap_or_default();
+        report
+            .warnings
+            .extend(view.swarm.iter().flat_map(warnings::container_warnings));
         report.data_at_risk = view.data_risks();
         report.conditions.extend(view.services_without_node());
-        report.add_facts(&monitor);
-        report.add_probes(view.committed().map(AsRef::as_ref));
-        self.check_mtu(&view, &mut report).await;
+        report.check_facts();
+        self.check_network(&view, view.committed(), &mut report)
+            .await;
         report.health = report.health_of();
         Ok(report)
     }
 
-    /// Replaces the outlook if too few managers have a Swarm state. Their controllers cannot see
-    /// that, and wait for an election.
-    async fn check_lost_states(
-        &self,
-        view: &ClusterView,
-        spec: Option<&Spec>,
-        report: &mut Report,
-    ) {
-        let spec = view.cached.as_ref().map(|(_, spec)| &**spec).or(spec);
-        let (Some(spec), Ok(inventory), Err(_)) = (spec, &view.inventory, &view.via) else {
-            return;
-        };
-        // A Docker that looks for a leader has its state.
-        let electing = report.unreachable_causes.len() - report.connection_errors().count();
-        if electing > spec.managers().len() / 2 {
-            return;
-        }
-        let Some(lost) = self
-            .lost_states(spec, inventory, &Recovery::default())
-            .await
-        else {
-            return;
-        };
-        report.conditions.retain(|it| it.address.is_some());
-        report.conditions.push(lost.condition());
-        report.next = Next::NeedsPerson;
-        report.needs_recovery = true;
-        report.leader_moves = false;
-    }
-
-    pub(crate) fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
-        let last_seen = view.cached.as_ref().map(|(state, _)| &state.value);
-        let cluster_state = view.state().or(last_seen);
-        let cached = view.cached.as_ref().map(|(_, spec)| &**spec);
-        let spec = view.committed().map(AsRef::as_ref).or(cached).or(spec);
+    /// Returns the part of the report that needs no further request. `spec` is the last known
+    /// revision.
+    fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
+        let state = view.last_state();
         let (inventory, swarm) = (view.inventory.as_ref().ok(), view.swarm.as_ref().ok());
+        let no_listing = Inventory::default();
+        let listing = inventory.unwrap_or(&no_listing);
+        let formed = kit_planner::is_formed(listing);
         // A cluster whose manager answers exists.
         let destroyed = view.via.is_err()
-            && inventory.is_some_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
-        let outlook = outlook_of(view, spec.filter(|_| !destroyed));
-        let conditions = collect_conditions(view, spec, cluster_state, &outlook);
-        let drifts = spec
-            .zip(inventory)
-            .map(|(spec, inventory)| drift(spec, inventory, swarm, cluster_state));
-        let is_known = view.cluster_state.is_some() && view.swarm.is_ok();
-        let converged = is_known && drifts.as_ref().is_some_and(Vec::is_empty);
-        let (no_listing, no_nodes) = (Inventory::default(), SwarmView::default());
-        let listing = inventory.unwrap_or(&no_listing);
-        let members = MemberReporter {
-            inventory: listing,
-            observed: observe_members(None, listing, swarm.unwrap_or(&no_nodes)),
-            cluster_state,
-            conditions: &conditions,
-            differences: drifts.map(|drifts| {
-                drifts
-                    .into_iter()
-                    .filter_map(|drift| Some((drift.address.clone()?, drift)))
-                    .collect()
-            }),
-        }
-        .members(spec);
-        let unreachable = view.via.as_ref().err();
-        Report {
+            && inventory.is_some_and(|seen| kept_volumes(seen, spec, state).is_some());
+        let outlook = view.outlook(spec.filter(|_| !destroyed));
+        let drifts = inventory
+            .and(spec)
+            .map(|spec| drift(spec, listing, swarm, state));
+        let converged =
+            view.state().is_some() && swarm.is_some() && drifts.as_ref().is_some_and(Vec::is_empty);
+        let mut conditions = view.conditions(spec, listing, &outlook);
+        let members = view.members(spec, listing, drifts.as_deref(), &mut conditions);
+        let are_reasons_hidden =
+            view.is_leader_hidden() && !members.iter().all(MemberReport::is_ready);
+        let mut report = Report {
             cluster: self.cluster().to_owned(),
-            health: Health::Unknown,
             converged,
             uid: view
                 .cluster_claim
                 .as_ref()
-                .map(|cluster_claim| cluster_claim.uid.to_string()),
-            formed: kit_planner::is_formed(listing),
+                .map(|claim| claim.uid.to_string()),
+            formed,
             listed: listing.complete,
             leader: view.leader.clone(),
-            quorum: swarm.and_then(|swarm| Quorum::of(swarm, inventory)),
+            quorum: swarm.and_then(|swarm| Quorum::of(swarm, listing)),
             via: view.via.clone().ok(),
             swarm_visible: self.route() != Route::ProviderOnly,
-            unreachable: unreachable.map(|error| error.message.clone()),
-            unreachable_causes: unreachable
-                .map(|error| error.causes.clone())
-                .unwrap_or_default(),
-            controller_down: controller_down(view),
+            controller_down: view.controller_down().filter(|_| formed),
             controllers_elsewhere: view.remote_controllers,
-            leader_moves: self.is_leader_moving(view, spec),
-            conditions_on: conditions_on(view, &members),
+            conditions_on: view.leader.clone().filter(|_| are_reasons_hidden),
             needs_recovery: outlook.needs_recovery(),
             next: outlook.next,
-            revision: cluster_state.map(|state| state.revision.clone()),
-            commit: cluster_state.and_then(|state| state.commits.get(&state.revision).cloned()),
-            epoch: cluster_state.map(|state| state.epoch.0),
-            holder: cluster_state.and_then(|state| Some(state.holder.as_ref()?.member.clone())),
-            lease: cluster_state.map(|state| state.lease),
-            paused: cluster_state.and_then(|state| state.paused.clone()),
-            destroying: cluster_state.is_some_and(|state| state.destroying),
             destroyed,
             volumes: listing
                 .all_volumes()
                 .map(|volume| volume.id.to_string())
                 .collect(),
-            conditions: conditions_of_no_member(conditions, &members, converged),
-            members,
-            unmanaged_nodes: unmanaged_nodes(view, cluster_state)
-                .map(node_report)
+            conditions: conditions
+                .into_values()
+                .flatten()
+                .filter(|condition| !converged || condition.outlasts_convergence())
                 .collect(),
+            members,
+            unmanaged_nodes: view.unmanaged_nodes().map(NodeReport::new).collect(),
             services: swarm.and_then(ServicesReport::from_swarm),
-            data_at_risk: Vec::new(),
-            resources: resources_of(listing, spec),
             autoscaling: view.autoscaling(),
             load_balancers: listing.load_balancers.clone(),
             unmanaged: listing
@@ -382,38 +324,38 @@ impl Operator {
                 .iter()
                 .map(|other| format!("{} uses {}", other.what, other.ip))
                 .collect(),
-            warnings: spec.map(|spec| view.warnings(spec)).unwrap_or_default(),
-            mtu: crate::MtuCheck::Unknown,
-            ports: crate::PortCheck::default(),
-            notify_failure: None,
-            controllers: controllers_of(view),
-            moves: spec.map(|spec| Arc::clone(&spec.moves)).unwrap_or_default(),
+            controllers: view.controllers.values().cloned().collect(),
             observed_at: view.at.wall,
+            ..Report::default()
+        };
+        if let Err(error) = &view.via {
+            report.unreachable = Some(error.message.clone());
+            report.unreachable_causes = error.causes.clone();
+            report.leader_moves = self.state_changed_within(LEADER_MOVES_WITHIN)
+                && spec.is_some_and(|spec| is_rolling(spec, listing));
         }
-    }
-
-    /// Returns true if no manager answers, probably because an update replaces the leader.
-    fn is_leader_moving(&self, view: &ClusterView, spec: Option<&Spec>) -> bool {
-        view.via.is_err()
-            && self.state_changed_within(LEADER_MOVES_WITHIN)
-            && spec
-                .zip(view.inventory.as_ref().ok())
-                .is_some_and(|(spec, inventory)| is_rolling(spec, inventory))
-    }
-}
-
-fn resources_of(inventory: &Inventory, spec: Option<&Spec>) -> Vec<ResourceReport> {
-    spec.iter()
-        .flat_map(|spec| &spec.resources)
-        .map(|resource| {
-            let found = inventory.resource(&resource.address);
-            ResourceReport {
-                address: resource.address.clone(),
-                id: found.map(|found| found.id.to_string()),
-                ready: found.is_some_and(|found| found.ready),
+        if let Some(state) = state {
+            report.revision = Some(state.revision.clone());
+            report.commit = state.commits.get(&state.revision).cloned();
+            report.epoch = Some(state.epoch.0);
+            report.holder = state.holder.as_ref().map(|holder| holder.member.clone());
+            report.lease = Some(state.lease);
+            report.paused = state.paused.clone();
+            report.destroying = state.destroying;
+        }
+        if let Some(spec) = spec {
+            report.moves = Arc::clone(&spec.moves);
+            for resource in &spec.resources {
+                let found = listing.resource(&resource.address);
+                report.resources.push(ResourceReport {
+                    address: resource.address.clone(),
+                    id: found.map(|found| found.id.to_string()),
+                    ready: found.is_some_and(|found| found.ready),
+                });
             }
-        })
-        .collect()
+        }
+        report
+    }
 }
 
 /// Time in which another manager becomes the Swarm leader, with some reserve. The controller writes
@@ -423,14 +365,12 @@ const LEADER_MOVES_WITHIN: Duration = Duration::from_secs(60);
 /// True if an update replaces managers, and the machines of all of them run. After a failure, one
 /// does not.
 fn is_rolling(spec: &Spec, inventory: &Inventory) -> bool {
-    let managers = spec.managers();
-    let machines: Option<Vec<_>> = managers
-        .iter()
-        .map(|address| inventory.running_machine_of(address))
-        .collect();
-    machines.is_some_and(|machines| {
-        machines.iter().any(|machine| {
-            spec.content_of(&machine.ownership.address) != Some(&machine.ownership.content)
-        })
-    })
+    let mut has_outdated = false;
+    for address in spec.managers() {
+        let Some(machine) = inventory.running_machine_of(address) else {
+            return false;
+        };
+        has_outdated |= spec.content_of(address) != Some(&machine.ownership.content);
+    }
+    has_outdated
 }

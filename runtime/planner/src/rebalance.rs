@@ -13,8 +13,21 @@ use crate::budget::ServiceHealth;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnevenService<'a> {
     pub service: &'a SwarmService,
-    /// The change that does so within its disruption budget, or why there is none.
-    pub change: Result<ServiceChange, RebalanceObstacle>,
+    /// The tasks that its disruption budget lets restart at a time, or why it is not restarted.
+    pub parallelism: Result<u32, RebalanceObstacle>,
+}
+
+impl UnevenService<'_> {
+    /// Returns the change that restarts it.
+    ///
+    /// # Errors
+    /// Why it is not restarted.
+    pub fn change(&self) -> Result<ServiceChange, RebalanceObstacle> {
+        Ok(ServiceChange::Spread {
+            parallelism: self.parallelism?,
+            starts_first: self.service.starts_first(),
+        })
+    }
 }
 
 /// Reason why a service is not restarted.
@@ -40,7 +53,7 @@ pub enum RebalanceObstacle {
 }
 
 /// Number of tasks on each node.
-type Load<'a> = BTreeMap<&'a NodeId, u64>;
+type Load<'a> = BTreeMap<&'a NodeId, u32>;
 
 /// Returns the uneven services in order of name. Each assumes that the ones before it have been
 /// restarted.
@@ -48,40 +61,31 @@ type Load<'a> = BTreeMap<&'a NodeId, u64>;
 pub fn uneven_services<'a>(services: &[ServiceHealth<'a>]) -> Vec<UnevenService<'a>> {
     let mut load = Load::new();
     for (node, tasks) in services.iter().flat_map(ServiceHealth::tasks_by_node) {
-        *load.entry(node).or_default() += u64::from(tasks);
+        *load.entry(node).or_default() += tasks;
     }
     let mut uneven = Vec::new();
-    for health in services
-        .iter()
-        .filter(|health| matches!(health.service.mode, ServiceMode::Replicated(_)))
-    {
-        let own: Load<'a> = health
-            .tasks_by_node()
-            .map(|(node, tasks)| (node, u64::from(tasks)))
-            .collect();
-        let Some((own_after, load_after)) = restart(health, own.clone(), load.clone()) else {
-            continue;
-        };
-        if (unevenness(&own_after), unevenness(&load_after))
-            >= (unevenness(&own), unevenness(&load))
+    for health in services {
+        let (service, own) = (health.service, Load::from_iter(health.tasks_by_node()));
+        if let ServiceMode::Replicated(_) = service.mode
+            && let Some([own_after, load_after]) = restart(health, own.clone(), load.clone())
+            && [&own_after, &load_after].map(unevenness) < [&own, &load].map(unevenness)
         {
-            continue;
+            let parallelism = parallelism_of(health);
+            if parallelism.is_ok() {
+                load = load_after;
+            }
+            uneven.push(UnevenService {
+                service,
+                parallelism,
+            });
         }
-        let change = change_of(health);
-        if change.is_ok() {
-            load = load_after;
-        }
-        uneven.push(UnevenService {
-            service: health.service,
-            change,
-        });
     }
     uneven
 }
 
 /// Sum of squares: the smaller, the more even.
 fn unevenness(load: &Load<'_>) -> u64 {
-    load.values().map(|tasks| tasks * tasks).sum()
+    load.values().map(|&tasks| u64::from(tasks).pow(2)).sum()
 }
 
 /// Returns the service's `own` tasks and all tasks on each node after a restart of each task.
@@ -91,26 +95,19 @@ fn restart<'a>(
     health: &ServiceHealth<'a>,
     mut own: Load<'a>,
     mut load: Load<'a>,
-) -> Option<(Load<'a>, Load<'a>)> {
+) -> Option<[Load<'a>; 2]> {
     let service = health.service;
-    let tasks_on = |load: &Load<'a>, node: &NodeId| load.get(node).copied().unwrap_or(0);
+
     for from in health
         .tasks_by_node()
         .flat_map(|(node, tasks)| (0..tasks).map(move |_| node))
     {
         // A task that stops first has already left its node.
-        let left = |node: &NodeId| u64::from(node == from && !service.starts_first());
+        let left = |node: &NodeId| u32::from(node == from && !service.starts_first());
         let rank = |node: &&NodeId| {
-            (
-                tasks_on(&own, node) - left(node),
-                tasks_on(&load, node) - left(node),
-            )
+            [&own, &load].map(|counts| counts.get(*node).unwrap_or(&0) - left(node))
         };
-        let has_room = |node: &&NodeId| {
-            service
-                .max_per_node
-                .is_none_or(|max| rank(node).0 < u64::from(max))
-        };
+        let has_room = |node: &&NodeId| service.max_per_node.is_none_or(|max| rank(node)[0] < max);
         let to = health
             .destinations()
             .map(|node| &node.id)
@@ -121,10 +118,10 @@ fn restart<'a>(
             counts.entry(from).and_modify(|tasks| *tasks -= 1);
         }
     }
-    Some((own, load))
+    Some([own, load])
 }
 
-fn change_of(health: &ServiceHealth<'_>) -> Result<ServiceChange, RebalanceObstacle> {
+fn parallelism_of(health: &ServiceHealth<'_>) -> Result<u32, RebalanceObstacle> {
     let service = health.service;
     match service.hazard {
         Some(DrainHazard::PausedUpdate) => Err(RebalanceObstacle::PausedUpdate),
@@ -134,9 +131,6 @@ fn change_of(health: &ServiceHealth<'_>) -> Result<ServiceChange, RebalanceObsta
         _ if health.wanted == 1 && !service.starts_first() && health.is_guarded() => {
             Err(RebalanceObstacle::SingleReplica)
         }
-        _ => Ok(ServiceChange::Spread {
-            parallelism: health.budget(),
-            starts_first: service.starts_first(),
-        }),
+        _ => Ok(health.budget()),
     }
 }

@@ -19,7 +19,7 @@ fn decisions(services: &[&str]) -> Vec<(String, Result<ServiceChange, RebalanceO
     let health = service_health(&cluster.swarm, services, |_| false);
     uneven_services(&health)
         .into_iter()
-        .map(|it| (it.service.name.clone(), it.change))
+        .map(|it| (it.service.name.clone(), it.change()))
         .collect()
 }
 

@@ -79,7 +79,9 @@ impl Operator {
     ) {
         let directory = self.connection.member_directory(&manager);
         let secrets = atomic_file::read_limited(&directory.join(SECRETS), MAX_COPY_BYTES);
-        let secrets = secrets.ok().flatten();
+        let secrets = secrets
+            .ok()
+            .and_then(|bytes| Secrets::from_json(&bytes?).ok());
         let saved = atomic_file::read_json(&directory.join(SENT), MAX_COPY_BYTES);
         let saved: SentAlerts = saved.ok().flatten().unwrap_or_default();
         let now = self.now().wall;
@@ -91,9 +93,7 @@ impl Operator {
             events,
             directory,
             timers: AlertTimers::default(),
-            secrets: secrets
-                .and_then(|bytes| Secrets::from_json(&bytes).ok())
-                .unwrap_or_default(),
+            secrets: secrets.unwrap_or_default(),
             saved,
         };
         loop {
@@ -129,7 +129,11 @@ impl Notifier {
             self.monitor.notifier().failure = better.and_then(|peer| peer.failure.clone());
             return;
         };
-        let changes = self.changes(spec, script, rank, peers.len() + 1).await;
+        let mut changes = self.changes(spec, script, rank, peers.len() + 1).await;
+        // Keys keep the first address, so that a move neither repeats nor ends an alert.
+        for change in &mut changes {
+            change.message = spec.moves.in_text(&change.message);
+        }
         let failure = self.send(spec, script, &secrets, &changes).await.err();
         let failure = failure.map(|error| format!("{}: {error}", self.manager));
         let former = std::mem::replace(&mut self.monitor.notifier().failure, failure.clone());
@@ -139,9 +143,10 @@ impl Notifier {
         if failure.is_none() && !changes.is_empty() {
             let now = self.operator.now().wall;
             for change in changes {
-                let message = (!change.resolved).then_some(change.message);
-                let mut state = self.monitor.notifier();
-                state.sent.record(&change.key, message, now);
+                self.monitor
+                    .notifier()
+                    .sent
+                    .record(&change.key, change.problem, now);
             }
             self.monitor.exchange(own, &managers).await;
         }
@@ -169,7 +174,7 @@ impl Notifier {
                 None if report.quorum.is_none() => {
                     Observation::Failed("the Swarm does not report the state of its managers")
                 }
-                None => Observation::Cluster(report.into()),
+                None => Observation::Cluster(report),
             },
             Some(Err(error)) => Observation::Failed(&error.message),
             None if rank == NotifierRank::Follower => Observation::NoController,
@@ -195,13 +200,7 @@ impl Notifier {
         secrets: &Secrets,
         changes: &[AlertChange],
     ) -> Result<(), NotifyError> {
-        // Keys keep the first address, so that a move neither repeats nor ends an alert.
-        let with_current_addresses = |change: &AlertChange| AlertChange {
-            message: spec.moves.in_text(&change.message),
-            ..change.clone()
-        };
-        let changes = Vec::from_iter(changes.iter().map(with_current_addresses));
-        let Some((text, body)) = notification(&spec.cluster, &changes) else {
+        let Some((text, body)) = notification(&spec.cluster, changes) else {
             return Ok(());
         };
         let variables = [
@@ -220,7 +219,12 @@ impl Notifier {
     /// the copy nor available from the Swarm.
     async fn secrets_of(&mut self, spec: &Spec) -> Option<Secrets> {
         let (mut by_name, mut by_fingerprint) = (Vec::new(), Vec::new());
-        for name in spec.monitoring.notify.iter().flat_map(|it| it.secrets()) {
+        for name in spec
+            .monitoring
+            .notify
+            .iter()
+            .flat_map(|script| script.secrets())
+        {
             let fingerprint = spec.fingerprints.get(name)?;
             let secret = match self.secrets.get(fingerprint) {
                 Some(secret) => secret.clone(),
@@ -274,19 +278,16 @@ fn better_sender<'a>(
 
 /// Returns the text and the JSON of a notification. None if no change has a line.
 fn notification(cluster: &str, changes: &[AlertChange]) -> Option<(String, String)> {
-    let mut entries: Vec<_> = changes
+    let mut entries = changes
         .iter()
-        .filter_map(|change| Some((change, change.line()?)))
-        .collect();
-    let more = entries.len().saturating_sub(MAX_LINES);
-    entries.truncate(MAX_LINES);
-    let (alerts, mut lines): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
-    if more > 0 {
+        .filter_map(|change| Some((change, change.line()?)));
+    let (alerts, mut lines): (Vec<_>, Vec<_>) = entries.by_ref().take(MAX_LINES).unzip();
+    if let more @ 1.. = entries.count() {
         lines.push(format!("and {more} more. Run: kitc status"));
     }
     let text = lines
         .iter()
-        .map(|it| format!("[{cluster}] {it}"))
+        .map(|line| format!("[{cluster}] {line}"))
         .join("\n");
     let body = json!({ "text": text, "cluster": cluster, "alerts": alerts }).to_string();
     (!lines.is_empty()).then_some((text, body))
@@ -329,8 +330,8 @@ mod tests {
     fn many_changes_are_one_short_notification() {
         let change = |number| AlertChange {
             key: format!("not-ready workers.{number}"),
-            resolved: false,
             message: format!("workers.{number} is \"NotReady\""),
+            ..AlertChange::default()
         };
         assert_eq!(notification("shop", &[]), None);
         let (text, body) = notification("shop", &Vec::from_iter((1..=40).map(change))).unwrap();

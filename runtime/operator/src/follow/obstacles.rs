@@ -9,7 +9,7 @@ use kit_planner::{Drift, DriftKind};
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
 
-use super::is_postponed;
+use super::{is_postponed, is_queued, not_converged};
 use crate::status::conditions::about_address;
 use crate::{ClusterView, Operator, Result};
 
@@ -33,9 +33,7 @@ impl Operator {
         view: &ClusterView,
         refusals: &mut BTreeMap<Address, Refusals>,
     ) -> Result<()> {
-        let Ok(inventory) = &view.inventory else {
-            return Ok(());
-        };
+        let inventory = view.require_inventory()?;
         // An update without spare quota removes old machines first, and they use the quota until
         // they have ended.
         let frees_quota = inventory
@@ -45,93 +43,78 @@ impl Operator {
         refusals.retain(|address, _| {
             !frees_quota && inventory.live_machines_of(address).next().is_none()
         });
-        for blocked in view.leader_conditions() {
-            let (Some(address), Condition::Backoff { why, left }) =
-                (&blocked.address, &blocked.reason)
-            else {
-                continue;
-            };
-            let Some(remedy) = self.remedy_for(why) else {
-                continue;
-            };
-            let seen = refusals.entry(address.clone()).or_insert(Refusals {
-                first_seen: Instant::now(),
-                left: *left,
-            });
-            let is_new = std::mem::replace(&mut seen.left, *left) < *left;
-            if is_new && seen.first_seen.elapsed() >= REFUSAL_PATIENCE {
-                return Err(OperatorError::new(
-                    codes::NOT_CONVERGED,
-                    format!("the managers cannot create {address}: {why}"),
-                )
-                .with_help(format!(
-                    "{remedy}. The revision is committed; `kitc status` shows when the managers try again"
-                )));
+        for BlockedCondition { address, reason } in view.leader_conditions() {
+            if let (Some(address), Condition::Backoff { why, left }) = (address, reason)
+                && let Some(remedy) = self.remedy_for(why)
+            {
+                let seen = refusals.entry(address.clone()).or_insert(Refusals {
+                    first_seen: Instant::now(),
+                    left: *left,
+                });
+                if seen.left < *left && seen.first_seen.elapsed() >= REFUSAL_PATIENCE {
+                    let error =
+                        not_converged(format!("the managers cannot create {address}: {why}"));
+                    return Err(error.with_help(format!(
+                        "{remedy}. The revision is committed; `kitc status` shows when the managers try again"
+                    )));
+                }
+                seen.left = *left;
             }
         }
         Ok(())
     }
 
-    /// Returns an error if the cluster cannot become up to date without a person.
-    pub(super) fn check_action_required(
-        &self,
-        cluster_state: &ClusterState,
-    ) -> Option<OperatorError> {
-        let error = |message: String| OperatorError::new(codes::NOT_CONVERGED, message);
-        if cluster_state.destroying {
-            return Some(error("the cluster is being destroyed".to_owned()));
+    /// Fails if the cluster cannot become up to date with `spec` without a person.
+    pub(super) fn check_action_required(&self, state: &ClusterState, spec: &Spec) -> Result<()> {
+        let fail = |why: String, help: &str| Err(not_converged(why).with_help(help));
+        if state.destroying {
+            return Err(not_converged("the cluster is being destroyed"));
         }
-        if let Some(why) = &cluster_state.paused {
-            return Some(
-                error(format!("the cluster is paused: {why}"))
-                    .with_help("`kitc resume` continues with the committed revision"),
+        if let Some(why) = &state.paused {
+            return fail(
+                format!("the cluster is paused: {why}"),
+                "`kitc resume` continues with the committed revision",
             );
         }
-        if let Some((address, failures)) = cluster_state
-            .failures
-            .iter()
-            .find(|(_, failures)| failures.count >= self.connection.policy().max_failures)
-        {
-            let message = format!(
-                "{address}: replacement failed {} times and is on hold; last error: {}",
-                failures.count, failures.last
-            );
-            return Some(error(message).with_help(format!("`kitc resume {address}` tries again")));
+        for (address, failures) in &state.failures {
+            if failures.count >= self.connection.policy().max_failures {
+                let why = format!(
+                    "{address}: replacement failed {} times and is on hold; last error: {}",
+                    failures.count, failures.last
+                );
+                return fail(why, &format!("`kitc resume {address}` tries again"));
+            }
         }
-        let (group, stopped) = cluster_state
-            .stopped_updates
-            .iter()
-            .find(|(_, stopped)| stopped.revision == cluster_state.revision)?;
-        let why = if stopped.why.is_empty() {
-            String::new()
-        } else {
-            format!(": {}", stopped.why)
-        };
-        Some(
-            error(format!(
-                "the update of {group} stopped because {} failed{why}",
-                stopped.because
-            ))
-            .with_help("`kitc rollback` restores the previous revision; `kitc resume` tries again"),
-        )
+        for (group, stopped) in &state.stopped_updates {
+            if stopped.revision == state.revision {
+                let colon = if stopped.why.is_empty() { "" } else { ": " };
+                return fail(
+                    format!(
+                        "the update of {group} stopped because {} failed{colon}{}",
+                        stopped.because, stopped.why
+                    ),
+                    "`kitc rollback` restores the previous revision; `kitc resume` tries again",
+                );
+            }
+        }
+        if state.revision != spec.revision {
+            let why = format!("another revision was committed: {}", state.revision.short());
+            return Err(OperatorError::new(codes::BASE_MOVED, why));
+        }
+        Ok(())
     }
 }
 
 /// Returns an error if a service keeps the update from continuing without a person.
 pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
     let state = view.state()?;
-    let harmed = state.guard.stopped.clone().map(|harm| BlockedCondition {
-        address: None,
-        reason: Condition::ServiceHarmed(harm),
-    });
-    let leader = view.leader_status();
-    let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&state.revision));
+    let plan = view.leader_plan(&state.revision);
     let is_idle = state
         .operations
         .values()
         .all(|operation| operation.kind != kit_model::OperationKind::Create)
         && state.batches.is_empty()
-        && leader.is_some_and(|leader| leader.status.steps.is_empty());
+        && plan.is_some_and(|plan| plan.steps.is_empty());
     // The leader may not have seen a consent yet.
     let lacks_consent = |blocked: &&BlockedCondition| match &blocked.reason {
         Condition::ServiceWouldEnd { .. } => !state.guard.may_end,
@@ -151,19 +134,16 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
         }
         _ => false,
     };
-    let conditions = view.leader_conditions().iter();
-    let blocked = harmed.or_else(|| {
-        conditions
-            .filter(|_| is_current)
-            .find(lacks_consent)
-            .cloned()
-    })?;
-    let command = blocked.reason.command(blocked.address.as_ref())?;
-    let error = OperatorError::new(
-        codes::NOT_CONVERGED,
-        about_address(blocked.address.as_ref(), &blocked.reason),
-    );
-    Some(error.with_help(match blocked.reason {
+    let (address, reason) = match state.guard.stopped.clone() {
+        Some(harm) => (None, &Condition::ServiceHarmed(harm)),
+        None => {
+            let blocked = plan?.blocked.iter().find(lacks_consent)?;
+            (blocked.address.as_ref(), &blocked.reason)
+        }
+    };
+    let command = reason.command(address)?;
+    let error = not_converged(about_address(address, reason));
+    Some(error.with_help(match reason {
         Condition::DataAtRisk { .. } | Condition::DataKept { .. } => {
             format!("`{command}` shows how; Kit then continues by itself")
         }
@@ -188,12 +168,11 @@ pub(super) fn check_services_have_nodes(view: &ClusterView) -> Result<()> {
     let causes = conditions
         .iter()
         .map(|condition| about_address(condition.address.as_ref(), &condition.message));
-    Err(OperatorError::new(
-        codes::NOT_CONVERGED,
-        "the change is complete, but not all services have a node",
+    Err(
+        not_converged("the change is complete, but not all services have a node")
+            .with_causes(causes.collect())
+            .with_help(format!("run `{command}`")),
     )
-    .with_causes(causes.collect())
-    .with_help(format!("run `{command}`")))
 }
 
 /// Returns an error if all differences that are not postponed wait for paused members.
@@ -202,35 +181,42 @@ pub(super) fn held_by_pause(
     spec: &Spec,
     view: &ClusterView,
 ) -> Option<OperatorError> {
-    let (state, status) = (view.state()?, &view.leader_status()?.status);
-    if status.revision.as_ref() != Some(&spec.revision) || !status.steps.is_empty() {
-        return None;
-    }
-    let (mut waiting, mut paused) = (Vec::new(), BTreeSet::new());
-    for drift in found.iter().filter(|it| !is_postponed(it, spec, view)) {
+    let state = view.state()?;
+    let plan = view
+        .leader_plan(&spec.revision)
+        .filter(|plan| plan.steps.is_empty())?;
+    let (mut group, mut paused) = (None, BTreeSet::new());
+    for drift in found
+        .iter()
+        .filter(|drift| !is_postponed(drift, spec, view))
+    {
         let address = drift.address.as_ref()?;
         // Only the next member of a group has the reason. The others wait for their turn.
-        let is_queued = drift.kind == DriftKind::Outdated && state.intent(address).is_none();
-        let applies = |blocked: &&BlockedCondition| {
-            let other = blocked.address.as_ref();
-            other.is_some_and(|it| it == address || (is_queued && it.group() == address.group()))
+        let applies = |other: &Address| {
+            other == address || (other.group() == address.group() && is_queued(drift, view))
         };
-        let reasons = status.blocked.iter().filter(applies);
-        let mut awaited = reasons.map(|it| awaited_pauses(&it.reason, address, state, found));
-        paused.extend(awaited.find(|members| !members.is_empty())?);
-        waiting.push(address);
+        let awaited = plan
+            .blocked
+            .iter()
+            .filter(|blocked| blocked.address.iter().any(applies))
+            .map(|blocked| awaited_pauses(&blocked.reason, address, state, found))
+            .find(|members| !members.is_empty())?;
+        paused.extend(awaited);
+        group.get_or_insert(address.group());
     }
     let message = format!(
         "the update of {} waits while {} is paused",
-        waiting.first()?.group(),
+        group?,
         paused.iter().join(" or ")
     );
-    let mut commands = paused.iter().map(|it| format!("`kitc resume {it}`"));
+    let mut commands = paused
+        .iter()
+        .map(|member| format!("`kitc resume {member}`"));
     let help = format!(
         "the revision is committed; the update continues after {}",
         commands.join(" and ")
     );
-    Some(OperatorError::new(codes::NOT_CONVERGED, message).with_help(help))
+    Some(not_converged(message).with_help(help))
 }
 
 /// Returns the paused members that are the `reason` why `address` waits.
@@ -242,12 +228,16 @@ fn awaited_pauses<'a>(
 ) -> Vec<&'a Address> {
     let paused = state.paused_members.keys();
     let is_down = |member: &&Address| {
-        let mut not_ready = found.iter().filter(|it| it.kind == DriftKind::NotReady);
-        member.group() == address.group() && not_ready.any(|it| it.address.as_ref() == Some(member))
+        member.group() == address.group()
+            && found.iter().any(|drift| {
+                drift.kind == DriftKind::NotReady && drift.address.as_ref() == Some(member)
+            })
     };
     let down = Vec::from_iter(paused.clone().filter(is_down));
     match reason {
-        Condition::AnotherDisrupted { address } => paused.filter(|it| *it == address).collect(),
+        Condition::AnotherDisrupted { address } => {
+            paused.filter(|member| *member == address).collect()
+        }
         Condition::WouldLoseQuorum { .. } => down,
         Condition::Budget { allowed, .. } if down.len() >= *allowed as usize => down,
         _ => Vec::new(),

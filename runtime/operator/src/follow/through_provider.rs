@@ -3,16 +3,20 @@
 
 use std::time::Duration;
 
-use kit_model::{Address, GroupSpec, Inventory, MachineState, Spec, Volume};
+use kit_model::{GroupSpec, Inventory, Spec};
+use kit_planner::{Drift, DriftKind, drift};
 use kit_provider::Revision;
 use kit_system::{OperatorError, codes};
 
-use super::{not_up_to_date, targets_of};
+use super::{is_unfinished, not_up_to_date, show, summary};
 use crate::recovery::automatic::Lost;
 use crate::{Operator, Progress, Result};
 
 /// Interval between checks. The managers share the account's request limits.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+const RUN_WITH_LOGIN: &str =
+    "run the same command again on a computer that can log in to a manager";
 
 impl Operator {
     /// Returns true if the Swarm was initialized, by the tags of the volumes.
@@ -77,7 +81,7 @@ impl Operator {
     pub async fn check_managers_have_revision(&self, revision: &Revision) -> Result<()> {
         if self
             .initial_revision(revision)
-            .is_ok_and(|initial_revision| initial_revision.spec.revision == revision.spec.revision)
+            .is_ok_and(|initial| initial.spec.revision == revision.spec.revision)
         {
             return Ok(());
         }
@@ -100,9 +104,8 @@ impl Operator {
             "{} has only its managers so far: the whole configuration does not fit into the user data of the first machine",
             self.cluster()
         );
-        Err(OperatorError::new(codes::BEGUN_IN_PART, why).with_help(
-            "to create the other groups, run the same command again on a computer that can log in to a manager",
-        ))
+        Err(OperatorError::new(codes::BEGUN_IN_PART, why)
+            .with_help(format!("to create the other groups, {RUN_WITH_LOGIN}")))
     }
 
     async fn follow_through_provider(
@@ -112,19 +115,19 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<()> {
         let mut poller = self.poller(time_limit);
-        let total = targets_of(spec);
+
         let mut lost = Lost::default();
         loop {
             let uid = self.existing_uid().await?;
             let waits = match self.list(&uid, Some(spec)).await {
                 Ok(inventory) => {
-                    let missing_parts = missing_parts(spec, &inventory)?;
-                    let Some((address, why)) = missing_parts.first() else {
-                        progress.waiting(total, total, "done");
+                    let found = missing_parts(spec, &inventory)?;
+                    if found.is_empty() {
+                        show(progress, spec, &[], "done");
                         return Ok(());
-                    };
-                    let text = format!("{address}: {why}");
-                    progress.waiting(total.saturating_sub(missing_parts.len()), total, &text);
+                    }
+                    let text = summary(&found);
+                    show(progress, spec, &found, &text);
                     self.recover_if_lost(spec, &mut lost, progress).await;
                     text
                 }
@@ -145,47 +148,34 @@ impl Operator {
 }
 
 /// Returns everything that is missing or not ready. Fails for a machine from another revision.
-fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, String)>> {
-    let mut missing_parts = Vec::new();
-    for resource in &spec.resources {
-        if !inventory
-            .resource(&resource.address)
-            .is_some_and(|live| live.ready)
+fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<Drift>> {
+    for address in spec.groups.values().flat_map(GroupSpec::addresses) {
+        let is_of_another_revision = match Vec::from_iter(inventory.live_machines_of(&address))[..]
         {
-            missing_parts.push((resource.address.clone(), "not created yet".to_owned()));
+            [machine] => spec.content_of(&address) != Some(&machine.ownership.content),
+            [_, _] => address.slot().is_some(),
+            _ => false,
+        };
+        if is_of_another_revision {
+            let why = format!("the machine of {address} was created from another revision");
+            return Err(
+                OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(RUN_WITH_LOGIN)
+            );
         }
     }
-    for address in spec.groups.values().flat_map(GroupSpec::addresses) {
-        let of_another_revision = || {
-            let why = format!("the machine of {address} was created from another revision");
-            let help = "run the same command again on a computer that can log in to a manager";
-            Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(help))
-        };
-        let holder = inventory.volume_of(&address).and_then(Volume::holder);
-        let why = match Vec::from_iter(inventory.live_machines_of(&address))[..] {
-            [] => "no machine yet".to_owned(),
-            [machine] if spec.content_of(&address) != Some(&machine.ownership.content) => {
-                return of_another_revision();
-            }
-            [machine] if machine.state != MachineState::Running => {
-                kit_planner::describe_machine(machine, inventory.wording())
-            }
-            [_] if !spec.has_volume(&address) => continue,
-            [machine]
-                if !holder
-                    .is_some_and(|holder| holder.attached && holder.machine == machine.id) =>
-            {
-                "volume is not attached yet".to_owned()
-            }
-            // Only a manager's volume has the tag.
-            [_] if spec.managers().contains(&address) && !inventory.has_joined(&address) => {
-                "no controller has confirmed its node yet".to_owned()
-            }
-            [_] => continue,
-            [_, _] if address.slot().is_some() => return of_another_revision(),
-            ref several => format!("{} machines are running", several.len()),
-        };
-        missing_parts.push((address, why));
-    }
-    Ok(missing_parts)
+    let mut found = drift(spec, inventory, None, None);
+    found.retain_mut(|drift| match &drift.address {
+        // Its machine runs with its volume. Only a manager's volume shows that its node joined.
+        Some(address)
+            if drift.kind == DriftKind::Unknown
+                && inventory.running_machine_of(address).is_some() =>
+        {
+            drift.why = "no controller has confirmed its node yet".to_owned();
+            spec.managers().contains(address)
+                && spec.has_volume(address)
+                && !inventory.has_joined(address)
+        }
+        _ => is_unfinished(drift, spec),
+    });
+    Ok(found)
 }

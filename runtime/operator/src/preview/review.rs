@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use itertools::Itertools as _;
 use kit_model::{ClusterState, Consent};
 use kit_planner::{DataEffect, Forecast, ManualDrain, Specs, choose_slots, forecast};
-use kit_system::{OperatorError, ResultExt as _, codes};
+use kit_system::{OperatorError, codes};
 use serde::Serialize;
 
 use crate::{ClusterView, Operator, Result};
@@ -73,17 +73,8 @@ impl Operator {
         next: &mut ClusterState,
         drain: Option<ManualDrain<'_>>,
     ) -> Result<Review> {
-        let inventory = view
-            .inventory
-            .as_ref()
-            .map_err(Clone::clone)
-            .with_code(codes::PROVIDER_SILENT)?;
-        let swarm = view
-            .swarm
-            .as_ref()
-            .map_err(Clone::clone)
-            .with_code(codes::NO_MANAGER_ANSWERS)?;
-        let state = view.state().ok_or_else(|| self.not_formed())?;
+        let (inventory, swarm) = (view.require_inventory()?, view.require_swarm()?);
+        let state = self.require_state(view)?;
         choose_slots(specs, inventory, swarm, next);
         let (earlier, forecast) = (
             forecast(specs, inventory, swarm, state, None),

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use itertools::Itertools as _;
 use kit_graph::{Explained, Graph, OriginKind, Value};
 use kit_provider::Revision;
 use serde::Serialize;
@@ -28,50 +27,44 @@ pub(crate) fn changed_values(before: &Revision, after: &Revision) -> Vec<Changed
     let (Ok(before), Ok(after)) = (&before.graph(), &after.graph()) else {
         return Vec::new();
     };
-    let [old, new] = [before, after].map(|it| leaves(&it.clone().at_current_addresses(&moves)));
-    let addresses = old.keys().merge(new.keys()).dedup();
-    let mut changed = Vec::new();
-    for address in addresses {
-        let (was, is) = (old.get(address), new.get(address));
-        if was.map(|one| &one.value) == is.map(|one| &one.value) {
-            continue;
-        }
-        let is_from_input = |one: Option<&Explained>| match one?.origin.as_ref()?.kind {
-            OriginKind::Param(ref name) => Some(name.clone()),
-            _ => None,
-        };
-        let unset_parameter = is_from_input(was).filter(|_| is_from_input(is).is_none());
-        changed.push(ChangedValue {
-            address: address.clone(),
-            before: was.map(|one| one.value.clone()),
-            after: is.map(|one| one.value.clone()),
-            unset_parameter,
-        });
-    }
-    let name_of = |name: &String, graph: &Graph| {
-        graph
-            .fingerprints
-            .get(name)
-            .map(|_| Value::Secret(name.clone()))
+    let [old, new] =
+        [before, after].map(|graph| leaves(&graph.clone().at_current_addresses(&moves)));
+    let parameter_of = |leaf: Option<&Explained>| match &leaf?.origin.as_ref()?.kind {
+        OriginKind::Param(name) => Some(name.clone()),
+        _ => None,
     };
-    for name in before
-        .fingerprints
-        .keys()
-        .chain(after.fingerprints.keys())
-        .sorted()
-        .dedup()
-    {
-        if before.fingerprints.get(name) != after.fingerprints.get(name) {
-            let (before, after) = (name_of(name, before), name_of(name, after));
-            changed.push(ChangedValue {
-                address: name.clone(),
-                before,
-                after,
-                unset_parameter: None,
-            });
+    let values = differences(&old, &new)
+        .map(|(address, [was, is])| ChangedValue {
+            address: address.clone(),
+            before: was.map(|leaf| leaf.value.clone()),
+            after: is.map(|leaf| leaf.value.clone()),
+            unset_parameter: parameter_of(was).filter(|_| parameter_of(is).is_none()),
+        })
+        .filter(|value| value.before != value.after);
+    let secrets = differences(&before.fingerprints, &after.fingerprints).map(|(name, sides)| {
+        let [before, after] = sides.map(|side| side.map(|_| Value::Secret(name.clone())));
+        ChangedValue {
+            address: name.clone(),
+            before,
+            after,
+            unset_parameter: None,
+        }
+    });
+    values.chain(secrets).collect()
+}
+
+/// Returns the keys whose values differ between two maps, in order, with both values.
+pub(super) fn differences<'a, V: PartialEq + 'a, M: IntoIterator<Item = (&'a String, &'a V)>>(
+    before: M,
+    after: M,
+) -> impl Iterator<Item = (&'a String, [Option<&'a V>; 2])> {
+    let mut pairs: BTreeMap<_, [_; 2]> = BTreeMap::new();
+    for (side, map) in [before, after].into_iter().enumerate() {
+        for (key, value) in map {
+            pairs.entry(key).or_insert([None, None])[side] = Some(value);
         }
     }
-    changed
+    pairs.into_iter().filter(|(_, [was, is])| was != is)
 }
 
 /// Returns all values of a graph with their origin, by address.

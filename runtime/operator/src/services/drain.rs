@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kit_model::Availability::{Active, Drain, Pause};
 use kit_model::{
     Action, Address, Availability, ClusterState, Generation, Node, NodeState, ServiceChange,
     ServiceShortage,
 };
 use kit_planner::{ChangeRefused, ManualDrain, ServiceHealth, needs_pin, pin_in_place};
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::{has_unknown_tasks, health_of_services};
+use crate::follow::not_converged;
 use crate::state::commit::refused;
 use crate::{ClusterView, Operator, Result, Review};
 
@@ -26,8 +28,8 @@ impl Operator {
     ) -> Result<Review> {
         let spec = self.spec_to_change(None).await?;
         let view = self.view_with_contents(Some(&spec)).await?;
-        self.changeable_node(&view, address, Availability::Drain)?;
-        let mut state = view.state().ok_or_else(|| self.not_formed())?.clone();
+        self.changeable_node(&view, address, Drain)?;
+        let mut state = self.require_state(&view)?.clone();
         let mut review = self.review(
             &view,
             &view.specs,
@@ -58,38 +60,29 @@ impl Operator {
             let reached = self.reach_for(None).await?;
             let view = self.view_with_contents(None).await?;
             let node = self.changeable_node(&view, address, availability)?;
-            let swarm = view.swarm.as_ref().ok();
-            let services = swarm
-                .filter(|swarm| !has_unknown_tasks(swarm))
-                .and_then(health_of_services);
-            if let (None, Some(services)) = (&broken_before, &services) {
-                let broken = services
-                    .iter()
-                    .map(|health| (health.service.name.clone(), health.broken()));
-                broken_before = Some(broken.collect::<BTreeMap<_, _>>());
+            let (swarm, guard) = (view.require_swarm()?, &self.require_state(&view)?.guard);
+            let known = health_of_services(swarm).filter(|_| !has_unknown_tasks(swarm));
+            let services = known.as_deref().unwrap_or_default();
+            let mut harmed = Vec::new();
+            if known.is_some() {
+                let broken: &BTreeMap<_, _> = broken_before.get_or_insert_with(|| {
+                    services
+                        .iter()
+                        .map(|health| (health.service.name.clone(), health.broken()))
+                        .collect()
+                });
+                harmed.extend(services.iter().filter(|health| {
+                    health.is_guarded()
+                        && broken
+                            .get(&health.service.name)
+                            .is_some_and(|before| health.missing() > *before)
+                }));
             }
-            let lost_tasks = |health: &&ServiceHealth<'_>| {
-                let before = broken_before
-                    .as_ref()
-                    .and_then(|broken| broken.get(&health.service.name));
-                health.is_guarded() && health.missing() > before.copied().unwrap_or(u32::MAX)
-            };
-            let harmed: Vec<&ServiceHealth<'_>> =
-                services.iter().flatten().filter(lost_tasks).collect();
+            let (drains, is_set) = (availability == Drain, node.availability == availability);
             let moving = services
                 .iter()
-                .flatten()
-                .find(|health| health.must_leave(&node.id));
-            let moving = moving.filter(|_| {
-                availability == Availability::Drain && node.availability != availability
-            });
-            let pin =
-                pin_request(&view, node, data_loss).filter(|_| availability == Availability::Drain);
-            let is_pinned = services
-                .iter()
-                .flatten()
-                .any(|health| health.service.pin.is_some());
-            if is_pinned && view.state().is_some_and(|state| !state.guard.pinning) {
+                .find(|health| drains && !is_set && health.must_leave(&node.id));
+            if !guard.pinning && services.iter().any(|health| health.service.pin.is_some()) {
                 // The controller removes the pins when the tasks are back.
                 let set_flag = |state: &ClusterState| {
                     let mut next = state.clone();
@@ -98,17 +91,15 @@ impl Operator {
                 };
                 self.change_state(None, None, &set_flag).await?;
             }
-            let request = pin.or_else(|| {
-                next_request(
-                    node,
-                    availability,
-                    services.as_deref().unwrap_or_default(),
-                    moving.is_some(),
-                )
-            });
-            let pending = if services.is_none() && node.availability != availability {
+            let request = pin_request(&view, node, data_loss)
+                .filter(|_| drains)
+                .or_else(|| match moving {
+                    Some(_) => move_request(node, services),
+                    None => next_request(node, availability, services),
+                });
+            let pending = if known.is_none() && !is_set {
                 "the tasks of services are not known".to_owned()
-            } else if moving.is_some() && view.state().is_some_and(|state| state.guard.moving) {
+            } else if moving.is_some() && guard.moving {
                 // The controller would take the move back.
                 "it waits for an update that moves services".to_owned()
             } else if let Some(action) = request {
@@ -118,9 +109,9 @@ impl Operator {
                     .unwrap_or_else(|| "the change is not confirmed".to_owned())
             } else if let Some(health) = moving {
                 format!("it is paused, and {}", health.failed_move())
-            } else if availability != Availability::Drain {
+            } else if !drains {
                 return Ok(Vec::new());
-            } else if services.is_none() {
+            } else if known.is_none() {
                 "it gets no new tasks, but the tasks of services are not known".to_owned()
             } else if node.running_tasks > 0 {
                 format!(
@@ -137,8 +128,7 @@ impl Operator {
             };
             if !poller.wait().await {
                 let why = format!("{address} after {} s: {pending}", time_limit.as_secs());
-                return Err(OperatorError::new(codes::NOT_CONVERGED, why)
-                    .with_help("run the same command again"));
+                return Err(not_converged(why).with_help("run the same command again"));
             }
         }
     }
@@ -150,20 +140,14 @@ impl Operator {
         address: &Address,
         wanted: Availability,
     ) -> Result<&'v Node> {
-        let cannot = |why: &str| {
-            OperatorError::new(
-                codes::CHANGE_REFUSED,
-                format!("cannot change {address}: {why}"),
-            )
-        };
+        let what = format!("cannot change {address}");
+        let cannot = |why: &str| OperatorError::caused_by(codes::CHANGE_REFUSED, &what, why);
         let nodes = &view
-            .swarm
-            .as_ref()
-            .map_err(|error| cannot(&error.to_string()))?
+            .require_swarm()
+            .context(codes::CHANGE_REFUSED, &what)?
             .nodes;
-        view.inventory
-            .as_ref()
-            .map_err(|error| cannot(&error.to_string()))?;
+        view.require_inventory()
+            .context(codes::CHANGE_REFUSED, &what)?;
         let (spec, state) = view
             .committed()
             .zip(view.state())
@@ -186,20 +170,18 @@ impl Operator {
             .into_iter()
             .max_by_key(|node| node.state == NodeState::Ready);
         let node = node.ok_or_else(|| cannot("it is not a node of the Swarm"))?;
-        let accepts = |node: &Node| {
-            node.state == NodeState::Ready && node.availability == Availability::Active
-        };
+        let accepts = |node: &Node| node.state == NodeState::Ready && node.availability == Active;
         let of_file = group.availability_of(address);
         match wanted {
-            _ if of_file != Availability::Active && of_file != wanted => Err(cannot(
-                match group.nodes.get(address).and_then(|it| it.availability) {
+            _ if of_file != Active && of_file != wanted => Err(cannot(
+                match group.nodes.get(address).and_then(|node| node.availability) {
                     Some(_) => "the file sets its `availability` in `nodes`",
                     None => "its group has `tasks = false`",
                 },
             )),
-            Availability::Drain if accepts(node) && !others.into_iter().any(accepts) => Err(
-                cannot("no other node accepts tasks, so all services would stop"),
-            ),
+            Drain if accepts(node) && !others.into_iter().any(accepts) => Err(cannot(
+                "no other node accepts tasks, so all services would stop",
+            )),
             _ => Ok(node),
         }
     }
@@ -213,35 +195,36 @@ const fn lasting_shortage(health: &ServiceHealth<'_>) -> u32 {
     }
 }
 
+/// Returns the next request that moves the services which start first off `node`. That is paused
+/// meanwhile.
+fn move_request(node: &Node, services: &[ServiceHealth<'_>]) -> Option<Action> {
+    if node.availability == Active {
+        return Some(set_availability(node, Pause));
+    }
+    let service = services
+        .iter()
+        .filter(|health| health.must_leave(&node.id))
+        .map(|health| health.service)
+        .find(|service| {
+            !service.is_leaving(&node.id) && (!service.is_updating || service.leaving.is_some())
+        })?;
+    Some(service.action(ServiceChange::LeaveNode(node.id.clone())))
+}
+
 /// Returns the next request that gives `node` the `wanted` availability, in the order of an update.
-/// While a service that starts first `is_moving` off the node, that is paused.
 fn next_request(
     node: &Node,
     wanted: Availability,
     services: &[ServiceHealth<'_>],
-    is_moving: bool,
 ) -> Option<Action> {
-    if is_moving && node.availability == Availability::Active {
-        return Some(set_availability(node, Availability::Pause));
-    }
-    if is_moving {
-        let mut staying = services
-            .iter()
-            .filter(|health| health.must_leave(&node.id))
-            .map(|health| health.service);
-        let service = staying
-            .find(|it| !it.is_leaving(&node.id) && (!it.is_updating || it.leaving.is_some()))?;
-        return Some(service.action(ServiceChange::LeaveNode(node.id.clone())));
-    }
     let change = (node.availability != wanted).then(|| set_availability(node, wanted));
-    let changed = services
+    let restore = services
         .iter()
-        .map(|health| health.service)
-        .find(|service| service.is_leaving(&node.id));
-    let restore = changed.map(|service| service.action(ServiceChange::Restore));
+        .find(|health| health.service.is_leaving(&node.id))
+        .map(|health| health.service.action(ServiceChange::Restore));
     // On an active node, Docker would stop the task that the service's temporary constraint
     // excludes.
-    if wanted == Availability::Drain {
+    if wanted == Drain {
         change.or(restore)
     } else {
         restore.or(change)
@@ -261,8 +244,8 @@ fn pin_request(view: &ClusterView, node: &Node, data_loss: &BTreeSet<String>) ->
         if !needs_pin(service, node, swarm, spec) {
             return None;
         }
-        if node.availability == Availability::Active {
-            return Some(set_availability(node, Availability::Pause));
+        if node.availability == Active {
+            return Some(set_availability(node, Pause));
         }
         let is_pinned = service
             .pin

@@ -45,7 +45,6 @@ impl fmt::Display for AutoscaleReport {
 impl ClusterView {
     /// Returns the autoscaled groups of the committed revision.
     pub(crate) fn autoscaling(&self) -> Vec<AutoscaleReport> {
-        let leader = self.leader_status();
         let report = |group: &GroupSpec| {
             let autoscale = group.autoscale.as_ref()?;
             let scaling = self.state()?.scaling.get(&group.name);
@@ -54,7 +53,9 @@ impl ClusterView {
                 count: group.count,
                 min: autoscale.min,
                 max: autoscale.max,
-                wanted: leader.and_then(|leader| leader.status.groups.get(&group.name)?.wanted),
+                wanted: self
+                    .leader_status()
+                    .and_then(|status| status.groups.get(&group.name)?.wanted),
                 cooldown_left: scaling.map_or(Duration::ZERO, |scaling| {
                     autoscale.cooldown_left(scaling, self.at.wall)
                 }),

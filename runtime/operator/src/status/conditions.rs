@@ -1,17 +1,20 @@
 //! Reasons why members are pending or need a person, as `kitc status`, `kitc plan` and the web page
 //! show them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use itertools::Itertools as _;
-use kit_model::{Address, ClusterState, Condition, HostProblem, Inventory, Node, Spec, Wording};
+use itertools::{Itertools as _, chain};
+use kit_model::{
+    Address, BlockedCondition, Claim, Condition, HostProblem, Inventory, MachineId, Node, Spec,
+    Wording,
+};
 use kit_planner::Outlook;
 use serde::Serialize;
 use serde_json::json;
 
 use super::members::MEMBER_PAUSED;
-use crate::{ClusterView, MemberReport};
+use crate::ClusterView;
 
 /// A reason why something is pending, or why it needs a person.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -44,8 +47,8 @@ pub struct ConditionGroup {
     pub commands: Vec<String>,
 }
 
-/// The number of members that are listed for one cause.
-pub(crate) const MAX_MEMBERS: usize = 5;
+/// The number of members or networks that are listed for one cause.
+pub(super) const MAX_NAMES: usize = 5;
 
 impl ConditionReport {
     pub(crate) fn new(address: Option<&Address>, reason: &Condition, wording: Wording) -> Self {
@@ -71,14 +74,30 @@ impl ConditionReport {
         }
     }
 
-    pub(crate) fn use_current_addresses(&mut self, moves: &kit_graph::Moves) {
-        self.address = self.address.as_ref().map(|it| it.current(moves));
-        self.message = moves.in_text(&self.message);
+    /// True if it still holds in a converged cluster. There, the conditions of groups and resources
+    /// are outdated, except the error of a hook.
+    pub(super) fn outlasts_convergence(&self) -> bool {
+        self.address.is_none() || self.code == Condition::HookFailed { why: String::new() }.code()
+    }
+}
+
+/// Replaces first addresses by those of the file.
+pub(crate) fn use_current_addresses(conditions: &mut [ConditionReport], moves: &kit_graph::Moves) {
+    for ConditionReport {
+        address,
+        message,
+        command,
+        ..
+    } in conditions
+    {
+        *address = address.take().map(|address| address.current(moves));
+        *message = moves.in_text(message);
         // A shell would need quotes for a key, and commands accept the first address too.
-        let command = self.command.as_ref().map(|it| moves.in_text(it));
-        self.command = command
-            .filter(|it| !it.contains('['))
-            .or(self.command.take());
+        if let Some(command) = command
+            && !moves.in_text(command).contains('[')
+        {
+            *command = moves.in_text(command);
+        }
     }
 }
 
@@ -118,200 +137,141 @@ pub(crate) fn grouped<'c>(
 /// Merges one or more conditions with the same cause.
 fn group(all: &[&ConditionReport]) -> ConditionGroup {
     let first = all[0];
-    let mut text = first.message.clone();
-    let addresses: Vec<&str> = all
-        .iter()
-        .filter_map(|one| one.address.as_ref())
-        .map(Address::as_str)
-        .collect();
-    if !addresses.is_empty() {
-        text = format!("{}: {text}", list(&addresses, MAX_MEMBERS));
-    }
-    let commands = all
-        .iter()
-        .filter_map(|one| one.command.clone())
-        .dedup()
-        .collect();
+    let addresses = list(all.iter().flat_map(|one| &one.address), MAX_NAMES);
     ConditionGroup {
-        text: format!("{text} [{}]", first.code),
+        text: format!(
+            "{} [{}]",
+            about_address(addresses, &first.message),
+            first.code
+        ),
         action_required: first.action_required,
-        commands,
+        commands: all
+            .iter()
+            .filter_map(|one| one.command.clone())
+            .dedup()
+            .collect(),
     }
 }
 
-/// Joins names with commas: the first `max`, and the number of the others.
-pub(crate) fn list(names: &[&str], max: usize) -> String {
-    let listed = names.iter().take(max).join(", ");
-    match names.len().checked_sub(max) {
-        None | Some(0) => listed,
-        Some(others) => format!("{listed} and {others} more"),
+/// Joins names with commas: the first `max`, and the number of the others. None without names.
+pub(super) fn list(mut names: impl Iterator<Item: Display>, max: usize) -> Option<String> {
+    let listed = names.by_ref().take(max).join(", ");
+    match names.count() {
+        0 => (!listed.is_empty()).then_some(listed),
+        others => Some(format!("{listed} and {others} more")),
     }
 }
 
 /// Returns `ADDRESS: MESSAGE`, or only the message if it is about the whole cluster.
-pub(crate) fn about_address(address: Option<&Address>, message: &impl Display) -> String {
+pub(crate) fn about_address(address: Option<impl Display>, message: &impl Display) -> String {
     address.map_or_else(
         || message.to_string(),
         |address| format!("{address}: {message}"),
     )
 }
 
-/// Code of [`Condition::ServiceHarmed`].
-const SERVICE_HARMED: &str = "KIT7092";
-
 /// Codes of the conditions of a host that does not answer.
 const HOST_DOES_NOT_ANSWER: [&str; 4] = ["KIT7063", "KIT7064", "KIT7082", MEMBER_PAUSED];
 
 pub(super) type Conditions = BTreeMap<Option<Address>, Vec<ConditionReport>>;
 
-/// Returns the conditions of the planner, and those that the operator observes itself.
-pub(super) fn collect_conditions(
-    view: &ClusterView,
-    spec: Option<&Spec>,
-    cluster_state: Option<&ClusterState>,
-    outlook: &Outlook,
-) -> Conditions {
-    let mut conditions = Conditions::new();
-    for blocked in &outlook.conditions {
-        conditions
-            .entry(blocked.address.clone())
-            .or_default()
-            .push(ConditionReport::new(
-                blocked.address.as_ref(),
-                &blocked.reason,
-                view.wording,
-            ));
-    }
-    // The cluster state has a stop, also if the plan of the leader is not known here.
-    conditions
-        .values_mut()
-        .for_each(|all| all.retain(|condition| condition.code != SERVICE_HARMED));
-    let harm = cluster_state
-        .and_then(|state| state.guard.stopped.clone())
-        .map(Condition::ServiceHarmed);
-    let unmanaged = unmanaged_nodes(view, cluster_state).map(|node| Condition::UnmanagedNode {
-        node: node.id.clone(),
-        ip: node.ip,
-    });
-    for reason in harm.into_iter().chain(unmanaged) {
-        conditions
-            .entry(None)
-            .or_default()
-            .push(ConditionReport::new(None, &reason, view.wording));
-    }
-    if let Ok(inventory) = &view.inventory {
-        if let Some(spec) = spec {
-            add_ip_conflicts(&mut conditions, spec, inventory);
+impl ClusterView {
+    /// Returns the conditions of the planner, and those that the operator observes itself.
+    pub(super) fn conditions(
+        &self,
+        spec: Option<&Spec>,
+        inventory: &Inventory,
+        outlook: &Outlook,
+    ) -> Conditions {
+        let report = |address: Option<&Address>, reason: &Condition| {
+            ConditionReport::new(address, reason, self.wording)
+        };
+        let mut conditions = Conditions::new();
+        for BlockedCondition { address, reason } in &outlook.conditions {
+            // The cluster state has a stop, also if the plan of the leader is not known here.
+            if !matches!(reason, Condition::ServiceHarmed(_)) {
+                conditions
+                    .entry(address.clone())
+                    .or_default()
+                    .push(report(address.as_ref(), reason));
+            }
         }
-        add_host_problems(&mut conditions, inventory, view.leader.is_some());
-    }
-    conditions
-}
-
-pub(super) fn unmanaged_nodes<'a>(
-    view: &'a ClusterView,
-    cluster_state: Option<&'a ClusterState>,
-) -> impl Iterator<Item = &'a Node> {
-    // The node of a terminated machine has no proven slot while the Swarm still reports it as
-    // ready.
-    let is_former = move |node: &Node| {
-        let claimed = node
-            .claim
-            .as_ref()
-            .map(|claim| &claim.address)
-            .filter(|address| address.slot().is_some());
-        claimed
-            .zip(cluster_state)
-            .is_some_and(|(address, state)| state.intent(address).is_some())
-    };
-    let nodes = view.swarm.iter().flat_map(|swarm| &swarm.nodes);
-    nodes.filter(move |node| node.address.is_none() && !is_former(node))
-}
-
-/// Adds a condition for each member whose IP address is in use by something else. The provider's
-/// list shows that without a controller.
-fn add_ip_conflicts(conditions: &mut Conditions, spec: &Spec, inventory: &Inventory) {
-    for other in &inventory.unmanaged {
-        let members = spec
-            .members
-            .iter()
-            .filter(|(_, member)| member.ip == Some(other.ip));
-        for (address, _) in members {
-            let reason = Condition::IpHeldByUnmanaged {
-                what: other.what.clone(),
-            };
-            conditions.entry(Some(address.clone())).or_insert_with(|| {
-                vec![ConditionReport::new(
-                    Some(address),
-                    &reason,
-                    inventory.wording(),
-                )]
-            });
+        let harm = self
+            .last_state()
+            .and_then(|state| state.guard.stopped.clone());
+        let unmanaged = self.unmanaged_nodes().map(|node| Condition::UnmanagedNode {
+            node: node.id.clone(),
+            ip: node.ip,
+        });
+        for reason in chain(harm.map(Condition::ServiceHarmed), unmanaged) {
+            conditions
+                .entry(None)
+                .or_default()
+                .push(report(None, &reason));
         }
-    }
-}
-
-/// Adds failed boots of hosts, and hosts that do not answer this machine, unless a controller
-/// reports them.
-fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_leader: bool) {
-    for machine in &inventory.machines {
-        let address = Some(machine.ownership.address.clone());
-        let reason = match inventory.problems.get(&machine.id) {
-            Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why: why.clone() },
-            Some(HostProblem::Unreachable { why, .. }) => {
-                let because = if has_leader {
-                    "the Swarm leader reports no restart"
-                } else {
-                    "Kit restarts no host without a Swarm leader"
+        // The provider's list shows without a controller that something else has a member's IP.
+        for (address, member) in spec.iter().flat_map(|spec| &spec.members) {
+            if let Some(other) = inventory
+                .unmanaged
+                .iter()
+                .find(|other| member.ip == Some(other.ip))
+            {
+                let reason = Condition::IpHeldByUnmanaged {
+                    what: other.what.clone(),
                 };
-                Condition::HostUnreachable {
-                    why: why.clone(),
-                    because: because.to_owned(),
-                }
+                conditions
+                    .entry(Some(address.clone()))
+                    .or_insert(vec![report(Some(address), &reason)]);
             }
-            None if let Some(work) = inventory.boot_work(&machine.id) => {
-                Condition::HostBusy { work }
-            }
-            _ => continue,
-        };
-        // The controller decides if a person is needed.
-        let report = ConditionReport::new(address.as_ref(), &reason, inventory.wording());
-        let reported = conditions.entry(address).or_default();
-        let is_about_host = |condition: &ConditionReport| {
-            HOST_DOES_NOT_ANSWER.contains(&condition.code) || condition.code == report.code
-        };
-        if !reported.iter().any(is_about_host) {
-            reported.insert(
-                0,
-                ConditionReport {
-                    action_required: false,
-                    ..report
-                },
-            );
         }
+        for machine in &inventory.machines {
+            let Some(reason) = self.host_condition(inventory, &machine.id) else {
+                continue;
+            };
+            let mut own = report(Some(&machine.ownership.address), &reason);
+            // The controller decides if a person is needed.
+            own.action_required = false;
+            let reported = conditions.entry(own.address.clone()).or_default();
+            if !reported
+                .iter()
+                .any(|other| other.code == own.code || HOST_DOES_NOT_ANSWER.contains(&other.code))
+            {
+                reported.insert(0, own);
+            }
+        }
+        conditions
     }
-}
 
-/// Conditions that belong to no member. In a converged cluster those of groups and resources are
-/// outdated, except the error of a hook.
-pub(super) fn conditions_of_no_member(
-    conditions: Conditions,
-    members: &[MemberReport],
-    converged: bool,
-) -> Vec<ConditionReport> {
-    let of_members: BTreeSet<&Address> = members.iter().map(|member| &member.address).collect();
-    let hook_failed = Condition::HookFailed { why: String::new() }.code();
-    let is_current = |condition: &ConditionReport| match &condition.address {
-        None => true,
-        Some(address) => {
-            condition.code == hook_failed || (!converged && !of_members.contains(address))
-        }
-    };
-    conditions
-        .into_values()
-        .flatten()
-        .filter(is_current)
-        .collect()
+    /// Returns the condition of a host that is busy, has failed to boot, or does not answer this
+    /// machine.
+    fn host_condition(&self, inventory: &Inventory, host: &MachineId) -> Option<Condition> {
+        let because = match self.leader {
+            Some(_) => "the Swarm leader reports no restart",
+            None => "Kit restarts no host without a Swarm leader",
+        };
+        Some(match inventory.problems.get(host).cloned() {
+            Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why },
+            Some(HostProblem::Unreachable { why, .. }) => Condition::HostUnreachable {
+                why,
+                because: because.to_owned(),
+            },
+            Some(HostProblem::DockerDown) => return None,
+            None => Condition::HostBusy {
+                work: inventory.boot_work(host)?,
+            },
+        })
+    }
+
+    /// Returns the nodes that belong to no member or slot.
+    pub(super) fn unmanaged_nodes(&self) -> impl Iterator<Item = &Node> {
+        // The node of a terminated machine has no proven slot while the Swarm still reports it as
+        // ready.
+        let is_former = |claim: &Claim| {
+            claim.address.slot().is_some() && self.operation_of(&claim.address).is_some()
+        };
+        let nodes = self.swarm.iter().flat_map(|swarm| &swarm.nodes);
+        nodes.filter(move |node| node.address.is_none() && !node.claim.iter().any(is_former))
+    }
 }
 
 #[cfg(test)]

@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use kit_controller::{PublishedStatus, STATUS_AT_LEAST_EVERY, status_in};
 use kit_model::{Address, Spec, Timestamp, serde_millis, short_duration};
-use kit_planner::{ControllerRole, Outlook, outlook};
+use kit_planner::{ControllerRole, Outlook, Status, outlook};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use serde::Serialize;
 
-use crate::{ClusterView, MemberReport, MemberState, Operator};
+use crate::{ClusterView, Operator};
 
 /// Age at which a controller's last report counts as stale: several times the interval between
 /// reports.
 const STALE_AFTER: Duration = STATUS_AT_LEAST_EVERY.saturating_mul(6);
 
+/// A controller, as its last report shows it.
 #[derive(Debug, Clone, Serialize)]
 pub struct ControllerReport {
     pub member: Address,
@@ -26,6 +27,31 @@ pub struct ControllerReport {
     /// Time of its last report.
     #[serde(rename = "wall_ms")]
     pub at: Timestamp,
+    #[serde(skip)]
+    pub(super) status: Status,
+    /// False if it belongs to this machine, and its process has ended.
+    #[serde(skip)]
+    has_process: bool,
+    /// True if it has its process, and reported its state recently.
+    #[serde(skip)]
+    is_up: bool,
+}
+
+impl ControllerReport {
+    pub(super) fn new(published: PublishedStatus, is_remote: bool, now: Timestamp) -> Self {
+        let has_process = is_remote || process_exists(published.process);
+        let is_up = has_process && now - published.at < STALE_AFTER;
+        Self {
+            member: published.controller,
+            process: published.process,
+            runs: if is_remote { is_up } else { has_process },
+            role: published.status.role,
+            at: published.at,
+            status: published.status,
+            has_process,
+            is_up,
+        }
+    }
 }
 
 /// State of a controller that runs in this process.
@@ -42,7 +68,7 @@ pub struct ControllerStatus {
     /// True if its manager is the Swarm leader, from its last report.
     pub leads: bool,
     /// Age of its last report.
-    #[serde(default, rename = "age_ms", with = "serde_millis::option")]
+    #[serde(rename = "age_ms", with = "serde_millis::option")]
     pub age: Option<Duration>,
 }
 
@@ -50,152 +76,87 @@ impl Operator {
     /// Returns the state of the controller of `member`, or none if another process runs it.
     #[must_use]
     pub fn controller_status(&self, member: &Address) -> Option<ControllerStatus> {
-        let now = self.now().wall;
-        let failed = |error: String| ControllerStatus {
-            member: member.clone(),
-            running: false,
-            error: Some(error),
-            role: None,
-            leads: false,
-            age: None,
-        };
-        let published = match status_in(&self.connection.member_directory(member)) {
-            Ok(Some(published)) => published,
-            Ok(None) => return Some(failed(format!("the controller of {member} is starting"))),
-            Err(error) => {
-                return Some(failed(format!(
-                    "cannot read the state of the controller of {member}: {error}"
-                )));
+        let published = status_in(&self.connection.member_directory(member));
+        let (role, age) = match &published {
+            Ok(Some(own)) if own.process == std::process::id() => {
+                (Some(own.status.role), Some(self.now().wall - own.at))
             }
+            Ok(Some(other)) if process_exists(other.process) => return None,
+            _ => (None, None),
         };
-        if published.process != std::process::id() {
-            return (!process_exists(published.process))
-                .then(|| failed(format!("the controller of {member} is starting")));
-        }
-        let age = now - published.at;
-        let running = is_recent(&published, now);
+        let name = format!("the controller of {member}");
+        let error = match (published, age) {
+            (Err(error), _) => Some(format!("cannot read the state of {name}: {error}")),
+            (_, None) => Some(format!("{name} is starting")),
+            (_, Some(age)) => (age >= STALE_AFTER)
+                .then(|| format!("{name} has not responded since {}", short_duration(age))),
+        };
+        let running = error.is_none();
         Some(ControllerStatus {
             member: member.clone(),
             running,
-            error: (!running).then(|| {
-                format!(
-                    "the controller of {member} has not responded since {}",
-                    short_duration(age)
-                )
-            }),
-            role: Some(published.status.role),
+            error,
+            role,
             leads: running
                 && matches!(
-                    published.status.role,
-                    ControllerRole::LeaseHolder | ControllerRole::Waiting
+                    role,
+                    Some(ControllerRole::LeaseHolder | ControllerRole::Waiting)
                 ),
-            age: Some(age),
+            age,
         })
     }
 }
 
-pub(super) fn controllers_of(view: &ClusterView) -> Vec<ControllerReport> {
-    view.controllers
-        .values()
-        .map(|published| ControllerReport {
-            member: published.controller.clone(),
-            process: published.process,
-            runs: if view.seen_elsewhere.contains(&published.controller) {
-                is_up(view, published)
-            } else {
-                process_exists(published.process)
-            },
-            role: published.status.role,
-            at: published.at,
+impl ClusterView {
+    /// Returns the controllers that are up. With a known leader, only its controller counts.
+    fn acting_controllers(&self) -> impl Iterator<Item = &ControllerReport> {
+        self.controllers.values().filter(|controller| {
+            controller.is_up
+                && self
+                    .leader
+                    .iter()
+                    .all(|leader| *leader == controller.member)
         })
-        .collect()
-}
+    }
 
-/// Returns what the planner says about the controllers that run. With a known leader, only its
-/// controller counts.
-pub(super) fn outlook_of(view: &ClusterView, spec: Option<&Spec>) -> Outlook {
-    let is_asked = |published: &&PublishedStatus| {
-        view.leader
-            .as_ref()
-            .is_none_or(|leader| *leader == published.controller)
-    };
-    let reports = view
-        .controllers
-        .values()
-        .filter(is_asked)
-        .filter(|published| is_up(view, published))
-        .map(|published| {
+    /// Returns what the planner says about the controllers that run.
+    pub(super) fn outlook(&self, spec: Option<&Spec>) -> Outlook {
+        let reports = self.acting_controllers().map(|controller| {
             // A controller that has just started has no plan yet.
-            let planned_at = published.status.planned_at.unwrap_or(published.at);
-            (&published.status, view.at.wall - planned_at)
+            let planned_at = controller.status.planned_at.unwrap_or(controller.at);
+            (&controller.status, self.at.wall - planned_at)
         });
-    outlook(
-        view.via.is_ok(),
-        &Vec::from_iter(reports),
-        spec.zip(view.inventory.as_ref().ok()),
-    )
-}
-
-/// Why no controller changes and repairs the cluster, as far as the reports on this machine show.
-/// The text follows "Controller".
-pub(super) fn controller_down(view: &ClusterView) -> Option<String> {
-    let now = view.at.wall;
-    if !view.inventory.as_ref().is_ok_and(kit_planner::is_formed) {
-        return None;
+        outlook(
+            self.via.is_ok(),
+            &Vec::from_iter(reports),
+            spec.zip(self.inventory.as_ref().ok()),
+        )
     }
-    if view.remote_controllers
-        && view
-            .leader
-            .as_ref()
-            .is_none_or(|leader| !view.controllers.contains_key(leader))
-    {
-        return None;
+
+    /// True if the leader's controller may run although its status is not visible here.
+    pub(super) fn is_leader_hidden(&self) -> bool {
+        self.remote_controllers && self.leader_status().is_none()
     }
-    let controllers = || view.controllers.values();
-    let Some(last) = controllers().map(|controller| controller.at).max() else {
-        return Some("never started".to_owned());
-    };
-    if !controllers().any(|controller| is_up(view, controller)) {
-        let age = short_duration(now - last);
 
-        return Some(
-            match controllers().any(|controller| has_process(view, controller)) {
-                true => format!("not responding since {age}"),
-                false => format!("not running since {age}"),
-            },
-        );
+    /// Why no controller changes and repairs the cluster, as far as the reports on this machine
+    /// show. The text follows "Controller".
+    pub(super) fn controller_down(&self) -> Option<String> {
+        if self.is_leader_hidden() || self.acting_controllers().next().is_some() {
+            return None;
+        }
+        let all = || self.controllers.values();
+        let Some(last) = all().map(|controller| controller.at).max() else {
+            return Some("never started".to_owned());
+        };
+        let age = short_duration(self.at.wall - last);
+        Some(if all().any(|controller| controller.is_up) {
+            format!("not running on {}, the Swarm leader", self.leader.as_ref()?)
+        } else if all().any(|controller| controller.has_process) {
+            format!("not responding since {age}")
+        } else {
+            format!("not running since {age}")
+        })
     }
-    let leader = view.leader.as_ref()?;
-    let leads_up = view
-        .controllers
-        .get(leader)
-        .is_some_and(|controller| is_up(view, controller));
-    (!leads_up).then(|| format!("not running on {leader}, the Swarm leader"))
-}
-
-/// The leader, if only its machine has the conditions of pending members.
-pub(super) fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address> {
-    let is_hidden =
-        |leader: &&Address| view.remote_controllers && !view.controllers.contains_key(*leader);
-    let leader = view.leader.as_ref().filter(is_hidden)?;
-    members
-        .iter()
-        .any(|member| member.state != MemberState::Ready)
-        .then(|| leader.clone())
-}
-
-/// True if a controller reported its state recently. On this machine its process must run, too.
-fn is_up(view: &ClusterView, published: &PublishedStatus) -> bool {
-    has_process(view, published) && is_recent(published, view.at.wall)
-}
-
-/// False if the controller belongs to this machine, and its process has ended.
-fn has_process(view: &ClusterView, published: &PublishedStatus) -> bool {
-    view.seen_elsewhere.contains(&published.controller) || process_exists(published.process)
-}
-
-fn is_recent(published: &PublishedStatus, now: Timestamp) -> bool {
-    now - published.at < STALE_AFTER
 }
 
 /// True if a process with this ID exists on this machine, also one of another user.

@@ -3,13 +3,11 @@
 use futures_util::future::join_all;
 use itertools::Itertools as _;
 use kit_controller::PublishedMonitor;
-use kit_model::{Address, DISK_WARNING_PERCENT, DiskFacts, MachineFacts, NodeId, Role, Timestamp};
+use kit_model::{Address, DISK_WARNING_PERCENT, DiskFacts, Finding, MachineFacts, Role, Timestamp};
 use kit_system::machine::{MONITOR, MONITOR_FILE};
 
-use super::conditions::{MAX_MEMBERS, list};
-use crate::{
-    ClusterView, ConditionReport, MemberReport, MemberState, Operator, Report, Result, Route,
-};
+use super::conditions::{MAX_NAMES, list};
+use crate::{ClusterView, ConditionReport, MemberReport, Operator, Report, Result, Route};
 
 /// Code of a full disk.
 pub(crate) const DISK_FULL: &str = "KIT7100";
@@ -21,58 +19,108 @@ impl Operator {
         spec: Option<&kit_model::Spec>,
     ) -> Result<ClusterView> {
         let mut view = self.view(spec).await?;
-        let contents = self.read_monitor(&view, &[]).await.contents();
+        let contents = self.read_monitor(&view, &mut []).await.contents();
         if let Ok(swarm) = &mut view.swarm {
             swarm.add_contents(contents);
         }
         Ok(view)
     }
 
-    /// Reads the facts from the manager that answered. If it lacks those of a ready member, which
-    /// may not reach it, the other managers fill in.
-    pub(crate) async fn read_monitor(
+    /// Reads the facts from the manager that answered, and gives `members` theirs. If it lacks
+    /// those of a ready member, which may not reach it, the other managers fill in.
+    pub(super) async fn read_monitor(
         &self,
         view: &ClusterView,
-        members: &[MemberReport],
+        members: &mut [MemberReport],
     ) -> PublishedMonitor {
-        let Ok(via) = &view.via else {
-            return PublishedMonitor::default();
-        };
-        if self.route() == Route::OnManager {
-            return PublishedMonitor::read(MONITOR_FILE.as_ref());
-        }
-        let Some(mut monitor) = self.controller_json(via, MONITOR).await else {
-            return PublishedMonitor::default();
-        };
-        let now = self.now().wall;
-        let ready = || members.iter().filter(|it| it.state == MemberState::Ready);
-        if ready().any(|it| it.is_in_swarm() && it.facts_in(&monitor, now).is_none()) {
-            let others = ready().filter(|it| it.role == Role::Manager && it.address != *via);
-            let others =
-                join_all(others.map(|it| self.controller_json(&it.address, MONITOR))).await;
-            for other in others.into_iter().flatten() {
-                monitor.fill_from(other, now);
+        let monitor = match &view.via {
+            Ok(_) if self.route() == Route::OnManager => {
+                PublishedMonitor::read(MONITOR_FILE.as_ref())
             }
+            Ok(via) if let Some(mut monitor) = self.controller_json(via, MONITOR).await => {
+                let now = self.now().wall;
+                let ready = || members.iter().filter(|member| member.is_ready());
+                if ready()
+                    .any(|member| member.is_in_swarm() && member.facts_in(&monitor, now).is_none())
+                {
+                    let others = ready()
+                        .filter(|member| member.is_manager() && member.address != *via)
+                        .map(|manager| self.controller_json(&manager.address, MONITOR));
+                    for other in join_all(others).await.into_iter().flatten() {
+                        monitor.fill_from(other, now);
+                    }
+                }
+                monitor
+            }
+            _ => PublishedMonitor::default(),
+        };
+        for member in members {
+            member.facts = member.facts_in(&monitor, view.at.wall).cloned();
         }
         monitor
     }
 }
 
 impl Report {
-    /// Adds the facts of each member, a condition for each full disk, and warnings.
-    pub(crate) fn add_facts(&mut self, monitor: &PublishedMonitor) {
+    /// Adds a condition for each full disk, and warnings. The members must have their facts.
+    pub(super) fn check_facts(&mut self) {
         for member in &mut self.members {
-            member.facts = member.facts_in(monitor, self.observed_at).cloned();
             let full = member.fullest_disk().filter(|disk| disk.is_full());
-            let condition = full.map(|disk| disk_full(&member.address, disk));
-            member.conditions.extend(condition);
+            member
+                .conditions
+                .extend(full.map(|disk| disk_full(&member.address, disk)));
         }
-        self.warnings.extend(fact_warnings(&self.members));
-        self.notify_failure.clone_from(&monitor.notify_failure);
+        let fullest_first = self
+            .members
+            .iter()
+            .sorted_by_key(|member| member.disk_percent())
+            .rev();
+        let mut disks = fullest_first.filter_map(|member| Some(member.disk_warning()?.to_string()));
+        self.warnings.extend(disks.by_ref().take(MAX_NAMES));
+        if let more @ 1.. = disks.count() {
+            self.warnings
+                .push(format!("more disks are filling up: {more}"));
+        }
+        if let Some(names) =
+            self.names_of(|member| member.facts.iter().any(|facts| facts.reboot_required))
+        {
+            self.warnings
+                .push(format!("{names}: updated packages require a reboot"));
+        }
+        self.warnings.extend(self.growth_warning());
         if let Some(why) = &self.notify_failure {
-            let warning = format!("notifications are not sent, and Kit tries again: {why}");
-            self.warnings.push(warning);
+            self.warnings.push(format!(
+                "notifications are not sent, and Kit tries again: {why}"
+            ));
         }
+    }
+
+    /// Lists the first few members for which `holds` is true, if there are any.
+    pub(super) fn names_of(&self, holds: impl Fn(&&MemberReport) -> bool) -> Option<String> {
+        list(
+            self.members
+                .iter()
+                .filter(holds)
+                .map(|member| &member.address),
+            MAX_NAMES,
+        )
+    }
+
+    /// Returns the warning about file systems that have not grown with their volumes.
+    fn growth_warning(&self) -> Option<String> {
+        let is_affected = |member: &&MemberReport| {
+            member
+                .facts
+                .iter()
+                .any(|facts| facts.unused_volume_bytes > 0)
+        };
+        let MemberReport { address, facts, .. } = self.members.iter().find(is_affected)?;
+        Some(format!(
+            "{}: the file system has not grown with its volume ({} unused on {address}). \
+             `kitc ssh {address} -- sudo kitc boot` grows it, or prints the reason",
+            self.names_of(is_affected)?,
+            size(facts.as_ref()?.unused_volume_bytes)
+        ))
     }
 }
 
@@ -88,26 +136,32 @@ impl MemberReport {
         monitor: &'a PublishedMonitor,
         now: Timestamp,
     ) -> Option<&'a MachineFacts> {
-        let mut nodes = self.nodes.iter().map(|it| NodeId::from(it.id.as_str()));
-        nodes.find_map(|node| monitor.facts_of(&node, now))
+        self.nodes
+            .iter()
+            .find_map(|node| monitor.facts_of(&node.id, now))
     }
 
     /// Returns the disk that needs attention first. None if its facts are unknown.
     #[must_use]
     pub fn fullest_disk(&self) -> Option<&DiskFacts> {
-        self.facts.as_ref().and_then(MachineFacts::fullest_disk)
+        self.facts.as_ref()?.fullest_disk()
+    }
+
+    pub(super) fn disk_percent(&self) -> Option<u32> {
+        self.fullest_disk().map(DiskFacts::percent)
     }
 
     /// Returns the warning about a disk that fills up, and is not full yet.
-    pub(crate) fn disk_warning(&self) -> Option<String> {
+    pub(crate) fn disk_warning(&self) -> Option<Finding> {
         let disk = self.fullest_disk()?;
-        (disk.percent() >= DISK_WARNING_PERCENT && !disk.is_full()).then(|| {
-            format!(
-                "{}: the disk of {} is filling up: {}. `kitc explain {DISK_FULL}` shows remedies",
+        (disk.percent() >= DISK_WARNING_PERCENT && !disk.is_full()).then(|| Finding {
+            problem: format!(
+                "{}: the disk of {} is filling up: {}",
                 self.address,
                 disk.path,
                 usage(disk)
-            )
+            ),
+            advice: format!("`kitc explain {DISK_FULL}` shows remedies"),
         })
     }
 }
@@ -127,45 +181,6 @@ pub(crate) fn disk_full(address: &Address, disk: &DiskFacts) -> ConditionReport 
             Some(format!("kitc ssh {address} -- sudo docker system df")),
         )
     }
-}
-
-fn fact_warnings(members: &[MemberReport]) -> Vec<String> {
-    let percent = |member: &&MemberReport| member.fullest_disk().map(DiskFacts::percent);
-    let fullest_first = members.iter().sorted_by_key(percent).rev();
-    let mut warnings: Vec<String> = fullest_first
-        .filter_map(MemberReport::disk_warning)
-        .collect();
-    if warnings.len() > MAX_MEMBERS {
-        let more = warnings.split_off(MAX_MEMBERS).len();
-        warnings.push(format!("more disks are filling up: {more}"));
-    }
-    let rebooting = members
-        .iter()
-        .filter(|member| member.facts.as_ref().is_some_and(|it| it.reboot_required));
-    let names = Vec::from_iter(rebooting.map(|member| member.address.as_str()));
-    if !names.is_empty() {
-        let names = list(&names, MAX_MEMBERS);
-        warnings.push(format!("{names}: updated packages require a reboot"));
-    }
-    warnings.extend(growth_warning(members));
-    warnings
-}
-
-/// Returns the warning about file systems that have not grown with their volumes.
-fn growth_warning(members: &[MemberReport]) -> Option<String> {
-    let unused_bytes = |member: &MemberReport| {
-        let facts = member.facts.as_ref();
-        facts.map_or(0, |it| it.unused_volume_bytes)
-    };
-    let affected = Vec::from_iter(members.iter().filter(|it| unused_bytes(it) > 0));
-    let first = affected.first()?;
-    let names = Vec::from_iter(affected.iter().map(|member| member.address.as_str()));
-    let (address, unused) = (&first.address, size(unused_bytes(first)));
-    Some(format!(
-        "{}: the file system has not grown with its volume ({unused} unused on {address}). \
-         `kitc ssh {address} -- sudo kitc boot` grows it, or prints the reason",
-        list(&names, MAX_MEMBERS)
-    ))
 }
 
 /// Returns the usage of what is scarcer: `85% used, 3.0GiB free`.

@@ -11,7 +11,7 @@ use super::table::MAX_ROWS_PER_GROUP;
 use crate::{ConditionGroup, ConditionReport, MemberReport, MemberState, Report, ResourceReport};
 
 /// Health of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, IntoStaticStr)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
 pub enum Health {
     /// All nodes are ready and up to date.
@@ -28,6 +28,7 @@ pub enum Health {
     #[strum(serialize = "Action required")]
     ActionRequired,
     /// The state of some nodes cannot be observed from this machine now.
+    #[default]
     Unknown,
     /// The first manager has not initialized the Swarm yet.
     Creating,
@@ -66,7 +67,7 @@ const LISTING_FAILED: &str = "KIT7009";
 
 impl Report {
     pub(crate) fn health_of(&self) -> Health {
-        let any = |state| self.members.iter().any(|member| member.state == state);
+        let any = |state| self.count(|member| member.state == state) > 0;
         let is_changing = |member: &MemberReport| match member.state {
             MemberState::Ready => member.outdated,
             // After an election, which is part of each update, the nodes are unknown for some
@@ -91,17 +92,28 @@ impl Report {
             () if self.members.is_empty() || any(MemberState::Unknown) || !self.listed => {
                 Health::Unknown
             }
-            () if self.all_conditions().any(|it| it.code == LISTING_FAILED) => Health::Degraded,
+            () if self
+                .all_conditions()
+                .any(|condition| condition.code == LISTING_FAILED) =>
+            {
+                Health::Degraded
+            }
             () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
             () => Health::Updating,
         }
     }
 
+    /// Returns the number of members and slots for which `holds` is true.
+    fn count(&self, holds: impl Fn(&MemberReport) -> bool) -> usize {
+        self.members.iter().filter(|member| holds(member)).count()
+    }
+
     /// Returns the number of managers whose machines run, and that of all managers.
     fn running_managers(&self) -> (usize, usize) {
-        let managers = || self.members.iter().filter(|member| member.is_manager());
-        let running = managers().filter(|member| member.is_running());
-        (running.count(), managers().count())
+        (
+            self.count(|member| member.is_manager() && member.is_running()),
+            self.count(MemberReport::is_manager),
+        )
     }
 
     /// True if no manager names a leader, and no planned change of the leader explains that.
@@ -119,7 +131,12 @@ impl Report {
             && self.swarm_visible
             && !self.needs_recovery
             && running > all / 2
-            && self.connection_errors().count() == self.unreachable_causes.len()
+            && self.electing_managers() == 0
+    }
+
+    /// Returns the number of managers that answer that the Swarm has no leader.
+    pub(super) fn electing_managers(&self) -> usize {
+        self.unreachable_causes.len() - self.connection_errors().count()
     }
 
     /// Services of the Swarm that lack tasks.
@@ -133,7 +150,10 @@ impl Report {
     /// True if a problem does not end without a person.
     fn needs_person(&self) -> bool {
         self.controller_down.is_some()
-            || self.resources.iter().any(|it| self.is_deleted(it))
+            || self
+                .resources
+                .iter()
+                .any(|resource| self.is_deleted(resource))
             || self
                 .all_conditions()
                 .any(|condition| condition.action_required)
@@ -143,6 +163,13 @@ impl Report {
     /// cannot.
     fn is_deleted(&self, resource: &ResourceReport) -> bool {
         resource.id.is_none() && self.formed && self.listed && self.revision.is_some()
+    }
+
+    /// Returns the member or slot with this address.
+    pub(crate) fn member(&self, address: &str) -> Option<&MemberReport> {
+        self.members
+            .iter()
+            .find(|member| member.address.as_str() == address)
     }
 
     /// Returns the conditions of the cluster, and then those of its members.
@@ -155,15 +182,9 @@ impl Report {
     /// The cluster's health in one line: `Updating: 2 of 9 nodes up to date`.
     #[must_use]
     pub fn headline(&self) -> String {
-        let count = |holds: fn(&MemberReport) -> bool| {
-            self.members.iter().filter(|member| holds(member)).count()
-        };
-        let nodes = |count: usize| match count {
-            1 => "1 node".to_owned(),
-            count => format!("{count} nodes"),
-        };
-        let all = self.members.len();
-        let ready = count(|member| member.state == MemberState::Ready);
+        let (ready, all) = (self.count(MemberReport::is_ready), self.members.len());
+        let (running, managers) = self.running_managers();
+        let nodes = format!("{all} {}", if all == 1 { "node" } else { "nodes" });
         let detail = match self.health {
             Health::Healthy => {
                 let unmanaged = match self.unmanaged_nodes.len() {
@@ -175,59 +196,48 @@ impl Report {
                     1 => ", but 1 service lacks tasks".to_owned(),
                     count => format!(", but {count} services lack tasks"),
                 };
-                format!("{} ready and up to date{unmanaged}{services}", nodes(all))
+                format!("{nodes} ready and up to date{unmanaged}{services}")
             }
             Health::Updating if self.leader_moves => {
-                "another manager becomes the Swarm leader".to_owned()
+                "another manager becomes the Swarm leader".into()
             }
             Health::Updating => {
-                let current =
-                    count(|member| member.state == MemberState::Ready && !member.outdated);
-                format!("{current} of {} up to date", nodes(all))
+                let current = self.count(|member| member.is_ready() && !member.outdated);
+                format!("{current} of {nodes} up to date")
             }
             Health::Degraded if ready == all => {
-                format!("{} ready, but the leader cannot repair any", nodes(all))
+                format!("{nodes} ready, but the leader cannot repair any")
             }
             Health::Degraded => {
-                format!(
-                    "{} of {} NotReady",
-                    count(|member| member.state == MemberState::NotReady),
-                    nodes(all)
-                )
+                let failed = self.count(|member| member.state == MemberState::NotReady);
+                format!("{failed} of {nodes} NotReady")
             }
+            // Without a revision, the managers are not known.
+            Health::Down if !self.listed || managers == 0 => "no manager answers".into(),
             Health::Down => {
-                let (running, all) = self.running_managers();
-                // Without a revision, the managers are not known.
-                if !self.listed || all == 0 {
-                    return "Down: no manager answers".to_owned();
-                }
-                let why = if running > all / 2 {
+                let why = if running > managers / 2 {
                     "the Swarm has no leader"
                 } else {
                     "quorum lost"
                 };
                 format!(
-                    "{why}, {running} of {all} managers running. Workers keep running their tasks."
+                    "{why}, {running} of {managers} managers running. Workers keep running their tasks."
                 )
             }
-            Health::ActionRequired | Health::Creating => format!("{ready} of {} ready", nodes(all)),
+            Health::ActionRequired | Health::Creating => format!("{ready} of {nodes} ready"),
             Health::Paused => self.paused.clone().unwrap_or_default(),
             Health::Unknown if !self.swarm_visible => {
-                "the Swarm is not reachable from this machine".to_owned()
+                "the Swarm is not reachable from this machine".into()
             }
             Health::Unknown if self.has_only_silent_managers() => {
-                let (running, all) = self.running_managers();
-                format!("no manager answers, although {running} of {all} are running")
+                format!("no manager answers, although {running} of {managers} are running")
             }
-            Health::Unknown if !self.listed => "the provider did not list all machines".to_owned(),
-            Health::Unknown if all == 0 => "the committed revision cannot be read".to_owned(),
-            Health::Unknown => format!(
-                "{ready} of {} ready; the others have not reported",
-                nodes(all)
-            ),
+            Health::Unknown if !self.listed => "the provider did not list all machines".into(),
+            Health::Unknown if all == 0 => "the committed revision cannot be read".into(),
+            Health::Unknown => format!("{ready} of {nodes} ready; the others have not reported"),
             Health::Destroyed => {
-                let volumes: Vec<&str> = self.volumes.iter().map(String::as_str).collect();
-                format!("volumes {} are kept", list(&volumes, MAX_ROWS_PER_GROUP))
+                let volumes = list(self.volumes.iter(), MAX_ROWS_PER_GROUP).unwrap_or_default();
+                format!("volumes {volumes} are kept")
             }
             Health::NotCreated | Health::Destroying => return self.health.name().to_owned(),
         };
@@ -309,25 +319,31 @@ impl Report {
         causes.extend(grouped(self.all_conditions().filter(is_new)));
         causes.extend(self.leader_cause());
         for resource in self.resources.iter().filter(|resource| !resource.ready) {
-            if self.is_deleted(resource) {
-                let text = format!(
-                    "{}: the provider no longer has it. Only an operator can create it again",
-                    resource.address
-                );
-                causes.push(ConditionGroup {
-                    action_required: true,
-                    ..note(&text, "kitc apply FILE")
-                });
-                continue;
-            }
-            let state = if resource.id.is_some() {
-                "is being created"
-            } else {
-                "is not created yet"
-            };
-            causes.push(remark(format!("{}: {state}", resource.address)));
+            let address = &resource.address;
+            causes.push(match resource.id {
+                Some(_) => remark(format!("{address}: is being created")),
+                None if self.is_deleted(resource) => {
+                    let why = "the provider no longer has it. Only an operator can create it again";
+                    urgent(note(&format!("{address}: {why}"), "kitc apply FILE"))
+                }
+                None => remark(format!("{address}: is not created yet")),
+            });
         }
-        causes.extend(self.service_causes());
+        let mut lacking = self.lacking_services().iter();
+        for shortage in lacking.by_ref().take(MAX_ROWS_PER_GROUP) {
+            // Docker allows no character in the name that a shell would interpret.
+            let command = format!("docker service ps --no-trunc {}", shortage.service);
+            causes.push(match shortage.why {
+                Some(_) => note(&shortage.to_string(), &command),
+                None => remark(shortage.to_string()),
+            });
+        }
+        if let more @ 1.. = lacking.len() {
+            causes.push(note(
+                &format!("{more} more services lack tasks"),
+                "kitc status --format json",
+            ));
+        }
         causes.extend(self.next_step().map(|next| remark(next.to_string())));
         causes
     }
@@ -346,51 +362,18 @@ impl Report {
                 "{text}. Its machine restarts the service `kit`; the service's log has the reason"
             )),
         };
-        Some(ConditionGroup {
-            action_required: true,
-            ..cause
-        })
+        Some(urgent(cause))
     }
 
     /// Points to the leader if only it knows why changes wait.
     fn leader_cause(&self) -> Option<ConditionGroup> {
         let leader = self.conditions_on.as_ref()?;
-        let ip = self
-            .members
-            .iter()
-            .find(|member| member.address == *leader)
-            .and_then(|member| member.ip.as_ref());
-        let ip = ip.map_or("MANAGER", String::as_str);
+        let ip = self.member(leader.as_str()).and_then(|member| member.ip);
+        let ip = ip.map_or("MANAGER".into(), |ip| ip.to_string());
         Some(note(
             &format!("the reasons are known on {leader}, the Swarm leader"),
             &format!("kitc status --via ssh://USER@{ip}"),
         ))
-    }
-
-    fn service_causes(&self) -> Vec<ConditionGroup> {
-        let mut causes = Vec::new();
-        for shortage in self.lacking_services().iter().take(MAX_ROWS_PER_GROUP) {
-            // Docker allows no character in the name that a shell would interpret.
-            let commands = shortage
-                .why
-                .iter()
-                .map(|_| format!("docker service ps --no-trunc {}", shortage.service));
-            causes.push(ConditionGroup {
-                commands: commands.collect(),
-                ..remark(shortage.to_string())
-            });
-        }
-        if let more @ 1.. = self
-            .lacking_services()
-            .len()
-            .saturating_sub(MAX_ROWS_PER_GROUP)
-        {
-            causes.push(note(
-                &format!("{more} more services lack tasks"),
-                "kitc status --format json",
-            ));
-        }
-        causes
     }
 
     /// Errors of managers that did not answer. "No leader" is left out: the headline says it.
@@ -412,6 +395,14 @@ impl Report {
             _ => self.health == Health::ActionRequired || self.controller_down.is_some(),
         };
         (is_unfinished && !is_said).then_some(&self.next)
+    }
+}
+
+/// Marks a cause as one that does not resolve by itself.
+fn urgent(cause: ConditionGroup) -> ConditionGroup {
+    ConditionGroup {
+        action_required: true,
+        ..cause
     }
 }
 

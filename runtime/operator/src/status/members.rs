@@ -5,19 +5,19 @@ use std::net::IpAddr;
 
 use itertools::Itertools as _;
 use kit_model::{
-    Address, Availability, ClusterState, Condition, Details, Inventory, Machine, MachineState,
-    Node, NodeRole, NodeState, OperationKind, Reachability, Role, Spec, Timestamp,
+    Address, Availability, Condition, GroupSpec, Inventory, Machine, MachineState, Node, NodeId,
+    NodeRole, NodeState, OperationKind, Reachability, Role, Spec, SwarmView, Timestamp, Volume,
 };
-use kit_planner::{Drift, DriftKind, ObservedMember};
+use kit_planner::{Drift, DriftKind, ObservedMember, observe_members};
 use serde::Serialize;
 use strum::IntoStaticStr;
 
 use super::conditions::Conditions;
-use crate::ConditionReport;
+use crate::{ClusterView, ConditionReport};
 
 /// Codes of conditions that last while their member is ready.
 const OUTSIDE_WINDOW: &str = "KIT7083";
-
+const WAITS_FOR_SERVICE: &str = "KIT7091";
 pub(crate) const MEMBER_PAUSED: &str = "KIT7084";
 
 /// State of a member or slot.
@@ -39,6 +39,25 @@ pub enum MemberState {
 }
 
 impl MemberState {
+    /// Returns the state of a member or slot of the revision.
+    fn of(
+        observed: &ObservedMember<'_>,
+        drift: Option<DriftKind>,
+        operation: Option<OperationKind>,
+    ) -> Self {
+        match drift {
+            None | Some(DriftKind::Outdated | DriftKind::Stabilizing) => Self::Ready,
+            Some(DriftKind::Unknown) => Self::Unknown,
+            Some(DriftKind::NotReady) => match operation {
+                Some(OperationKind::Update) => Self::Replacing,
+                Some(OperationKind::Remove) => Self::Removing,
+                Some(OperationKind::Repair) => Self::NotReady,
+                None if has_existed(observed) => Self::NotReady,
+                None | Some(OperationKind::Create) => Self::Pending,
+            },
+        }
+    }
+
     /// The name that people read.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -57,7 +76,7 @@ pub struct MemberReport {
     /// True if its machine was created from an earlier revision.
     pub outdated: bool,
     /// The IP address of its machine. Without a machine, that of the file.
-    pub ip: Option<String>,
+    pub ip: Option<IpAddr>,
     /// Its machines. More than one is an error that Kit resolves.
     pub machines: Vec<MachineReport>,
     pub volume: Option<VolumeReport>,
@@ -83,7 +102,33 @@ impl MemberReport {
     pub(super) fn is_running(&self) -> bool {
         self.machines
             .iter()
-            .any(|machine| machine.state == kit_model::MachineState::Running)
+            .any(|machine| machine.state == MachineState::Running)
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.state == MemberState::Ready
+    }
+
+    /// Returns its first condition with this code.
+    pub(crate) fn condition(&self, code: &str) -> Option<&ConditionReport> {
+        self.conditions
+            .iter()
+            .find(|condition| condition.code == code)
+    }
+
+    /// True if a condition of the last plan still applies. A member that is ready without an
+    /// operation only waits for its turn. Of an unknown one nothing is known now.
+    fn is_affected_by(&self, condition: &ConditionReport) -> bool {
+        let differs = self.drift.is_some();
+        match (condition.code, self.state) {
+            (MEMBER_PAUSED, _) => true,
+            (OUTSIDE_WINDOW | WAITS_FOR_SERVICE, _) if differs => true,
+            (_, MemberState::Unknown) => condition.action_required,
+            (_, MemberState::Ready) => {
+                self.operation.is_some() || (condition.action_required && differs)
+            }
+            _ => true,
+        }
     }
 
     pub(super) fn is_manager(&self) -> bool {
@@ -124,7 +169,7 @@ pub struct VolumeReport {
 #[derive(Debug, Clone, Serialize)]
 pub struct NodeReport {
     /// The Swarm's ID.
-    pub id: String,
+    pub id: NodeId,
     /// Its role in the Swarm. It is a manager from its promotion until it has lost its vote.
     pub role: NodeRole,
     /// The address from which it connects to the managers. None for the leader.
@@ -139,179 +184,164 @@ pub struct NodeReport {
     pub leader: bool,
 }
 
-/// Inputs of the reports of members.
-pub(super) struct MemberReporter<'a> {
-    pub(super) inventory: &'a Inventory,
-    pub(super) observed: BTreeMap<&'a Address, ObservedMember<'a>>,
-    pub(super) cluster_state: Option<&'a ClusterState>,
-    pub(super) conditions: &'a Conditions,
-    /// None if the machines are unknown.
-    pub(super) differences: Option<BTreeMap<Address, Drift>>,
-}
-
-impl MemberReporter<'_> {
-    /// Reports the members of `spec`, then those that exist but are not in it.
-    pub(super) fn members(&self, spec: Option<&Spec>) -> Vec<MemberReport> {
-        let mut members: Vec<MemberReport> = Vec::new();
-        for group in spec.iter().flat_map(|spec| spec.groups.values()) {
-            members.extend(group.addresses().map(|address| {
-                let ip = spec.and_then(|spec| spec.ip_of(&address));
-                self.member(address, ip, Some(group.role))
-            }));
-        }
-        let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.contains(address));
-        let existing = self
-            .observed
-            .iter()
-            .filter(|(_, member)| member.newest().is_some() || !member.nodes.is_empty())
-            .map(|(address, _)| *address);
-        let surplus = existing.filter(|address| !is_wanted(address));
-        members.extend(surplus.map(|address| self.member(address.clone(), None, None)));
-        members
-    }
-
-    /// `ip` is the address in the file. `role` is none for a member that the revision no longer
-    /// contains.
-    fn member(&self, address: Address, ip: Option<IpAddr>, role: Option<Role>) -> MemberReport {
-        let nothing = ObservedMember::default();
-        let observed = self.observed.get(&address).unwrap_or(&nothing);
-        // Of two machines of a slot, the row describes the last one.
-        let machines = observed
-            .live()
-            .sorted_by_key(|machine| machine.ownership.generation);
-        let actual_ip = machines.clone().rev().find_map(|machine| machine.ip);
-        let operation = self
-            .cluster_state
-            .and_then(|cluster_state| cluster_state.intent(&address))
-            .map(|intent| intent.kind);
-        let drift = self
-            .differences
-            .as_ref()
-            .and_then(|differences| differences.get(&address));
-        let state = match drift.map(|drift| drift.kind) {
-            // Before the first commit, the members are not known.
-            _ if role.is_none() && self.cluster_state.is_none() => MemberState::Pending,
-            _ if role.is_none() => MemberState::Removing,
-            _ if self.differences.is_none() => MemberState::Unknown,
-            None | Some(DriftKind::Outdated | DriftKind::Stabilizing) => MemberState::Ready,
-            Some(DriftKind::Unknown) => MemberState::Unknown,
-            Some(DriftKind::NotReady) => match operation {
-                Some(OperationKind::Update) => MemberState::Replacing,
-                Some(OperationKind::Remove) => MemberState::Removing,
-                Some(OperationKind::Create) => MemberState::Pending,
-                Some(OperationKind::Repair) => MemberState::NotReady,
-                None if has_existed(observed) => MemberState::NotReady,
-                None => MemberState::Pending,
-            },
-        };
-        // A member that is ready without an operation only waits for its turn. Of an unknown one
-        // nothing is known now.
-        let says_more =
-            state != MemberState::Unknown && (state != MemberState::Ready || operation.is_some());
-        let waits_for_service = |condition: &ConditionReport| {
-            drift.is_some() && condition.code == Condition::TasksUnknown { why: None }.code()
-        };
-        let is_current = |condition: &&ConditionReport| {
-            says_more
-                || condition.code == MEMBER_PAUSED
-                || (condition.code == OUTSIDE_WINDOW && drift.is_some())
-                || waits_for_service(condition)
-                || condition.action_required && (state != MemberState::Ready || drift.is_some())
-        };
-        let conditions = self
-            .conditions
-            .get(&Some(address.clone()))
+impl ClusterView {
+    /// Reports the members of `spec`, then those that exist but are not in it, and takes theirs out
+    /// of `conditions`. `drifts` is none if the machines are unknown.
+    pub(super) fn members(
+        &self,
+        spec: Option<&Spec>,
+        inventory: &Inventory,
+        drifts: Option<&[Drift]>,
+        conditions: &mut Conditions,
+    ) -> Vec<MemberReport> {
+        let (no_nodes, nothing) = (SwarmView::default(), ObservedMember::default());
+        let all = observe_members(None, inventory, self.swarm.as_ref().unwrap_or(&no_nodes));
+        let drift_of: BTreeMap<_, _> = drifts
             .into_iter()
             .flatten()
-            .filter(is_current)
-            .cloned();
-        let mut conditions: Vec<ConditionReport> = conditions.collect();
-        // Kit corrects neither a promoted worker nor a wrong IP address.
-        let promoted = observed
-            .nodes
-            .iter()
-            .filter(|node| role == Some(Role::Worker) && node.may_vote())
-            .map(|node| Condition::PromotedByHand {
-                node: node.id.clone(),
-            });
-        let wrong_ip = actual_ip
-            .zip(ip)
-            .filter(|(actual, wanted)| actual != wanted)
-            .map(|(actual, wanted)| Condition::WrongIp { actual, wanted });
-        for reason in promoted.chain(wrong_ip) {
-            if !conditions
+            .map(|drift| (drift.address.as_ref(), drift))
+            .collect();
+        let volume =
+            |address: &Address| Some(VolumeReport::new(all.get(address)?.volume()?, inventory));
+        // None for a member that the revision no longer contains.
+        let role_of = |address: &Address| {
+            Some(
+                spec.filter(|spec| spec.contains(address))?
+                    .group_of(address)?
+                    .role,
+            )
+        };
+        let report = |address: Address| {
+            let observed = all.get(&address).unwrap_or(&nothing);
+            let (role, operation) = (role_of(&address), self.operation_of(&address));
+            let drift = drift_of.get(&Some(&address));
+            let kind = drift.map(|drift| drift.kind);
+            // Of two machines of a slot, the row describes the last one.
+            let machines = observed
+                .live()
+                .sorted_by_key(|machine| machine.ownership.generation);
+            let wanted_ip = spec.and_then(|spec| spec.ip_of(&address));
+            let mut member = MemberReport {
+                group: address.group().to_owned(),
+                role: role.unwrap_or(Role::Plain),
+                state: match role {
+                    // Before the first commit, the members are not known.
+                    None if self.last_state().is_none() => MemberState::Pending,
+                    None => MemberState::Removing,
+                    Some(_) if drifts.is_none() => MemberState::Unknown,
+                    Some(_) => MemberState::of(observed, kind, operation),
+                },
+                outdated: kind == Some(DriftKind::Outdated),
+                ip: machines
+                    .clone()
+                    .rev()
+                    .find_map(|machine| machine.ip)
+                    .or(wanted_ip),
+                machines: machines
+                    .map(|machine| MachineReport::new(machine, inventory))
+                    .collect(),
+                volume: volume(&address),
+                data_volume: volume(&address.data_volume()),
+                nodes: observed
+                    .nodes
+                    .iter()
+                    .copied()
+                    .map(NodeReport::new)
+                    .collect(),
+                facts: None,
+                drift: drift.map(|drift| drift.why.clone()),
+                operation,
+                conditions: Vec::new(),
+                failures: self
+                    .last_state()
+                    .and_then(|state| state.failures.get(&address))
+                    .map_or(0, |failures| failures.count),
+                address: address.clone(),
+            };
+            let planned = conditions.remove(&Some(address)).into_iter().flatten();
+            member.conditions = planned
+                .filter(|condition| member.is_affected_by(condition))
+                .collect();
+            // Kit corrects neither a promoted worker nor a wrong IP address.
+            let promoted = observed
+                .nodes
                 .iter()
-                .any(|condition| condition.code == reason.code())
-            {
-                conditions.push(ConditionReport::new(
-                    Some(&address),
-                    &reason,
-                    self.inventory.wording(),
-                ));
+                .filter(|node| role == Some(Role::Worker) && node.may_vote())
+                .map(|node| Condition::PromotedByHand {
+                    node: node.id.clone(),
+                });
+            let wrong_ip = member
+                .ip
+                .zip(wanted_ip)
+                .filter(|(actual, wanted)| actual != wanted)
+                .map(|(actual, wanted)| Condition::WrongIp { actual, wanted });
+            for reason in promoted.chain(wrong_ip) {
+                if member.condition(reason.code()).is_none() {
+                    member.conditions.push(ConditionReport::new(
+                        Some(&member.address),
+                        &reason,
+                        self.wording,
+                    ));
+                }
             }
-        }
-        MemberReport {
-            group: address.group().to_owned(),
-            role: role.unwrap_or(Role::Plain),
-            state,
-            outdated: drift.is_some_and(|drift| drift.kind == DriftKind::Outdated),
-            ip: actual_ip.or(ip).map(|ip| ip.to_string()),
-            machines: machines.map(|machine| self.machine(machine)).collect(),
-            volume: self.volume(&address),
-            data_volume: self.volume(&address.data_volume()),
-            nodes: observed.nodes.iter().copied().map(node_report).collect(),
-            facts: None,
-            drift: drift.map(|drift| drift.why.clone()),
-            operation,
-            conditions,
-            failures: self
-                .cluster_state
-                .and_then(|cluster_state| cluster_state.failures.get(&address))
-                .map_or(0, |failures| failures.count),
-            address,
-        }
+            member
+        };
+        let groups = spec.iter().flat_map(|spec| spec.groups.values());
+        let surplus = all
+            .iter()
+            .filter(|(address, member)| {
+                role_of(address).is_none()
+                    && (member.newest().is_some() || !member.nodes.is_empty())
+            })
+            .map(|(&address, _)| address.clone());
+        groups
+            .flat_map(GroupSpec::addresses)
+            .chain(surplus)
+            .map(report)
+            .collect()
     }
+}
 
-    /// Returns the provider's details of a machine or volume.
-    fn details(&self, id: &str) -> Details {
-        self.inventory.details.get(id).cloned().unwrap_or_default()
-    }
-
-    fn machine(&self, machine: &Machine) -> MachineReport {
-        let details = self.details(machine.id.as_str());
-        MachineReport {
-            id: machine.id.to_string(),
+impl MachineReport {
+    fn new(machine: &Machine, inventory: &Inventory) -> Self {
+        let id = machine.id.to_string();
+        let details = inventory.details.get(&id).cloned().unwrap_or_default();
+        Self {
+            id,
             state: machine.state,
             type_name: details.type_name,
             public_ip: details.public_ip,
             created_at: details.created_at,
         }
     }
+}
 
-    fn volume(&self, address: &Address) -> Option<VolumeReport> {
-        let volume = self.observed.get(address)?.volume()?;
-        Some(VolumeReport {
-            id: volume.id.to_string(),
-            size: self.details(volume.id.as_str()).size,
+impl VolumeReport {
+    fn new(volume: &Volume, inventory: &Inventory) -> Self {
+        let id = volume.id.to_string();
+        Self {
+            size: inventory
+                .details
+                .get(&id)
+                .and_then(|details| details.size.clone()),
+            id,
             held_by: volume.holder().map(|holder| holder.machine.to_string()),
             formed: volume.formed,
-        })
+        }
     }
 }
 
-pub(super) fn node_report(node: &Node) -> NodeReport {
-    NodeReport {
-        id: node.id.to_string(),
-        role: if node.manager.is_some() {
-            NodeRole::Manager
-        } else {
-            node.role
-        },
-        ip: node.ip,
-        state: node.state,
-        availability: node.availability,
-        reachability: node.manager.map(|status| status.reachability),
-        leader: node.manager.is_some_and(|status| status.leader),
+impl NodeReport {
+    pub(super) fn new(node: &Node) -> Self {
+        Self {
+            id: node.id.clone(),
+            role: node.manager.map_or(node.role, |_| NodeRole::Manager),
+            ip: node.ip,
+            state: node.state,
+            availability: node.availability,
+            reachability: node.manager.map(|status| status.reachability),
+            leader: node.manager.is_some_and(|status| status.leader),
+        }
     }
 }
 

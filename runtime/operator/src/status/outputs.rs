@@ -18,28 +18,26 @@ impl Operator {
         if has_reference {
             inventory = self.try_list(None).await.unwrap_or_default();
         }
-        graph
-            .outputs
-            .iter()
-            .map(|(name, value)| (name.clone(), resolve(value, &inventory)))
-            .collect()
+        resolve_all(&graph.outputs, &inventory)
     }
+}
+
+fn resolve_all(fields: &Properties, inventory: &Inventory) -> Properties {
+    fields
+        .iter()
+        .map(|(name, value)| (name.clone(), resolve(value, inventory)))
+        .collect()
 }
 
 fn resolve(value: &Value, inventory: &Inventory) -> Value {
     match value {
-        Value::Ref(field) => {
-            runtime_field(field, inventory).map_or_else(|| value.clone(), Value::String)
+        Value::Ref(field) if let Some(text) = runtime_field(field, inventory) => {
+            Value::String(text)
         }
         Value::List(items) => {
             Value::List(items.iter().map(|item| resolve(item, inventory)).collect())
         }
-        Value::Map(fields) => Value::Map(
-            fields
-                .iter()
-                .map(|(name, it)| (name.clone(), resolve(it, inventory)))
-                .collect(),
-        ),
+        Value::Map(fields) => Value::Map(resolve_all(fields, inventory)),
         Value::Concat(parts) => {
             let texts = parts
                 .iter()

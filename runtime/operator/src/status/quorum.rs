@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kit_model::{Inventory, MachineState, Node, SwarmView};
+use kit_model::{Address, Inventory, MachineState, Node, SwarmView};
 use kit_planner::Voters;
 use serde::Serialize;
 
@@ -22,36 +22,24 @@ impl Quorum {
     /// Swarm has not noticed yet.
     ///
     /// None just after an election, until the new leader has heard from each manager.
-    pub(crate) fn of(swarm: &SwarmView, inventory: Option<&Inventory>) -> Option<Self> {
+    pub(crate) fn of(swarm: &SwarmView, inventory: &Inventory) -> Option<Self> {
         let is_unknown = |node: &Node| node.manager.is_some() && node.is_unknown();
         let voters = Voters::of(swarm);
         if voters.entries() == 0 || swarm.nodes.iter().any(is_unknown) {
             return None;
         }
-        let is_stopped = |node: &&Node| {
-            let machines = inventory
-                .filter(|inventory| inventory.complete)
-                .zip(node.address.as_ref());
-            machines.is_some_and(|(inventory, address)| {
-                let mut machines = inventory.machines_of(address).peekable();
-                machines.peek().is_some()
-                    && machines.all(|it| {
-                        !matches!(it.state, MachineState::Running | MachineState::Unknown)
-                    })
-            })
+        let is_stopped = |address: &&Address| {
+            let states = || inventory.machines_of(address).map(|machine| machine.state);
+            inventory.complete
+                && states().next().is_some()
+                && !states()
+                    .any(|state| matches!(state, MachineState::Running | MachineState::Unknown))
         };
-        let stopped = swarm
-            .nodes
-            .iter()
-            .filter(|node| node.is_healthy_voter())
-            .filter(is_stopped)
-            .count();
-        let healthy = voters
-            .healthy()
-            .saturating_sub(u32::try_from(stopped).unwrap_or(u32::MAX));
+        let healthy = swarm.nodes.iter().filter(|node| node.is_healthy_voter());
+        let stopped = healthy.flat_map(|node| &node.address).filter(is_stopped);
         Some(Self {
             voters: voters.entries(),
-            healthy,
+            healthy: voters.healthy().saturating_sub(stopped.count() as u32),
             needed: voters.majority(),
         })
     }

@@ -49,58 +49,40 @@ impl Report {
     /// The nodes as rows of a table. Unless `all`, a group with many nodes is one row.
     #[must_use]
     pub fn rows(&self, all: bool) -> Vec<Row> {
-        let mut groups: Vec<(&str, Vec<&MemberReport>)> = Vec::new();
-        for member in &self.members {
-            match groups.iter_mut().find(|(group, _)| *group == member.group) {
-                Some((_, members)) => members.push(member),
-                None => groups.push((&member.group, vec![member])),
+        let groups = self
+            .members
+            .iter()
+            .into_group_map_by(|member| &member.group);
+        let mut rows = Vec::new();
+        for group in self.members.iter().map(|member| &member.group).unique() {
+            let members = &groups[group];
+            if all || members.len() <= MAX_ROWS_PER_GROUP {
+                rows.extend(members.iter().map(|member| member.row(self.observed_at)));
+            } else {
+                rows.push(summary(group, members));
             }
         }
-        let rows = |(group, members): (&str, Vec<&MemberReport>)| match all
-            || members.len() <= MAX_ROWS_PER_GROUP
-        {
-            true => members
-                .into_iter()
-                .map(|member| member.row(self.observed_at))
-                .collect(),
-            false => vec![summary(group, &members)],
-        };
-        groups
-            .into_iter()
-            .flat_map(rows)
-            .chain(self.unmanaged_nodes.iter().map(NodeReport::unmanaged_row))
-            .collect()
+        rows.extend(self.unmanaged_nodes.iter().map(NodeReport::unmanaged_row));
+        rows
     }
 }
 
 /// A group with many nodes in one row: `web (40)`, `26 Ready, 14 Pending`.
 fn summary(group: &str, members: &[&MemberReport]) -> Row {
-    let counts = members.iter().counts_by(|member| {
-        let outdated = if member.state == MemberState::Ready && member.outdated {
-            ", outdated"
-        } else {
-            ""
-        };
-        format!("{}{outdated}", member.state.name())
+    let counts = members.iter().counts_by(|member| match member.state {
+        MemberState::Ready if member.outdated => "Ready, outdated",
+        state => state.name(),
     });
-    let status = counts
-        .into_iter()
-        .sorted_by_key(|(status, count)| (std::cmp::Reverse(*count), status.clone()))
-        .map(|(status, count)| format!("{count} {status}"))
-        .join("; ");
     Row {
         name: format!("{group} ({})", members.len()),
-        role: members
-            .iter()
-            .map(|member| member.role())
-            .max()
-            .unwrap_or(NONE)
-            .to_owned(),
-        status,
+        role: cell(members.iter().map(|member| member.role()).max()),
+        status: counts
+            .into_iter()
+            .sorted_by_key(|&(status, count)| (std::cmp::Reverse(count), status))
+            .map(|(status, count)| format!("{count} {status}"))
+            .join("; "),
         disk: disk_cell(members),
-        ready: members
-            .iter()
-            .all(|member| member.state == MemberState::Ready),
+        ready: members.iter().all(|member| member.is_ready()),
         ..Row::empty()
     }
 }
@@ -115,8 +97,10 @@ fn cell(values: impl IntoIterator<Item: Display>) -> String {
 }
 
 fn disk_cell(members: &[&MemberReport]) -> String {
-    let disks = members.iter().filter_map(|member| member.fullest_disk());
-    let fullest = disks.map(kit_model::DiskFacts::percent).max();
+    let fullest = members
+        .iter()
+        .filter_map(|member| member.disk_percent())
+        .max();
     cell(fullest.map(|percent| format!("{percent}%")))
 }
 
@@ -156,7 +140,7 @@ impl NodeReport {
             NodeState::Down | NodeState::Disconnected => MemberState::NotReady,
         };
         Row {
-            name: self.id.clone(),
+            name: self.id.to_string(),
             role: self.role_name().to_owned(),
             status: format!("{}, not in the file", state.name()),
             ip: cell(self.ip),
@@ -184,43 +168,36 @@ impl MemberReport {
     /// Its state with what else an operator wants to know: `Ready, outdated`.
     #[must_use]
     pub fn status(&self) -> String {
-        let mut status = self.state.name().to_owned();
+        let mut words = vec![self.state.name()];
+        let has_failed = self.state == MemberState::NotReady;
         if self
             .conditions
             .iter()
             .any(|condition| condition.action_required)
         {
-            status.push_str(", action required");
-        } else if self.state == MemberState::NotReady
-            && self.operation == Some(OperationKind::Repair)
-        {
-            status.push_str(", repairing");
+            words.push("action required");
+        } else if has_failed && self.operation == Some(OperationKind::Repair) {
+            words.push("repairing");
         }
-        if self.state == MemberState::Ready && self.outdated {
-            status.push_str(", outdated");
+        if self.is_ready() && self.outdated {
+            words.push("outdated");
         }
-        if self
-            .conditions
-            .iter()
-            .any(|condition| condition.code == MEMBER_PAUSED)
-        {
-            status.push_str(", paused");
+        if self.condition(MEMBER_PAUSED).is_some() {
+            words.push("paused");
         }
         for node in &self.nodes {
             match (self.role, node.role) {
-                (Role::Worker, NodeRole::Manager) => status.push_str(", promoted"),
-                (Role::Manager, NodeRole::Worker) if self.state == MemberState::NotReady => {
-                    status.push_str(", demoted");
-                }
+                (Role::Worker, NodeRole::Manager) => words.push("promoted"),
+                (Role::Manager, NodeRole::Worker) if has_failed => words.push("demoted"),
                 _ => {}
             }
             match node.availability {
                 Availability::Active => {}
-                Availability::Pause => status.push_str(", no new tasks"),
-                Availability::Drain => status.push_str(", drained"),
+                Availability::Pause => words.push("no new tasks"),
+                Availability::Drain => words.push("drained"),
             }
         }
-        status
+        words.join(", ")
     }
 
     fn row(&self, now: Timestamp) -> Row {
@@ -238,14 +215,14 @@ impl MemberReport {
             name: self.address.to_string(),
             role: self.role().to_owned(),
             status: self.status(),
-            ip: cell(&self.ip),
+            ip: cell(self.ip),
             public_ip: cell(newest.and_then(|machine| machine.public_ip)),
             type_name: cell(newest.and_then(|machine| machine.type_name.as_ref())),
             machine: cell(self.machines.iter().map(|machine| &machine.id)),
             volume: cell(volumes),
             disk: disk_cell(&[self]),
             age: cell(created.map(|created| short_duration(now - created))),
-            ready: self.state == MemberState::Ready,
+            ready: self.is_ready(),
         }
     }
 }

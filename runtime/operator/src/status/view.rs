@@ -3,19 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kit_controller::{
-    MEMORY, PublishedState, PublishedStatus, STATUS, SwarmFingerprint, status_in,
-};
+use itertools::chain;
+use kit_controller::{MEMORY, PublishedState, STATUS, SwarmFingerprint, status_in};
 use kit_model::{
     Address, BlockedCondition, ClusterClaim, ClusterState, Condition, EffectError, Inventory,
-    IpNet, Now, Spec, SwarmView, Versioned, Wording,
+    IpNet, Now, OperationKind, RevisionId, Spec, SwarmView, Versioned, Wording,
 };
-use kit_planner::{ReconcileState, Specs, identify_nodes};
-use kit_system::OperatorError;
+use kit_planner::{ReconcileState, Specs, Status, identify_nodes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::time::timeout;
 
 use crate::connection::reach::{ManagerApi, Reached};
-use crate::{Operator, Result, Route};
+use crate::{ControllerReport, Operator, Result, Route};
 
 /// Observed state of a cluster. A source that did not answer has an error, and never counts as
 /// empty.
@@ -47,9 +46,7 @@ pub struct ClusterView {
     /// display, while no manager answers.
     pub cached: Option<(Versioned<ClusterState>, Arc<Spec>)>,
     /// Status of the controllers.
-    pub controllers: BTreeMap<Address, PublishedStatus>,
-    /// Controllers that run on other machines.
-    pub seen_elsewhere: BTreeSet<Address>,
+    pub controllers: BTreeMap<Address, ControllerReport>,
     /// True if a controller may run whose status is not visible here.
     pub remote_controllers: bool,
 }
@@ -66,22 +63,61 @@ impl ClusterView {
         self.cluster_state.as_ref().map(|state| &state.value)
     }
 
+    /// Returns the cluster state, or that in the cache if no manager answers.
+    pub(super) fn last_state(&self) -> Option<&ClusterState> {
+        self.state()
+            .or_else(|| Some(&self.cached.as_ref()?.0.value))
+    }
+
+    /// Returns the committed revision, or that in the cache if no manager answers.
+    #[must_use]
+    pub fn last_spec(&self) -> Option<&Arc<Spec>> {
+        self.committed().or_else(|| Some(&self.cached.as_ref()?.1))
+    }
+
+    /// Returns the open operation of a member or slot in [`Self::last_state`].
+    pub(crate) fn operation_of(&self, address: &Address) -> Option<OperationKind> {
+        Some(self.last_state()?.intent(address)?.kind)
+    }
+
+    /// Returns the inventory for a command that cannot continue without it.
+    pub(crate) fn require_inventory(&self) -> Result<&Inventory> {
+        self.inventory
+            .as_ref()
+            .map_err(Clone::clone)
+            .with_code(codes::PROVIDER_SILENT)
+    }
+
+    /// Returns the Swarm for a command that cannot continue without it.
+    pub(crate) fn require_swarm(&self) -> Result<&SwarmView> {
+        self.swarm
+            .as_ref()
+            .map_err(Clone::clone)
+            .with_code(codes::NO_MANAGER_ANSWERS)
+    }
+
     /// Returns the conditions that the leader's controller reports.
     pub(crate) fn leader_conditions(&self) -> &[BlockedCondition] {
-        self.leader_status()
-            .map_or(&[], |leader| &leader.status.blocked)
+        self.leader_status().map_or(&[], |status| &status.blocked)
     }
 
     /// Returns the status of the leader's controller.
-    pub(crate) fn leader_status(&self) -> Option<&PublishedStatus> {
-        self.controllers.get(self.leader.as_ref()?)
+    pub(crate) fn leader_status(&self) -> Option<&Status> {
+        Some(&self.controllers.get(self.leader.as_ref()?)?.status)
+    }
+
+    /// Returns the status of the leader's controller if that has planned for `revision`.
+    pub(crate) fn leader_plan(&self, revision: &RevisionId) -> Option<&Status> {
+        self.leader_status()
+            .filter(|status| status.revision.as_ref() == Some(revision))
     }
 
     /// Returns the error with which the leader fails to list machines. An operator's own listing
     /// may work, with other credentials and another route.
     pub(crate) fn leader_listing_error(&self) -> Option<String> {
         let mut blocked = self.leader_conditions().iter();
-        let failed = blocked.find(|it| matches!(it.reason, Condition::ListingFailed { .. }))?;
+        let failed =
+            blocked.find(|blocked| matches!(blocked.reason, Condition::ListingFailed { .. }))?;
         Some(format!(
             "{}: {}",
             self.leader.as_ref()?,
@@ -135,9 +171,14 @@ impl Operator {
         Ok(view)
     }
 
+    /// Returns the cluster state of a view, for a command that cannot continue without it.
+    pub(crate) fn require_state<'v>(&self, view: &'v ClusterView) -> Result<&'v ClusterState> {
+        view.state().ok_or_else(|| self.not_formed())
+    }
+
     fn view_of_unclaimed(&self, at: Now) -> ClusterView {
         let why = format!("cluster {} does not exist", self.cluster());
-        let no_manager = OperatorError::new(kit_system::codes::NOT_FORMED, why.clone());
+        let no_manager = OperatorError::new(codes::NOT_FORMED, why.clone());
         ClusterView {
             at,
             cluster_claim: None,
@@ -155,7 +196,7 @@ impl Operator {
             specs: Specs::new(),
             cached: None,
             controllers: BTreeMap::new(),
-            seen_elsewhere: BTreeSet::new(),
+
             remote_controllers: false,
             engine: None,
             wording: self.wording(),
@@ -186,38 +227,32 @@ impl Operator {
 
     /// Adds the status of the controllers on this machine, and of those that it reaches.
     async fn read_controllers(&self, candidates: &[Address], view: &mut ClusterView) {
+        let mut add = |published, is_remote| {
+            let controller = ControllerReport::new(published, is_remote, view.at.wall);
+            view.controllers
+                .insert(controller.member.clone(), controller);
+        };
         // All controllers that ever ran here: one of a simulated machine continues when that is
         // gone.
-        view.controllers = self
-            .member_directories()
-            .filter_map(|directory| status_in(&directory).ok()?)
-            .map(|published| (published.controller.clone(), published))
-            .collect();
-        view.remote_controllers = self.route() != Route::Simulated;
+        for directory in self.member_directories() {
+            if let Ok(Some(published)) = status_in(&directory) {
+                add(published, false);
+            }
+        }
         // Only the leader knows why a change waits. With `--via`, there may be no way to it.
-        let found_leader = view
-            .leader
-            .as_ref()
-            .filter(|_| self.connection.found_login().is_some());
-        let remote: BTreeSet<&Address> = match self.route() {
+        let found_leader = self.connection.found_login().and(view.leader.as_ref());
+        let remote = match self.route() {
             Route::Direct => candidates.iter().collect(),
-            Route::ThroughManager => self
-                .connection
-                .manager()
-                .into_iter()
-                .chain(found_leader)
-                .collect(),
+            Route::ThroughManager => chain(self.connection.manager(), found_leader).collect(),
             _ => BTreeSet::new(),
         };
         for member in remote {
             if let Some(published) = self.controller_json(member, STATUS).await {
-                view.controllers.insert(member.clone(), published);
-                view.seen_elsewhere.insert(member.clone());
+                add(published, true);
             }
         }
-        let services = view
-            .leader_status()
-            .map(|leader| leader.status.services.clone());
+        view.remote_controllers = self.route() != Route::Simulated;
+        let services = view.leader_status().map(|status| status.services.clone());
         if let (Ok(swarm), Some(services)) = (&mut view.swarm, services) {
             swarm.services = services;
         }

@@ -1,106 +1,81 @@
 //! Warnings about a running cluster that require no action.
 
-use std::collections::BTreeSet;
-
 use kit_model::{
-    Address, BUDGET_LABEL, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, IpNet, ORDER_LABEL,
-    START_FIRST, Spec, SwarmView, Workload, overlap,
+    Address, Availability, BUDGET_LABEL, ClusterState, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard,
+    GroupSpec, ORDER_LABEL, START_FIRST, Spec, SwarmView, Workload, overlap,
 };
 
 use crate::ClusterView;
 
 impl ClusterView {
     /// Returns warnings that do not depend on a change of the revision.
-    #[must_use]
-    pub fn warnings(&self, spec: &Spec) -> Vec<String> {
-        let of_services = self.swarm.iter().flat_map(service_warnings);
-        let own = self
-            .drain_warning(spec)
-            .into_iter()
-            .chain(self.restore_warning());
-        self.overlay_warnings(spec)
-            .into_iter()
-            .chain(own)
-            .chain(of_services)
-            .collect()
-    }
-
-    /// Returns a warning if a service has temporary settings that no controller will take back.
-    fn restore_warning(&self) -> Option<String> {
-        let services = self.swarm.as_ref().ok()?.workload.services();
-        if !self.state()?.guard.pinning
-            && let Some(service) = services.iter().find(|service| service.pin.is_some())
-        {
-            return Some(format!(
-                "service {} still has the constraint of Kit's label `kit.pin`; deploying its stack removes it",
-                service.name
-            ));
-        }
-        let service = services.iter().find(|service| service.leaving.is_some())?;
-        (!self.state()?.guard.moving).then(|| {
-            format!(
-                "service {} has temporary settings from `kitc drain` or `kitc rebalance`; if that has ended early, run it again",
-                service.name
-            )
-        })
-    }
-
-    /// Returns a warning if operators have drained all nodes that `spec` keeps.
-    fn drain_warning(&self, spec: &Spec) -> Option<String> {
-        let (nodes, state) = (&self.swarm.as_ref().ok()?.nodes, self.state()?);
-        let drained = nodes
-            .iter()
-            .filter(|node| node.availability == kit_model::Availability::Drain);
-        let drained: BTreeSet<&Address> =
-            drained.filter_map(|node| node.address.as_ref()).collect();
-        let is_drained =
-            |address: &Address| drained.contains(address) && state.intent(address).is_none();
-        let groups = spec.groups.values();
-        let mut addresses = groups.flat_map(kit_model::GroupSpec::active_nodes);
-        let first = addresses.next().filter(is_drained)?;
-        addresses.all(|it| is_drained(&it)).then(|| {
-            format!("all remaining nodes are drained, such as {first}, so no service can run")
-        })
-    }
-
-    fn overlay_warnings(&self, spec: &Spec) -> Vec<String> {
-        let Some(network) = spec.network() else {
-            return Vec::new();
-        };
-        let overlapping = self
-            .overlay_pools
-            .iter()
-            .filter(|pool| overlap(pool, &network));
-        let warning = |pool: &IpNet| {
-            format!(
-                "overlay networks use addresses of {pool}, which overlaps the machines' network {network}: containers cannot reach \
-                 machines at these addresses. Create overlay networks with a subnet outside of {network}: \
-                 `docker network create --driver overlay --subnet SUBNET NAME`"
-            )
-        };
-        overlapping.map(warning).collect()
-    }
-
-    /// Returns a warning for each container that should run, and has failed to start.
-    pub(crate) fn container_warnings(&self) -> Vec<String> {
-        let Ok(swarm) = &self.swarm else {
-            return Vec::new();
-        };
+    pub(crate) fn warnings(&self, spec: &Spec) -> Vec<String> {
         let mut warnings = Vec::new();
-        for (node, containers) in &swarm.containers {
-            let Some(address) = swarm.node(node).and_then(|node| node.address.as_ref()) else {
-                continue;
-            };
-            for container in containers.iter().filter(|container| container.has_failed) {
+        for pool in &self.overlay_pools {
+            if let Some(network) = spec.network()
+                && overlap(pool, &network)
+            {
                 warnings.push(format!(
-                    "{address}: container {} has failed to start. If it lacks only its overlay \
-                     network, Kit starts it within a minute once the node is active",
-                    container.name
+                    "overlay networks use addresses of {pool}, which overlaps the machines' network {network}: containers cannot reach \
+                     machines at these addresses. Create overlay networks with a subnet outside of {network}: \
+                     `docker network create --driver overlay --subnet SUBNET NAME`"
                 ));
             }
         }
+        if let (Ok(swarm), Some(state)) = (&self.swarm, self.state()) {
+            warnings.extend(drain_warning(swarm, state, spec));
+            warnings.extend(restore_warning(swarm, state));
+        }
+        warnings.extend(self.swarm.iter().flat_map(service_warnings));
         warnings
     }
+}
+
+/// Returns a warning if a service has temporary settings that no controller will take back.
+fn restore_warning(swarm: &SwarmView, state: &ClusterState) -> Option<String> {
+    let services = || swarm.workload.services().iter();
+    if let Some(service) = services().find(|service| service.pin.is_some() && !state.guard.pinning)
+    {
+        return Some(format!(
+            "service {} still has the constraint of Kit's label `kit.pin`; deploying its stack removes it",
+            service.name
+        ));
+    }
+    let service = services().find(|service| service.leaving.is_some() && !state.guard.moving)?;
+    Some(format!(
+        "service {} has temporary settings from `kitc drain` or `kitc rebalance`; if that has ended early, run it again",
+        service.name
+    ))
+}
+
+/// Returns a warning if operators have drained all nodes that `spec` keeps.
+fn drain_warning(swarm: &SwarmView, state: &ClusterState, spec: &Spec) -> Option<String> {
+    let is_drained = |address: &Address| {
+        state.intent(address).is_none()
+            && swarm
+                .nodes_of(address)
+                .any(|node| node.availability == Availability::Drain)
+    };
+    let mut addresses = spec.groups.values().flat_map(GroupSpec::active_nodes);
+    let first = addresses.next().filter(is_drained)?;
+    addresses
+        .all(|address| is_drained(&address))
+        .then(|| format!("all remaining nodes are drained, such as {first}, so no service can run"))
+}
+
+/// Returns a warning for each container that should run, and has failed to start.
+pub(super) fn container_warnings(swarm: &SwarmView) -> impl Iterator<Item = String> {
+    swarm.containers.iter().flat_map(|(node, containers)| {
+        let failed = containers.iter().filter(|container| container.has_failed);
+        failed.filter_map(|container| {
+            Some(format!(
+                "{}: container {} has failed to start. If it lacks only its overlay network, Kit \
+                 starts it within a minute once the node is active",
+                swarm.node(node)?.address.as_ref()?,
+                container.name
+            ))
+        })
+    })
 }
 
 /// Returns warnings about services that cannot be read, labels that Kit ignores, and finished jobs.

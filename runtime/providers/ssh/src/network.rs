@@ -162,7 +162,7 @@ impl<'a> Probes<'a> {
         let (mut warnings, mut errors) = (Vec::new(), Vec::new());
         for (port, paths) in &results.closed {
             let named = Vec::from_iter(paths.iter().map(|(from, to)| (name(from), name(to))));
-            let finding = describe_closed_port(*port, self.spec.swarm.port(), &named);
+            let finding = describe_closed_port(*port, self.spec.swarm.port(), &named).to_string();
             let stops_a_join = |(from, to): &(usize, usize)| {
                 let ends = [&self.hosts[*from], &self.hosts[*to]];
                 ends.iter().any(|it| it.must_join()) && !ends.iter().any(|it| it.will_run_setup())

@@ -2,6 +2,7 @@ use kit_model::{MachineFacts, Role, Timestamp, Usage, Wording};
 
 use super::*;
 use crate::status::facts::disk_full;
+use crate::{PortCheck, ServicesReport};
 
 /// The sending manager, with the record that all managers share.
 #[derive(Default)]
@@ -32,15 +33,15 @@ impl Sender {
                 .changes(sender, observation, &self.sent, self.now)
             {
                 lines.extend(change.line());
-                let message = (!change.resolved).then_some(change.message);
-                self.sent.record(&change.key, message, Timestamp::ZERO);
+                self.sent
+                    .record(&change.key, change.problem, Timestamp::ZERO);
             }
         }
         lines
     }
 
     fn sees(&mut self, members: &[MemberReport], seconds: u64) -> Vec<String> {
-        self.observes(cluster(members, &[]), seconds)
+        self.observes(Observation::Cluster(&cluster(members, &[])), seconds)
     }
 
     fn change_leader(&mut self) {
@@ -48,23 +49,16 @@ impl Sender {
     }
 }
 
-static NO_PROBES: PortCheck = PortCheck {
-    closed: BTreeMap::new(),
-    is_complete: false,
-};
-
 const NOTHING: [&str; 0] = [];
 
-fn cluster<'a>(members: &'a [MemberReport], conditions: &'a [ConditionReport]) -> Observation<'a> {
-    Observation::Cluster(Findings {
-        members,
-        conditions,
-        has_plan: true,
-        lacking_services: Some(&[]),
-        mtu: &MtuCheck::Unknown,
-        ports: &NO_PROBES,
-        observed_at: Timestamp::ZERO,
-    })
+fn cluster(members: &[MemberReport], conditions: &[ConditionReport]) -> Report {
+    Report {
+        members: members.to_vec(),
+        conditions: conditions.to_vec(),
+        next: Next::Nothing,
+        services: Some(ServicesReport::default()),
+        ..Report::default()
+    }
 }
 
 fn worker(state: MemberState) -> MemberReport {
@@ -132,6 +126,15 @@ fn short_failure_and_planned_replacement_send_nothing() {
 }
 
 #[test]
+fn end_of_an_alert_repeats_a_problem_with_a_full_stop_completely() {
+    let mut sender = Sender::new();
+    let problem = "managers.m1 cannot observe the cluster: max. 5 requests";
+    let lines = sender.observes(Observation::Failed("max. 5 requests"), 120);
+    assert_eq!(lines, [format!("{problem}. Run: kitc status")]);
+    assert_eq!(sender.sees(&[], 30), [format!("Resolved: {problem}")]);
+}
+
+#[test]
 fn paused_member_may_be_down() {
     let mut member = worker(MemberState::NotReady);
     let paused = kit_model::Condition::MemberPaused { why: String::new() };
@@ -179,12 +182,15 @@ fn stopped_update_is_not_resolved_before_a_new_leader_has_planned() {
     let mut sender = Sender::new();
     let problem = "workers: update stopped because workers.w1 failed [KIT7038]";
     assert_eq!(
-        sender.observes(cluster(&[], &stopped), 120),
+        sender.observes(Observation::Cluster(&cluster(&[], &stopped)), 120),
         [format!("{problem}. Run: kitc resume workers.w1")]
     );
     sender.change_leader();
     assert_eq!(sender.sees(&[], 80), NOTHING);
-    assert_eq!(sender.observes(cluster(&[], &stopped), 120), NOTHING);
+    assert_eq!(
+        sender.observes(Observation::Cluster(&cluster(&[], &stopped)), 120),
+        NOTHING
+    );
     assert_eq!(sender.sees(&[], 30), [format!("Resolved: {problem}")]);
 }
 
@@ -241,23 +247,21 @@ fn closed_port_is_sent_once_and_ends_only_with_complete_probes() {
         let finding = |port: &&str| {
             (
                 (*port).to_owned(),
-                format!("port {port} is closed. Open it"),
+                Finding {
+                    problem: format!("port {port} is closed"),
+                    advice: "Open it".to_owned(),
+                },
             )
         };
         let ports = PortCheck {
             closed: closed.iter().map(finding).collect(),
             is_complete,
         };
-        let Observation::Cluster(findings) = cluster(&[], &[]) else {
-            unreachable!()
+        let report = Report {
+            ports,
+            ..cluster(&[], &[])
         };
-        sender.observes(
-            Observation::Cluster(Findings {
-                ports: &ports,
-                ..findings
-            }),
-            120,
-        )
+        sender.observes(Observation::Cluster(&report), 120)
     };
     assert_eq!(
         sees(&["4789/udp"], true),
@@ -280,7 +284,7 @@ fn prober(id: &str, role: Role, state: MemberState, closed: &[&str]) -> MemberRe
         ..kit_model::NetworkFacts::default()
     };
     let node = crate::NodeReport {
-        id: id.to_owned(),
+        id: id.into(),
         role: kit_model::NodeRole::Worker,
         ip: None,
         state: kit_model::NodeState::Ready,
@@ -306,7 +310,11 @@ fn closed_port_is_named_if_it_makes_a_node_unready_but_not_if_the_node_is_gone()
         prober("w1", Role::Worker, MemberState::NotReady, &["m1"]),
         prober("m1", Role::Manager, MemberState::NotReady, &[]),
     ];
-    assert!(PortCheck::of(&members).closed["2377/tcp"].contains("from w1 to m1"));
+    assert!(
+        PortCheck::of(&members).closed["2377/tcp"]
+            .problem
+            .contains("from w1 to m1")
+    );
     members[1].facts = None;
     assert_eq!(PortCheck::of(&members), PortCheck::default());
 }
