@@ -111,12 +111,32 @@ pub enum AccessError {
     /// This computer has no `kitc` for the machine.
     #[error(transparent)]
     Program(#[from] ProgramError),
+    /// `kitc` has run on the machine, and has failed.
+    #[error("{message}")]
+    Kitc { code: String, message: String },
     /// Any other error.
     #[error(transparent)]
     Other(Box<dyn std::error::Error + Send + Sync>),
 }
 
 impl AccessError {
+    /// Decodes the failure of a command that runs `kitc`. Each version of it reports an error as
+    /// the line `error[CODE]: MESSAGE`. Other errors stay as they are.
+    #[must_use]
+    pub fn of_kitc(self) -> Self {
+        let line = self.to_string();
+        match line
+            .split_once("error[")
+            .and_then(|(_, rest)| rest.split_once("]: "))
+        {
+            Some((code, message)) => Self::Kitc {
+                code: code.into(),
+                message: message.into(),
+            },
+            None => self,
+        }
+    }
+
     /// Wraps an error that has no variant of its own.
     pub fn other(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self::Other(Box::new(error))
@@ -193,5 +213,19 @@ pub trait MachineAccess: Send + Sync {
     /// Returns by how many milliseconds the managers' clocks are ahead of this computer's.
     fn clock_ahead_ms(&self) -> i64 {
         0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_error_of_kitc_loses_its_prefix() {
+        let error = AccessError::from("error[KIT8057]: no state").of_kitc();
+        assert!(matches!(&error, AccessError::Kitc { code, .. } if code == "KIT8057"));
+        assert_eq!(error.to_string(), "no state");
+        let line = "cannot connect to [fd00::1]: refused";
+        assert_eq!(AccessError::from(line).of_kitc().to_string(), line);
     }
 }
