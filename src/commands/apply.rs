@@ -16,7 +16,7 @@ use kit_controller::{ControllerExit, Hooks, IfRunning, ThisMachine};
 use kit_graph::Graph;
 use kit_model::{Address, Consent, Hook, RevisionId, Spec};
 use kit_operator::{
-    Bootstrapped, Connection, ControllerSet, DryRun, Operator, Order, Progress as _, Report, Route,
+    Connection, ControllerSet, DryRun, Operator, Order, Progress as _, Report, Route,
 };
 use kit_provider::Revision;
 use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
@@ -304,12 +304,12 @@ impl Apply {
         };
         let spec = Revision::of(&graph)?.spec;
         let join_service = connection
-            .prepare_controller(&machine, &graph, events(self.format))
+            .prepare_controller(Arc::clone(&spec), events(self.format))
             .await?;
         let monitor = Arc::clone(&join_service.monitor);
         let join_service = tokio::spawn(join_service.run());
-        let credentials = tokio::spawn(connection.follow_credentials(&graph));
         let operator = Operator::new(connection);
+        let credentials = tokio::spawn(Arc::clone(&operator.connection).follow_credentials(graph));
         let _monitoring =
             monitoring::start(&operator, &member, monitor, &spec, &events(self.format))?;
         let pruning = tokio::spawn(
@@ -756,20 +756,20 @@ impl Apply {
     }
 
     /// Creates the cluster, or restarts a destroyed one on its volumes, up to the point where its
-    /// leader continues.
+    /// leader continues. Returns true if this command created the first manager.
     async fn bootstrap_or_restart(
         &self,
         operator: &Operator,
         revision: &Revision,
         restarts: bool,
         progress: &ProgressLine,
-    ) -> Result<Bootstrapped, OperatorError> {
+    ) -> Result<bool, OperatorError> {
         let timeout = self.time_limit(&revision.spec);
-        let bootstrapped = operator.bootstrap(revision, timeout, progress).await?;
+        let created_first_manager = operator.bootstrap(revision, timeout, progress).await?;
         if restarts {
             operator.restart(&revision.spec, progress).await?;
         }
-        Ok(bootstrapped)
+        Ok(created_first_manager)
     }
 
     /// Creates or restarts a cluster of which `operator` sees only the provider, and connects to a
@@ -782,7 +782,7 @@ impl Apply {
         restarts: bool,
         progress: &ProgressLine,
     ) -> Result<Option<Operator>, OperatorError> {
-        let started = self
+        let created_first_manager = self
             .bootstrap_or_restart(operator, revision, restarts, progress)
             .await?;
         // Docker does not answer for some seconds while the second manager joins.
@@ -794,7 +794,7 @@ impl Apply {
             }
             sleep(RETRY_INTERVAL).await;
         }
-        if started.created_first_manager {
+        if created_first_manager {
             return Ok(None);
         }
         // The Swarm has the revision of an earlier command.

@@ -72,7 +72,9 @@ impl DataSourceResolver {
             Arc::new(TerraformSource {
                 directory: directory.to_owned(),
             }),
-            Arc::new(VarsSource::new(clusters)),
+            Arc::new(VarsSource {
+                clusters: clusters.to_owned(),
+            }),
             Arc::new(DockerSource {
                 default_socket: kit_swarm::engine_socket()
                     .map_err(|why| MetadataError::new(why.to_string())),

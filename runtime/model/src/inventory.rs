@@ -120,8 +120,8 @@ pub struct Details {
     pub created_at: Option<Timestamp>,
     /// Public address of a running machine.
     pub public_ip: Option<IpAddr>,
-    /// Why the provider terminated a machine without a request, as `CODE: message`.
-    pub termination_reason: Option<String>,
+    /// Why the provider terminated a machine without a request.
+    pub termination_reason: Option<crate::ProviderError>,
     /// The login to a machine, if the provider has no console output that shows it.
     pub login: Option<MachineLogin>,
 }
@@ -411,11 +411,11 @@ impl Inventory {
 
     /// Returns why the provider terminated a machine without a request, as `CODE: message`.
     #[must_use]
-    pub fn termination_reason(&self, machine: &Machine) -> Option<&str> {
+    pub fn termination_reason(&self, machine: &Machine) -> Option<&crate::ProviderError> {
         self.details
             .get(machine.id.as_str())?
             .termination_reason
-            .as_deref()
+            .as_ref()
     }
 
     /// Returns all volumes, including those without a member.

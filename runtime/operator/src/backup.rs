@@ -8,12 +8,12 @@ mod snapshots;
 use std::time::Duration;
 
 use kit_model::Timestamp;
+use kit_provider::AccessError;
 use kit_swarm::{Backup, BackupOrigin};
 use kit_system::{OperatorError, ResultExt as _, codes, file_name};
 use tokio::task::spawn_blocking;
 
-use self::encryption::{Recipient, encrypt};
-use crate::connection::commands::remote_failure;
+use self::encryption::{encrypt, parse_recipient};
 use crate::operator::within;
 use crate::{Operator, Result, Route};
 
@@ -45,22 +45,21 @@ impl Operator {
             let why = "a simulated cluster has no Swarm state to back up";
             return Err(OperatorError::new(codes::BACKUP_FAILED, why));
         }
-        let recipients: Result<Vec<Recipient>, _> =
-            recipients.iter().map(|it| it.parse()).collect();
-        let recipients = recipients.context(codes::BACKUP_FAILED, "invalid recipient")?;
+        let recipients = recipients
+            .iter()
+            .map(|text| parse_recipient(text))
+            .collect::<Result<Vec<_>>>()?;
         let member = match self.provider().hosts().and_then(|it| it.named_manager()) {
             Some(manager) => self.reach(&[manager]).await?.via,
             None => self.reach_for(None).await?.via,
         };
         let archive = within(TRANSFER_TIMEOUT, self.connection.backup_archive(&member))
             .await
-            .map_err(|error| {
-                remote_failure(
-                    codes::BACKUP_FAILED,
-                    format!("{member} cannot take a backup"),
-                    error,
-                )
-            })?;
+            .map_err(AccessError::of_kitc)
+            .context(
+                codes::BACKUP_FAILED,
+                format!("{member} cannot take a backup"),
+            )?;
         // A controller runs this too, and must not be blocked for seconds.
         let seal = move || {
             let what = format!("the backup from {member} is not valid");

@@ -20,9 +20,7 @@ use std::time::Duration;
 
 use kit_controller::{Context, StateDirectory};
 use kit_model::{Address, MachineId, Now, Policy, Provider};
-use kit_provider::{
-    AccessError, Bootstrap, MachineAccess, OperatorProvider, Registry, Revision, Shell,
-};
+use kit_provider::{AccessError, Bootstrap, MachineAccess, Registry, Revision, Shell};
 use kit_swarm::ManagerEngine;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::{SshLogin, SshTunnel};
@@ -79,34 +77,11 @@ pub struct Connection {
     directory: PathBuf,
     provider: Arc<dyn Provider>,
     /// None if the cluster is simulated, or this machine is one of its managers.
-    bootstrap: Option<Arc<dyn Bootstrap>>,
+    pub(crate) bootstrap: Option<Arc<dyn Bootstrap>>,
     endpoints: Endpoints,
 }
 
 impl Connection {
-    pub(crate) fn through_provider(
-        cluster: &str,
-        directory: PathBuf,
-        opened: OperatorProvider,
-        providers: &'static Registry,
-    ) -> Self {
-        let endpoints = match opened.machines {
-            Some(machines) => Endpoints::Direct(machines),
-            None => Endpoints::ProviderOnly {
-                providers,
-                errors: Mutex::default(),
-            },
-        };
-        let bootstrap = Some(opened.bootstrap);
-        Self {
-            cluster: cluster.to_owned(),
-            directory,
-            provider: opened.provider,
-            bootstrap,
-            endpoints,
-        }
-    }
-
     /// Returns the cluster's name.
     #[must_use]
     pub fn cluster(&self) -> &str {
@@ -163,30 +138,14 @@ impl Connection {
                     .and_then(|ip| manager.peers.get(&ip))
                     .unwrap_or(&manager.member),
             ),
-            Endpoints::Simulated(_) | Endpoints::Direct(_) | Endpoints::ProviderOnly { .. } => None,
+            _ => None,
         }
-    }
-
-    /// Returns the managers that a tunnel does not lead to now. Empty for other routes.
-    pub(crate) fn other_managers(&self) -> Vec<&Address> {
-        let Endpoints::ThroughManager(manager, _) = &self.endpoints else {
-            return Vec::new();
-        };
-        manager
-            .peers
-            .values()
-            .filter(|peer| self.manager() != Some(peer))
-            .collect()
     }
 
     /// True if the controller of `member` can run in this process.
     #[must_use]
     pub fn can_run_controller(&self, member: &Address) -> bool {
-        match self.route() {
-            Route::Simulated => true,
-            Route::OnManager => self.manager() == Some(member),
-            Route::ThroughManager | Route::Direct | Route::ProviderOnly => false,
-        }
+        self.controller_context(member).is_ok()
     }
 
     /// Returns the interfaces for a controller of `member` in this process.
@@ -195,7 +154,7 @@ impl Connection {
             Endpoints::Simulated(cloud) => Ok(cloud.context_of(member)),
             Endpoints::OnManager(Manager {
                 engine, machine, ..
-            }) if self.can_run_controller(member) => Ok(Context {
+            }) if self.manager() == Some(member) => Ok(Context {
                 cluster: self.cluster.clone(),
                 provider: Arc::clone(&self.provider),
                 detector: Arc::clone(engine) as _,
@@ -248,18 +207,6 @@ impl Connection {
         }
     }
 
-    /// Returns the pause that the managers need after an observation that took `duration`. If each
-    /// file is read with a login, observations without pauses take the time that a slow manager needs
-    /// for its leases.
-    pub(crate) fn rest_after(&self, duration: Duration) -> Duration {
-        const RESTS_PER_OBSERVATION: u32 = 4;
-        const MAX_REST: Duration = Duration::from_mins(1);
-        if self.connect_time().is_zero() {
-            return Duration::ZERO;
-        }
-        MAX_REST.min(duration * RESTS_PER_OBSERVATION)
-    }
-
     /// Returns the time that a login to a machine may need, if that is long.
     pub(crate) fn connect_time(&self) -> Duration {
         match &self.endpoints {
@@ -270,13 +217,9 @@ impl Connection {
 
     /// Returns the creation of the cluster, unless this connection leads to a manager.
     pub(crate) fn bootstrap(&self) -> Option<&dyn Bootstrap> {
-        self.credentials_check()
+        self.bootstrap
+            .as_deref()
             .filter(|_| self.route() != Route::ThroughManager)
-    }
-
-    /// Returns the part of the provider that checks new credentials of the managers.
-    pub(crate) fn credentials_check(&self) -> Option<&dyn Bootstrap> {
-        self.bootstrap.as_deref()
     }
 
     /// Gives the first revision to the controller of `member`, which runs on this machine. It

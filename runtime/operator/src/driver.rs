@@ -12,9 +12,9 @@ use std::time::Duration;
 use kit_controller::{describe_failure, logged};
 use kit_model::{
     Action, Address, Authority, BootInstant, Call, CallError, CallId, ClusterUid, ErrorClass,
-    Inventory, Outcome, Plan, Spec, Step,
+    Inventory, Outcome, Plan, Spec, Step, short_duration,
 };
-use kit_planner::{LeaseGuard, RetryTracker};
+use kit_planner::{LeaseGuard, OperatorPlanner, RetryTracker};
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
@@ -27,6 +27,14 @@ use crate::{Operator, Progress, Result};
 
 /// Number of the next call of this process.
 static NEXT_CALL: AtomicU64 = AtomicU64::new(1);
+
+/// Advice after an error in the middle of a command.
+pub(crate) const CONTINUE: &str = "correct this, and run the same command again to continue";
+
+/// True if the request can never succeed.
+pub(crate) fn is_fatal(error: &CallError) -> bool {
+    error.class == ErrorClass::Fatal
+}
 
 impl Operator {
     /// Returns a request with the operator's authority.
@@ -95,10 +103,29 @@ impl<'a> Driver<'a> {
         self.operator.list(self.uid, Some(self.spec)).await
     }
 
-    /// Reports what the command waits for, and pauses. Returns false if the time is over.
-    pub(crate) async fn wait_for(&mut self, what: &str) -> bool {
+    /// Returns the planner for one listing.
+    pub(crate) fn planner<'p>(&'p mut self, inventory: &'p Inventory) -> OperatorPlanner<'p> {
+        OperatorPlanner {
+            spec: self.spec,
+            uid: self.uid,
+            inventory,
+            retries: &mut self.retries,
+            now: self.operator.now(),
+        }
+    }
+
+    /// Reports what the command waits for, and pauses. If the time is over, fails with
+    /// `FAILURE within TIME; waiting for WHAT`.
+    pub(crate) async fn wait_for(&mut self, what: &str, failure: &str, help: &str) -> Result<()> {
         self.progress.waits_for(what);
-        self.poller.wait().await
+        if self.poller.wait().await {
+            return Ok(());
+        }
+        let why = format!(
+            "{failure} within {}; waiting for {what}",
+            short_duration(self.poller.time_limit)
+        );
+        Err(OperatorError::new(codes::NOT_CONVERGED, why).with_help(help))
     }
 
     /// Returns `ADDRESS: VERB`.
@@ -119,15 +146,26 @@ impl<'a> Driver<'a> {
         ))
     }
 
-    /// Sends one step once, and reports it. None if the same step was sent shortly before: the next
-    /// listing shows its result.
-    pub(crate) async fn send(&mut self, step: &Step) -> Option<Outcome> {
+    /// Sends one step once, reports it, and returns it with its failure in one line. None if the
+    /// same step was sent shortly before: the next listing shows its result.
+    ///
+    /// # Errors
+    /// If the provider refuses it with an error that `is_final`.
+    pub(crate) async fn send(
+        &mut self,
+        step: &Step,
+        is_final: impl Fn(&CallError) -> bool,
+    ) -> Result<Option<String>> {
         let operator = self.operator;
         let (now, policy) = (operator.now(), operator.connection.policy());
-        self.retries
+        if self
+            .retries
             .may_send(&step.address, &step.action, now)
-            .ok()?;
-        let request = self.describe(step);
+            .is_err()
+        {
+            return Ok(None);
+        }
+        let mut request = self.describe(step);
         self.progress.step(&format!("{request} ({})", step.why));
         let call = operator.call(&step.address, step.action.clone());
         let lease_guard = LeaseGuard::operator();
@@ -152,32 +190,32 @@ impl<'a> Driver<'a> {
         self.retries
             .answered(&call, &outcome, operator.now(), &policy);
         match describe_failure(&outcome) {
-            Some(failure) => self.progress.step(&format!("{request}: {failure}")),
+            Some(failure) => {
+                request += &format!(": {failure}");
+                self.progress.step(&request);
+            }
             None => self.done.push(step.clone()),
         }
-        Some(outcome)
+        if let Outcome::Refused(error) = outcome
+            && is_final(&error)
+        {
+            let what = format!(
+                "{}: cannot {}",
+                step.address,
+                step.action.verb_in(operator.wording())
+            );
+            let refusal = OperatorError::caused_by(codes::PROVIDER_SILENT, what, error.clone());
+            return Err(operator.with_remedy(refusal, &error.code));
+        }
+        Ok(Some(request))
     }
 
     /// Sends steps in order, and fails at the first one that can never succeed.
     pub(crate) async fn send_all(&mut self, steps: &[Step]) -> Result<()> {
         for step in steps {
-            if let Some(Outcome::Refused(error)) = self.send(step).await
-                && error.class == ErrorClass::Fatal
-            {
-                return Err(self.refusal(step, &error));
-            }
+            self.send(step, is_fatal).await?;
         }
         Ok(())
-    }
-
-    /// Converts a refused step to the error of the command.
-    pub(crate) fn refusal(&self, step: &Step, error: &CallError) -> OperatorError {
-        let what = format!(
-            "{}: cannot {}",
-            step.address,
-            step.action.verb_in(self.operator.wording())
-        );
-        OperatorError::caused_by(codes::PROVIDER_SILENT, what, error.clone())
     }
 
     /// Returns for how long listings must lack a machine to prove that it is gone.

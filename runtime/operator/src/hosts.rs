@@ -7,6 +7,7 @@ use kit_model::{Address, Inventory, ProviderError, Spec};
 use kit_planner::{Resume, host_problem};
 use kit_system::{OperatorError, codes};
 
+use crate::driver::CONTINUE;
 use crate::{ChangeKind, Operator, PlannedChange, Progress, Result};
 
 pub(crate) fn host_refused(error: ProviderError) -> OperatorError {
@@ -57,8 +58,8 @@ impl Operator {
             return Ok(());
         };
         let prepared = hosts.prepare_hosts(spec, &|line| progress.step(line)).await;
-        let help = "correct this, and run the same command again to continue";
-        for address in prepared.map_err(|error| host_refused(error).with_help(help))? {
+
+        for address in prepared.map_err(|error| host_refused(error).with_help(CONTINUE))? {
             // The plan said that it joins as a new node. Without a leader, `kitc status` asks for
             // this approval later.
             let approval = Resume {

@@ -42,7 +42,6 @@ pub use controller::ControllerSet;
 pub use hosts::evict::check_eviction;
 pub use inputs::cluster_key::{key_of, new_key, store_key};
 pub use inputs::vars::{Vars, VarsSource, VarsStore};
-pub use lifecycle::bootstrap::Bootstrapped;
 pub use lifecycle::destroy::{DestroyPlan, Destroyed};
 pub use lifecycle::kept_volumes::DestroyOutcome;
 pub use operator::{Operator, Progress};

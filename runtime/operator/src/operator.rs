@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_controller::PacedListing;
-use kit_model::{ClusterClaim, ClusterUid, Inventory, Now, Provider, ProviderError, Spec, Wording};
+use kit_model::{
+    ClusterClaim, ClusterUid, Hosts, Inventory, Now, Provider, ProviderError, Spec, Wording,
+};
 use kit_provider::AccessError;
 use kit_system::{AnyError, OperatorError, codes};
 use tokio::time::timeout;
@@ -99,12 +101,20 @@ impl Operator {
         within(self.time_limit(), request).await
     }
 
+    /// Returns the provider's operations on hosts, if this process can log in to each.
+    pub(crate) fn direct_hosts(&self) -> Option<&dyn Hosts> {
+        self.provider()
+            .hosts()
+            .filter(|_| self.route() == Route::Direct)
+    }
+
     /// Returns the time, with the wall clock of the managers.
     pub(crate) fn now(&self) -> Now {
         self.connection.clock_now()
     }
 
-    /// Returns the remedy for an error of the provider in the form `CODE: message`.
+    /// Returns the remedy for the refusal in a controller's status file, whose format has the
+    /// provider's code only as `CODE: message`.
     pub(crate) fn remedy_for(&self, error: &str) -> Option<&'static str> {
         self.provider().remedy(error.split_once(':')?.0)
     }
@@ -142,24 +152,19 @@ impl Operator {
 
     /// Lists the cluster's resources. None if it does not exist, or the provider does not answer.
     pub(crate) async fn try_list(&self, spec: Option<&Spec>) -> Option<Inventory> {
-        let claim = self.cluster_claim().await.ok()??;
-        self.list(&claim.uid, spec).await.ok()
+        self.list(&self.existing_uid().await.ok()?, spec).await.ok()
     }
 
     pub(crate) async fn call_provider<T>(
         &self,
         question: impl Future<Output = Result<T, ProviderError>>,
     ) -> Result<T> {
-        let answer = self.within_time_limit(question).await;
-        answer.map_err(|error| self.provider_error(&error))
-    }
-
-    /// Converts an error of the provider, with its remedy.
-    pub(crate) fn provider_error(&self, error: &ProviderError) -> OperatorError {
-        self.with_remedy(
-            OperatorError::from_source(codes::PROVIDER_SILENT, error.clone()),
-            &error.code,
-        )
+        self.within_time_limit(question).await.map_err(|error| {
+            self.with_remedy(
+                OperatorError::from_source(codes::PROVIDER_SILENT, error.clone()),
+                &error.code,
+            )
+        })
     }
 
     /// Adds what a person must do about the provider's error `code`, if the provider knows that.
@@ -185,17 +190,13 @@ impl Operator {
         &self,
         request: impl Future<Output = Result<T, ProviderError>>,
     ) -> Result<T, ProviderError> {
-        let time_limit = self.time_limit();
-        let silent = |_| {
+        timeout(self.time_limit(), request).await.map_err(|_| {
+            let seconds = self.time_limit().as_secs();
             ProviderError::new(
                 "",
-                format!(
-                    "the provider did not answer within {} s",
-                    time_limit.as_secs()
-                ),
+                format!("the provider did not answer within {seconds} s"),
             )
-        };
-        timeout(time_limit, request).await.map_err(silent)?
+        })?
     }
 
     /// Returns the ID of a cluster that must exist.
@@ -222,6 +223,6 @@ pub(crate) async fn within<T>(
 ) -> Result<T, AccessError> {
     let answer = timeout(time_limit, request)
         .await
-        .map_err(|_| "no answer in time")?;
+        .map_err(|_| format!("no answer within {} s", time_limit.as_secs()))?;
     answer.map_err(|error| AccessError::Other(error.into()))
 }

@@ -162,13 +162,14 @@ impl DryRun {
     fn of_creation(new: &Spec, claim: Option<&ClusterClaim>, inventory: &Inventory) -> Self {
         // Without a claim, the plan does not depend on the cluster's ID.
         let uid = claim.map_or("unclaimed".into(), |claim| claim.uid.clone());
-        let plan = kit_planner::bootstrap(
-            new,
-            &uid,
+        let plan = kit_planner::OperatorPlanner {
+            spec: new,
+            uid: &uid,
             inventory,
-            &mut RetryTracker::default(),
-            Now::default(),
-        );
+            retries: &mut RetryTracker::default(),
+            now: Now::default(),
+        }
+        .bootstrap();
         Self::new(new, None, inventory).with_plan(plan, inventory.wording())
     }
 
@@ -324,8 +325,14 @@ impl Operator {
         }
         let uid = self.existing_uid().await?;
         let inventory = self.list(&uid, Some(spec)).await?;
-        let (absent, mut retries) = (BTreeSet::new(), RetryTracker::default());
-        let steps = kit_planner::restart(spec, &uid, &inventory, &absent, &mut retries, self.now());
+        let steps = kit_planner::OperatorPlanner {
+            spec,
+            uid: &uid,
+            inventory: &inventory,
+            retries: &mut RetryTracker::default(),
+            now: self.now(),
+        }
+        .restart(&BTreeSet::new());
         let mut plan = DryRun::new(spec, None, &inventory).with_plan(steps, self.wording());
         plan.restarts = true;
         // If this machine has the last revision, it can check the commit that follows the restart.

@@ -6,32 +6,22 @@ mod certificates;
 mod election;
 mod hosts;
 mod lost_states;
-mod raft_state;
+pub(crate) mod managers;
 
-use itertools::Itertools as _;
-use kit_model::{Address, ClusterUid, Inventory, MachineState, Spec, Volume};
+use std::time::Duration;
+
+use kit_model::{Address, ClusterUid, Inventory, Spec};
 use kit_system::ssh::SshTunnel;
 use kit_system::{OperatorError, codes};
 
 use self::lost_states::LostStates;
-use self::raft_state::majority_of;
-use crate::connection::logins::Logins;
+use self::managers::Managers;
+use crate::driver::Driver;
 use crate::{Operator, Progress, Result, Route};
 
 /// Advice for a cluster that may have no Swarm state left.
 const FROM_BACKUP: &str =
     "if all managers have lost their Swarm state, `kitc recover --from-backup` restores a backup";
-
-/// State of the managers at the start of a recovery.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Start {
-    /// Nothing was done to them yet.
-    AsFound,
-    /// Hosts were restarted, and are booting.
-    RebootedHosts,
-    /// The cluster was destroyed, and starts again on its volumes.
-    Destroyed,
-}
 
 /// Options of a recovery.
 #[derive(Debug, Default)]
@@ -72,37 +62,21 @@ impl Operator {
         let (uid, inventory) = self.check_recovery(spec, recovery).await?;
         let voting = self.revision_with_removed_voters().await;
         let spec = voting.as_deref().unwrap_or(spec);
-        let lost_states = self.lost_states(spec, &inventory, recovery).await;
-        let started_without = match lost_states.filter(LostStates::is_complete) {
-            Some(states) => {
-                // The operator must name the only manager that has a Swarm state.
-                let member = recovery
-                    .force_new_cluster
-                    .as_ref()
-                    .filter(|named| states.only_survivor() == Some(named))
-                    .ok_or_else(|| states.error())?;
-                self.force_new_cluster(spec, member, recovery, progress)
-                    .await?;
-                self.wait_for_answer(spec).await;
-                Some(states.lost)
-            }
-            None => {
-                self.recover_hosts(&uid, spec, &inventory, recovery, progress)
-                    .await?
-            }
-        };
-        let recovered = match started_without {
-            Some(lost) => Recovered::StartedAgain(lost),
-            None => {
-                let are_booting = self.has_hosts() && !inventory.problems.is_empty();
-                let start = if are_booting {
-                    Start::RebootedHosts
-                } else {
-                    Start::AsFound
-                };
-                self.recover_managers(&uid, spec, start, recovery, progress)
-                    .await?
-            }
+        let mut run = RecoveryRun::new(self, &uid, spec, recovery, progress);
+        let lost_states = run.managers.lost_states(&inventory).await;
+        let recovered = if let Some(states) = lost_states.filter(LostStates::is_complete) {
+            // The operator must name the only manager that has a Swarm state.
+            let member = run
+                .chosen
+                .filter(|named| states.only_survivor() == Some(named));
+            run.start_without(member.ok_or_else(|| states.error())?, states.lost)
+                .await?
+        } else if self.has_hosts() && !inventory.problems.is_empty() {
+            run.recover_hosts(&inventory).await?
+        } else {
+            // It exceeds the minute that the check of the certificates may take.
+            run.election_timeout = 2 * self.connection.policy().after_election;
+            run.elect().await?
         };
         if let Recovered::StartedAgain(lost) = &recovered
             && !lost.is_empty()
@@ -115,12 +89,6 @@ impl Operator {
             .await?;
         }
         Ok(recovered)
-    }
-
-    /// Waits for a manager of a Swarm that was started again, at most for the time limit of a call.
-    pub(crate) async fn wait_for_answer(&self, spec: &Spec) {
-        let mut poller = self.poller(self.time_limit());
-        while self.reach_for(Some(spec)).await.is_err() && poller.wait().await {}
     }
 
     /// Checks that the cluster needs a recovery, and returns its ID and inventory. Changes nothing.
@@ -152,10 +120,9 @@ impl Operator {
             Ok(reached) if reached.cluster_state.is_none() => return Err(self.state_lost()),
             reached => reached.ok().map(|reached| reached.via),
         };
+        let managers = Managers::new(self, spec, recovery.tunnel.as_ref());
         if self.route() == Route::ProviderOnly {
-            answers = self
-                .manager_with_leader(spec, &present_managers(spec, &inventory), recovery)
-                .await;
+            answers = managers.with_leader(managers.present(&inventory)).await;
         }
         if let Some(manager) = answers {
             let message = format!("{manager} answers, so the cluster does not need a recovery");
@@ -164,8 +131,8 @@ impl Operator {
             ));
         }
         // If no manager can be reached, those that run may have a leader.
-        if let Some(electors) = electors(spec, &inventory)
-            && let Some(causes) = self.login_errors(spec, &inventory, recovery).await
+        if let Some(electors) = managers.electors(&inventory)
+            && let Some(causes) = managers.login_errors(&inventory).await
         {
             let message =
                 format!("{electors} are running, which is enough to elect a Swarm leader");
@@ -174,36 +141,9 @@ impl Operator {
             ));
         }
         if self.has_hosts() {
-            self.check_recovery_is_needed(spec, &inventory, recovery)
-                .await?;
+            managers.check_hosts_are_lost(&inventory).await?;
         }
         Ok((uid, inventory))
-    }
-
-    /// Returns the error of each running manager, if this process sees only the provider, and can
-    /// log in to none of them.
-    async fn login_errors(
-        &self,
-        spec: &Spec,
-        inventory: &Inventory,
-        recovery: &Recovery,
-    ) -> Option<Vec<String>> {
-        if self.route() != Route::ProviderOnly || recovery.tunnel.is_some() {
-            return None;
-        }
-        let mut errors = Vec::new();
-        for member in present_managers(spec, inventory) {
-            for machine in inventory.live_machines_of(&member) {
-                errors.push(format!(
-                    "{member}: {}",
-                    Logins::of(&self.connection)
-                        .working(inventory, machine)
-                        .await
-                        .err()?
-                ));
-            }
-        }
-        Some(errors)
     }
 
     /// Starts a destroyed cluster again on its volumes, with the same Swarm and nodes. Returns once
@@ -228,39 +168,62 @@ impl Operator {
                 resource.clone_from(changed);
             }
         }
-        self.recover_managers(
-            &uid,
-            &restarted,
-            Start::Destroyed,
-            &Recovery::default(),
-            progress,
-        )
-        .await
+        let recovery = Recovery::default();
+        let mut run = RecoveryRun::new(self, &uid, &restarted, &recovery, progress);
+        run.restarts = true;
+        run.elect().await
     }
 }
 
-/// Returns the managers that run with their volumes, if they are enough to elect a leader.
-fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
-    let present = present_managers(spec, inventory);
-    // The tag of its volume shows that a member is a voter.
-    let voters = inventory.joined_managers(spec).len();
-    (present.len() >= majority_of(voters)).then(|| present.iter().join(", "))
+/// A recovery in progress.
+struct RecoveryRun<'a> {
+    driver: Driver<'a>,
+    managers: Managers<'a>,
+    /// See [`Recovery::force_new_cluster`].
+    chosen: Option<&'a Address>,
+    /// True if the cluster was destroyed, and starts again on its volumes.
+    restarts: bool,
+    /// Time for running managers to elect a leader. Those that this recovery starts must boot first.
+    election_timeout: Duration,
 }
 
-/// Returns the managers whose machine runs with its volume, or is in an unknown state.
-fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
-    spec.managers()
-        .iter()
-        .filter(|address| {
-            let volume = inventory.volume_of(address).filter(|volume| volume.formed);
-            let holder = volume
-                .and_then(Volume::holder)
-                .map(|holder| &holder.machine);
-            inventory.machines_of(address).any(|machine| {
-                machine.state == MachineState::Unknown
-                    || machine.state == MachineState::Running && holder == Some(&machine.id)
-            })
+impl<'a> RecoveryRun<'a> {
+    fn new(
+        operator: &'a Operator,
+        uid: &'a ClusterUid,
+        spec: &'a Spec,
+        recovery: &'a Recovery,
+        progress: &'a dyn Progress,
+    ) -> Self {
+        let election_timeout = operator.boot_timeout(spec);
+        Self {
+            driver: Driver::new(operator, uid, spec, election_timeout, progress),
+            managers: Managers::new(operator, spec, recovery.tunnel.as_ref()),
+            chosen: recovery.force_new_cluster.as_ref(),
+            restarts: false,
+            election_timeout,
+        }
+    }
+
+    /// Starts the Swarm again from the Raft state of `member`, as its only manager.
+    async fn force_new_cluster(&self, member: &Address) -> Result<()> {
+        self.driver.progress.step(&format!(
+            "{member}: start the Swarm again from its Raft state"
+        ));
+        let started = self.managers.run_boot(member, "--force-new-cluster").await;
+        started.map(drop).map_err(|error| {
+            OperatorError::caused_by(codes::NOT_IN_SWARM, member, error.of_kitc())
+                .with_help("run the same command again to continue")
         })
-        .cloned()
-        .collect()
+    }
+
+    /// Starts the Swarm again on `member`, without the `lost` managers. Waits for its answer, at
+    /// most for the time limit of a call.
+    async fn start_without(&self, member: &Address, lost: Vec<Address>) -> Result<Recovered> {
+        let Driver { operator, spec, .. } = self.driver;
+        self.force_new_cluster(member).await?;
+        let mut poller = operator.poller(operator.time_limit());
+        while operator.reach_for(Some(spec)).await.is_err() && poller.wait().await {}
+        Ok(Recovered::StartedAgain(lost))
+    }
 }

@@ -56,7 +56,7 @@ impl Operator {
         revision: Option<&Revision>,
         change: &Change<'_>,
     ) -> Result<Changed> {
-        let mut put = false;
+        let mut unstored = revision;
         let mut lost = None;
         let mut first = None;
         for _ in 0..MAX_TRIES {
@@ -70,9 +70,7 @@ impl Operator {
                     continue;
                 }
             };
-            let Some(base) = reached.cluster_state.clone() else {
-                return Err(self.no_state().await);
-            };
+            let base = self.state_at(&reached).await?.clone();
             let next = change(&base.value)?;
             let before = first.get_or_insert_with(|| base.value.clone()).clone();
             if next == base.value {
@@ -89,10 +87,9 @@ impl Operator {
                     "wait until running operations have ended, or retry failed ones with `kitc resume`; then try again",
                 ));
             }
-            if let (Some(revision), false) = (revision, put) {
+            if let Some(revision) = unstored.take() {
                 self.put(&reached, revision).await?;
                 fail_point(Point::CommitRevisionPut, "");
-                put = true;
             }
             let time_limit = self.time_limit();
             let written =
@@ -137,15 +134,7 @@ impl Operator {
         })
     }
 
-    /// Error of a command for which a manager has answered without a cluster state.
-    pub(crate) async fn no_state(&self) -> OperatorError {
-        match self.try_list(None).await {
-            Some(inventory) if kit_planner::is_formed(&inventory) => self.state_lost(),
-            _ => self.not_formed(),
-        }
-    }
-
-    /// The same, if the cluster is known to have had one.
+    /// Error for a manager that answers without the cluster state that the cluster once had.
     pub(crate) fn state_lost(&self) -> OperatorError {
         let help = if self.has_hosts() {
             "run `kitc release FILE` and then `kitc apply FILE`: Kit takes the Swarm over again, and its services keep running"
@@ -157,10 +146,16 @@ impl Operator {
     }
 
     /// Returns the cluster state of a manager that answered, if the Swarm is initialized.
-    pub(crate) async fn state_at<'a>(&self, reached: &'a Reached) -> Result<&'a ClusterState> {
-        match &reached.cluster_state {
-            Some(state) => Ok(&state.value),
-            None => Err(self.no_state().await),
+    pub(crate) async fn state_at<'a>(
+        &self,
+        reached: &'a Reached,
+    ) -> Result<&'a Versioned<ClusterState>> {
+        if let Some(state) = &reached.cluster_state {
+            return Ok(state);
         }
+        Err(match self.try_list(None).await {
+            Some(inventory) if kit_planner::is_formed(&inventory) => self.state_lost(),
+            _ => self.not_formed(),
+        })
     }
 }

@@ -155,7 +155,9 @@ fn member_drift(
         let last = member.machines.iter().map(|machine| {
             (
                 machine.ownership.generation,
-                inventory.termination_reason(machine),
+                inventory
+                    .termination_reason(machine)
+                    .map(ToString::to_string),
             )
         });
         return match last.max() {

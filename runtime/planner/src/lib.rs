@@ -64,8 +64,8 @@ pub use lease_guard::{LeaseGuard, Refusal};
 pub use moves::{Move, addresses_in_plan, missing_moves, moves_between};
 pub use observed::{ObservedMember, Specs, observe_members};
 pub use operator::{
-    ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster,
-    is_formed, outage, plan_teardown, recover, restart, update_resources,
+    ForceNewCluster, OperatorPlanner, TeardownPlan, allow_rejoin, changed_tags, force_new_cluster,
+    is_formed, plan_teardown, update_resources,
 };
 pub use outlook::{MAX_REPORT_AGE, Next, Outlook, Promise, outlook};
 pub use placement::{needs_pin, pin_in_place, stranded_services};
@@ -77,6 +77,5 @@ pub use reconciler::{ControllerRole, GroupStatus, Reconciler, Status};
 pub use repair::{leader_request, machine_request};
 pub use restore::{
     RESTORE_PAUSE, begin_restore, finish_restore, machines_outside, restore_generation,
-    restore_manager,
 };
 pub use retries::RetryTracker;

@@ -26,12 +26,10 @@ pub(crate) type NextStep = Result<Option<(Action, String)>, Condition>;
 /// Next steps of a destruction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TeardownPlan {
-    /// Machines to terminate.
-    pub steps: Vec<Step>,
+    /// Machines to terminate, and the conditions that they wait for.
+    pub machines: Plan,
     /// Resources to remove, in this order. Empty while any machine exists.
     pub resources: Vec<Address>,
-    /// Conditions that it waits for.
-    pub blocked: Vec<BlockedCondition>,
 }
 
 /// Returns true if the Swarm was ever initialized: a volume has the write-once tag.
@@ -40,76 +38,349 @@ pub fn is_formed(inventory: &Inventory) -> bool {
     inventory.volumes.iter().any(|volume| volume.formed)
 }
 
-/// Plans the creation of a cluster: its resources, the volumes of the managers, and the first
-/// manager. It may be interrupted and repeated at any point. Returns an empty plan if the Swarm was
-/// formed.
-///
-/// `retries` has the earlier requests of this process.
-#[must_use]
-pub fn bootstrap(
-    spec: &Spec,
-    uid: &ClusterUid,
-    inventory: &Inventory,
-    retries: &mut RetryTracker,
-    now: Now,
-) -> Plan {
-    let mut plan = Plan::default();
-    if is_formed(inventory) {
-        return plan;
-    }
-    if !inventory.complete {
-        // A formed volume may be missing.
-        return waits(Condition::PartialListing);
-    }
-    let mut is_ready = true;
-    for resource in &spec.resources {
-        let token = Token::of_generation(uid, &resource.address, Generation(0));
-        is_ready &= add(
-            &mut plan,
-            &resource.address,
-            resource_step(spec, inventory, resource, token),
-        );
-    }
-    // Without a network, an unmanaged resource with a member's IP address is in another one.
-    let has_network = is_ready;
-    let Some(seed) = spec.seed() else { return plan };
-    for member in spec
-        .managers()
-        .iter()
-        .filter_map(|address| spec.members.get(address))
-    {
-        is_ready &= add(
-            &mut plan,
-            &member.address,
-            volume_step(uid, inventory, member, Generation(0), retries, now),
-        );
-    }
-    if is_ready {
-        add(
-            &mut plan,
-            &seed.address,
-            first_manager_step(spec, uid, inventory, seed, retries, now),
-        );
-    }
-    // The operator can free the IP addresses of the other members before the leader needs them.
-    for member in spec
-        .members
-        .values()
-        .filter(|member| has_network && member.address != seed.address)
-    {
-        if let Err(condition @ Condition::IpHeldByUnmanaged { .. }) =
-            repair::check_ip(member.ip, inventory)
-        {
-            add(&mut plan, &member.address, Err(condition));
-        }
-    }
-    plan
+/// Input of one plan for the managers' machines.
+pub struct OperatorPlanner<'a> {
+    pub spec: &'a Spec,
+    pub uid: &'a ClusterUid,
+    pub inventory: &'a Inventory,
+    /// The earlier requests of this process.
+    pub retries: &'a mut RetryTracker,
+    pub now: Now,
 }
 
-/// Adds a step to the plan. Returns true if nothing is left to do for `address`.
-pub(crate) fn add(plan: &mut Plan, address: &Address, next: NextStep) -> bool {
+impl OperatorPlanner<'_> {
+    /// Plans the creation of a cluster: its resources, the volumes of the managers, and the first
+    /// manager. It may be interrupted and repeated at any point. Returns an empty plan if the Swarm was
+    /// formed.
+    #[must_use]
+    pub fn bootstrap(mut self) -> Plan {
+        let Self {
+            spec, inventory, ..
+        } = self;
+        if is_formed(inventory) {
+            return Plan::default();
+        }
+        if !inventory.complete {
+            // A formed volume may be missing.
+            return waits(Condition::PartialListing);
+        }
+        let mut plan = self.create_resources(Generation(0));
+        // Without a network, an unmanaged resource with a member's IP address is in another one.
+        let has_network = plan == Plan::default();
+        let Some(seed) = spec.seed() else { return plan };
+        for member in managers(spec) {
+            add(
+                &mut plan,
+                &member.address,
+                self.volume_step(member, Generation(0)),
+            );
+        }
+        if plan == Plan::default() {
+            add(&mut plan, &seed.address, self.first_manager_step(seed));
+        }
+        // The operator can free the IP addresses of the other members before the leader needs them.
+        for (address, member) in &spec.members {
+            if has_network
+                && *address != seed.address
+                && let Err(condition @ Condition::IpHeldByUnmanaged { .. }) =
+                    repair::check_ip(member.ip, inventory)
+            {
+                add(&mut plan, address, Err(condition));
+            }
+        }
+        plan
+    }
+
+    /// Plans the declared resources. The plan is empty once all are ready.
+    pub(crate) fn create_resources(&self, generation: Generation) -> Plan {
+        let mut plan = Plan::default();
+        for resource in &self.spec.resources {
+            let token = Token::of_generation(self.uid, &resource.address, generation);
+            let next = resource_step(self.spec, self.inventory, resource, false, token);
+            add(&mut plan, &resource.address, next);
+        }
+        plan
+    }
+
+    pub(crate) fn volume_step(&mut self, member: &MemberSpec, generation: Generation) -> NextStep {
+        let Some(properties) = &member.volume else {
+            return Ok(None);
+        };
+        let address = &member.address;
+        match self
+            .inventory
+            .volume_of(address)
+            .map(|volume| &volume.state)
+        {
+            Some(VolumeState::Available | VolumeState::Held(_)) => Ok(None),
+            Some(VolumeState::Creating | VolumeState::Unknown) => Err(Condition::VolumeCreating),
+            None => send(
+                Action::CreateVolume {
+                    address: address.clone(),
+                    generation,
+                    properties: Arc::clone(properties),
+                    machine: Arc::clone(&member.machine),
+                    ip: member.ip,
+                    snapshot: None,
+                    token: self.retries.token(
+                        address,
+                        Token::of_volume(self.uid, address, generation),
+                        self.now,
+                    ),
+                },
+                self.inventory
+                    .wording()
+                    .choose("none exists yet", "it is new in the cluster"),
+            ),
+        }
+    }
+
+    fn first_manager_step(&mut self, seed: &MemberSpec) -> NextStep {
+        let Self {
+            spec,
+            uid,
+            inventory,
+            ..
+        } = *self;
+        let address = &seed.address;
+        let swarm = SwarmView::default();
+        let observed = ObservedState::new(spec, inventory, &swarm);
+        self.retries
+            .note_created(|address, token| observed.created_with(address, token));
+        let member = observed.member(address);
+        // A machine that cannot initialize the Swarm has no leader to replace it. On a host, its
+        // `setup` may still run.
+        for machine in member.live() {
+            if machine.ownership.content != seed.content
+                && !inventory.self_reported
+                && machine.state != MachineState::ShuttingDown
+            {
+                let why = format!(
+                    "{} has not initialized the Swarm, and its configuration changed",
+                    machine.id
+                );
+                return self.unless_pending(address, terminate(machine), &why);
+            }
+        }
+        if let RepairStep::Send(action, why) =
+            repair::next_step(member, seed.ip, seed.volume.is_some(), inventory)?
+        {
+            return send(action, &why);
+        }
+        if let Some(machine) = member.live().next() {
+            return Err(Condition::Joining {
+                machine: machine.id.clone(),
+            });
+        }
+        let (token, why) = match member.dead() {
+            None => (
+                Token::of_generation(uid, address, Generation(0)),
+                "first manager of a new cluster".to_owned(),
+            ),
+            Some(dead) => (
+                Token::of_recovery(uid, address, &dead.id, &seed.content),
+                inventory.wording().choose(
+                    format!("the first manager {} was terminated", dead.id),
+                    "Docker was stopped on the first manager".into(),
+                ) + " before it initialized the Swarm",
+            ),
+        };
+        let token = self.retries.token(address, token, self.now);
+        let Some(request) = machine_request(uid, spec, address, Generation(0), token) else {
+            return Ok(None);
+        };
+        self.unless_pending(address, Action::CreateMachine(Arc::new(request)), &why)
+    }
+
+    /// Returns the step, or the time of its next attempt.
+    pub(crate) fn unless_pending(&self, address: &Address, action: Action, why: &str) -> NextStep {
+        self.retries.may_send(address, &action, self.now)?;
+        send(action, why)
+    }
+
+    /// Plans the recovery of all managers, when too few of them run or know the Swarm: starts stopped
+    /// ones, and creates missing ones at their IP addresses with their volumes. Running managers are no
+    /// reason to stop, because they may have lost their state.
+    ///
+    /// `absent` has the members without a machine in two complete listings a minute apart.
+    #[must_use]
+    pub fn recover(self, absent: &BTreeSet<Address>) -> Plan {
+        self.recover_after(absent, None)
+    }
+
+    /// Plans the restart of a destroyed cluster that kept its volumes: its resources, then its managers
+    /// as in [`Self::recover`]. The leader creates everything else.
+    #[must_use]
+    pub fn restart(self, absent: &BTreeSet<Address>) -> Plan {
+        let Self {
+            spec, inventory, ..
+        } = self;
+        if !inventory.complete {
+            return waits(Condition::PartialListing);
+        }
+        // The last machine of the first manager distinguishes one restart from another.
+        let swarm = SwarmView::default();
+        let observed = ObservedState::new(spec, inventory, &swarm);
+        let last = match spec.seed().map(|seed| observed.member(&seed.address)) {
+            Some(seed) if let Some(dead) = seed.dead() => dead.id.clone(),
+            Some(seed) if let Some(volume) = seed.volume() => {
+                repair::unlisted_machine(volume, spec)
+            }
+            _ => MachineId::new(""),
+        };
+        let mut plan = Plan::default();
+        for resource in &spec.resources {
+            let token = Token::of_recovery(self.uid, &resource.address, &last, &resource.content);
+            let token = self.retries.token(&resource.address, token, self.now);
+            let next = resource_step(spec, inventory, resource, false, token);
+            add(&mut plan, &resource.address, next);
+        }
+        if plan == Plan::default() {
+            self.recover(absent)
+        } else {
+            plan
+        }
+    }
+
+    /// Plans a recovery. `terminated` is the machine of an only manager that the cluster state names.
+    fn recover_after(self, absent: &BTreeSet<Address>, terminated: Option<&MachineId>) -> Plan {
+        let Self {
+            spec, inventory, ..
+        } = self;
+        if !inventory.complete {
+            return waits(Condition::PartialListing);
+        }
+        if !is_formed(inventory) {
+            return waits(Condition::NotFormed);
+        }
+        let mut plan = Plan::default();
+        let swarm = SwarmView::default();
+        let observed = ObservedState::new(spec, inventory, &swarm);
+        self.retries
+            .note_created(|address, token| observed.created_with(address, token));
+        let (existing, missing): (Vec<_>, Vec<_>) = managers(spec)
+            .partition(|manager| observed.member(&manager.address).live().next().is_some());
+        let lacks_a_voter = missing
+            .iter()
+            .filter_map(|manager| observed.member(&manager.address).volume())
+            .any(|volume| volume.formed);
+        for manager in existing.into_iter().chain(missing) {
+            let address = &manager.address;
+            let member = observed.member(address);
+            let dead = member.dead();
+            let mut next_step = || {
+                let volume = member.volume().ok_or(Condition::VolumeDeleted {
+                    has_snapshots: false,
+                });
+                if member.live().next().is_none() {
+                    // A manager that died before its volume was tagged may have state. One without any
+                    // known machine probably never joined, so it comes last, or the leader creates it.
+                    let is_formed = volume.clone()?.formed;
+                    let is_gone = dead.is_some()
+                        || (absent.contains(address) && (is_formed || !lacks_a_voter));
+                    if !is_formed && !is_gone {
+                        return Ok(None);
+                    }
+                    if !is_gone {
+                        let at = inventory.at.boot;
+                        return Err(Condition::ConfirmingAbsence {
+                            seen_at: at,
+                            until: at,
+                        });
+                    }
+                }
+                let mut lost = match repair::next_step(
+                    member,
+                    manager.ip,
+                    manager.volume.is_some(),
+                    inventory,
+                )? {
+                    RepairStep::Send(action, why) => return send(action, &why),
+                    RepairStep::Done => return Ok(None),
+                    RepairStep::Create => LostMachine::of(dead, volume?, spec),
+                };
+                if let (Some(terminated), None) = (terminated, dead) {
+                    // Without the listed machine, the request has another generation, and so needs
+                    // another token.
+                    lost.id = MachineId::new(format!("{terminated} unlisted"));
+                }
+                let loss = dead.map_or("machine is gone".into(), |dead| {
+                    format!("{} is terminated", dead.id)
+                });
+                let loss = inventory.wording().choose(&*loss, "Docker is stopped");
+                let why = format!("{loss} and the Swarm has no leader");
+                match repair::recreate(self.uid, spec, address, &lost, self.retries, self.now) {
+                    Some(action) => self.unless_pending(address, action, &why),
+                    None => Ok(None),
+                }
+            };
+            add(&mut plan, address, next_step());
+        }
+        plan
+    }
+
+    /// Plans the replacement of the only manager, after an operator approved the outage: terminates its
+    /// machine, then recovers the member. Returns `None` if the cluster state has no machine for it to
+    /// terminate.
+    ///
+    /// `state` is the last one that could be read; there is none until the manager is back.
+    #[must_use]
+    pub fn outage(self, state: &ClusterState, absent: &BTreeSet<Address>) -> Option<Plan> {
+        let [address] = self.spec.managers() else {
+            return None;
+        };
+        let pending = &state.operations.get(address)?.pending_termination;
+        let is_approved = state.approvals.contains(&Approval::Outage(address.clone()));
+        if pending.is_empty() || state.destroying || state.paused.is_some() || !is_approved {
+            return None;
+        }
+        // Managers may have joined since the approval. Until they are removed, this is not the only
+        // one.
+        let mut members = self
+            .inventory
+            .live_machines()
+            .map(|machine| &machine.ownership.address);
+        if members.any(|other| other != address && other.group() == address.group()) {
+            return None;
+        }
+        let mut machines = self.inventory.live_machines_of(address);
+        let Some(machine) = machines.find(|machine| pending.contains(&machine.id)) else {
+            return Some(self.recover_after(absent, pending.last()));
+        };
+        let mut plan = Plan::default();
+        let next = match machine.state {
+            MachineState::ShuttingDown | MachineState::Unknown => {
+                repair::check_running(machine).map(|()| None)
+            }
+            // It may lack another manager.
+            _ if !self.inventory.complete => Err(Condition::PartialListing),
+            _ => send(terminate(machine), "the outage was approved"),
+        };
+        add(&mut plan, address, next);
+        Some(plan)
+    }
+}
+
+fn managers(spec: &Spec) -> impl Iterator<Item = &MemberSpec> {
+    spec.managers()
+        .iter()
+        .filter_map(|address| spec.members.get(address))
+}
+
+fn send(action: Action, why: &str) -> NextStep {
+    Ok(Some((action, why.to_owned())))
+}
+
+pub(crate) fn terminate(machine: &Machine) -> Action {
+    Action::TerminateMachine {
+        machine: machine.id.clone(),
+    }
+}
+
+/// Adds a step to the plan.
+pub(crate) fn add(plan: &mut Plan, address: &Address, next: NextStep) {
     match next {
-        Ok(None) => return true,
+        Ok(None) => {}
         Ok(Some((action, why))) => plan.steps.push(Step {
             address: address.clone(),
             action,
@@ -120,7 +391,6 @@ pub(crate) fn add(plan: &mut Plan, address: &Address, next: NextStep) -> bool {
             reason,
         }),
     }
-    false
 }
 
 /// Plans the resources of a new revision, before it is committed: creates missing ones, and changes
@@ -148,7 +418,7 @@ pub fn update_resources(
             add(
                 &mut plan,
                 &wanted.address,
-                Ok(Some((action, "its configuration changed".to_owned()))),
+                send(action, "its configuration changed"),
             );
         }
     }
@@ -172,7 +442,7 @@ pub fn update_resources(
             add(
                 &mut plan,
                 &Address::from(group),
-                Ok(Some((action, "its tags changed".to_owned()))),
+                send(action, "its tags changed"),
             );
         }
     }
@@ -183,7 +453,7 @@ pub fn update_resources(
             && inventory
                 .load_balancers
                 .get(&resource.address)
-                .is_some_and(|it| it.error.is_some());
+                .is_some_and(|balancer| balancer.error.is_some());
         let changes = live
             .is_some_and(|live| live.ready && (live.content != resource.content || is_unreadable));
         // The ID tells one change from another, and from a creation.
@@ -194,13 +464,7 @@ pub fn update_resources(
             &MachineId::new(former),
             &resource.content,
         );
-        let next = match resource_step(spec, inventory, resource, token.clone()) {
-            Ok(None) if changes => Ok(Some((
-                create_resource(resource, true, token),
-                "its configuration changed".to_owned(),
-            ))),
-            next => next,
-        };
+        let next = resource_step(spec, inventory, resource, changes, token);
         add(&mut plan, &resource.address, next);
     }
     plan
@@ -229,427 +493,73 @@ pub fn changed_tags(
     changed.collect()
 }
 
-fn create_resource(resource: &ResourceSpec, changes: bool, token: Token) -> Action {
-    Action::CreateResource {
+/// Creates a resource. One that is ready is left alone, unless it `changes`.
+fn resource_step(
+    spec: &Spec,
+    inventory: &Inventory,
+    resource: &ResourceSpec,
+    changes: bool,
+    token: Token,
+) -> NextStep {
+    let is_pending = |address: &&Address| {
+        spec.resource(address).is_some()
+            && inventory.resource(address).is_none_or(|live| !live.ready)
+    };
+    let why = match inventory.resource(&resource.address) {
+        Some(_) if changes => "its configuration changed",
+        Some(live) if live.ready => return Ok(None),
+        _ if let Some(address) = resource.depends_on.iter().find(is_pending).cloned() => {
+            return Err(Condition::DependsOn { address });
+        }
+        // It may need several requests, and an earlier process may have sent the first ones.
+        Some(_) => "not finished yet",
+        None => "none exists yet",
+    };
+    let action = Action::CreateResource {
         address: resource.address.clone(),
         instance: Arc::clone(&resource.instance),
         content: resource.content.clone(),
         changes,
         token,
-    }
-}
-
-pub(crate) fn resource_step(
-    spec: &Spec,
-    inventory: &Inventory,
-    resource: &ResourceSpec,
-    token: Token,
-) -> NextStep {
-    let is_ready = |address: &Address| inventory.resource(address).is_some_and(|live| live.ready);
-    if is_ready(&resource.address) {
-        return Ok(None);
-    }
-    if let Some(first) = resource
-        .depends_on
-        .iter()
-        .find(|address| !is_ready(address) && spec.resource(address).is_some())
-    {
-        return Err(Condition::DependsOn {
-            address: first.clone(),
-        });
-    }
-    // It may need several requests, and an earlier process may have sent the first ones.
-    let why = if inventory.resource(&resource.address).is_some() {
-        "not finished yet"
-    } else {
-        "none exists yet"
     };
-    Ok(Some((
-        create_resource(resource, false, token),
-        why.to_owned(),
-    )))
-}
-
-pub(crate) fn volume_step(
-    uid: &ClusterUid,
-    inventory: &Inventory,
-    member: &MemberSpec,
-    generation: Generation,
-    retries: &mut RetryTracker,
-    now: Now,
-) -> NextStep {
-    let Some(properties) = &member.volume else {
-        return Ok(None);
-    };
-    let address = &member.address;
-    match inventory.volume_of(address).map(|volume| &volume.state) {
-        Some(VolumeState::Available | VolumeState::Held(_)) => Ok(None),
-        Some(VolumeState::Creating | VolumeState::Unknown) => Err(Condition::VolumeCreating),
-        None => {
-            let action = Action::CreateVolume {
-                address: address.clone(),
-                generation,
-                properties: Arc::clone(properties),
-                machine: Arc::clone(&member.machine),
-                ip: member.ip,
-                snapshot: None,
-                token: retries.token(address, Token::of_volume(uid, address, generation), now),
-            };
-            let why = inventory
-                .wording()
-                .choose("none exists yet", "it is new in the cluster");
-            Ok(Some((action, why.to_owned())))
-        }
-    }
-}
-
-fn first_manager_step(
-    spec: &Spec,
-    uid: &ClusterUid,
-    inventory: &Inventory,
-    seed: &MemberSpec,
-    retries: &mut RetryTracker,
-    now: Now,
-) -> NextStep {
-    let address = &seed.address;
-    let swarm = SwarmView::default();
-    let observed = ObservedState::new(spec, inventory, &swarm);
-    retries.note_created(|address, token| observed.created_with(address, token));
-    let member = observed.member(address);
-    // A machine that cannot initialize the Swarm has no leader to replace it. On a host, its
-    // `setup` may still run.
-    let is_outdated =
-        |machine: &&Machine| machine.ownership.content != seed.content && !inventory.self_reported;
-    if let Some(machine) = member
-        .live()
-        .filter(is_outdated)
-        .find(|it| it.state != MachineState::ShuttingDown)
-    {
-        let why = format!(
-            "{} has not initialized the Swarm, and its configuration changed",
-            machine.id
-        );
-        return unless_pending(
-            address,
-            Action::TerminateMachine {
-                machine: machine.id.clone(),
-            },
-            why,
-            retries,
-            now,
-        );
-    }
-    match repair::next_step(member, seed.ip, seed.volume.is_some(), inventory)? {
-        RepairStep::Send(action, why) => return Ok(Some((action, why))),
-        RepairStep::Done => {
-            let machine = member.live().next();
-            return machine.map_or(Ok(None), |machine| {
-                Err(Condition::Joining {
-                    machine: machine.id.clone(),
-                })
-            });
-        }
-        RepairStep::Create => {}
-    }
-    let (token, why) = match member.dead() {
-        None => (
-            Token::of_generation(uid, address, Generation(0)),
-            "first manager of a new cluster".to_owned(),
-        ),
-        Some(dead) => (
-            Token::of_recovery(uid, address, &dead.id, &seed.content),
-            inventory.wording().choose(
-                format!("the first manager {} was terminated", dead.id),
-                "Docker was stopped on the first manager".into(),
-            ) + " before it initialized the Swarm",
-        ),
-    };
-    let token = retries.token(address, token, now);
-    let Some(request) = machine_request(uid, spec, address, Generation(0), token) else {
-        return Ok(None);
-    };
-    unless_pending(
-        address,
-        Action::CreateMachine(Arc::new(request)),
-        why,
-        retries,
-        now,
-    )
-}
-
-/// Returns the step, or the time of its next attempt.
-pub(crate) fn unless_pending(
-    address: &Address,
-    action: Action,
-    why: String,
-    retries: &RetryTracker,
-    now: Now,
-) -> NextStep {
-    retries.may_send(address, &action, now)?;
-    Ok(Some((action, why)))
-}
-
-/// Plans the recovery of all managers, when too few of them run or know the Swarm: starts stopped
-/// ones, and creates missing ones at their IP addresses with their volumes. Running managers are no
-/// reason to stop, because they may have lost their state.
-///
-/// `absent` has the members without a machine in two complete listings a minute apart. `retries`
-/// has the earlier requests of this process.
-#[must_use]
-pub fn recover(
-    spec: &Spec,
-    uid: &ClusterUid,
-    inventory: &Inventory,
-    absent: &BTreeSet<Address>,
-    retries: &mut RetryTracker,
-    now: Now,
-) -> Plan {
-    recover_after(spec, uid, inventory, absent, None, retries, now)
-}
-
-/// Plans the restart of a destroyed cluster that kept its volumes: its resources, then its managers
-/// as in [`recover`]. The leader creates everything else.
-#[must_use]
-pub fn restart(
-    spec: &Spec,
-    uid: &ClusterUid,
-    inventory: &Inventory,
-    absent: &BTreeSet<Address>,
-    retries: &mut RetryTracker,
-    now: Now,
-) -> Plan {
-    if !inventory.complete {
-        return waits(Condition::PartialListing);
-    }
-    // The last machine of the first manager distinguishes one restart from another.
-    let swarm = SwarmView::default();
-    let observed = ObservedState::new(spec, inventory, &swarm);
-    let seed = spec.seed().map(|seed| observed.member(&seed.address));
-    let dead = seed
-        .and_then(|seed| seed.dead())
-        .map(|dead| dead.id.clone());
-    let unlisted = || {
-        seed.and_then(|seed| seed.volume())
-            .map(|volume| repair::unlisted_machine(volume, spec))
-    };
-    let last = dead.or_else(unlisted).unwrap_or_else(|| MachineId::new(""));
-    let mut plan = Plan::default();
-    let mut is_ready = true;
-    for resource in &spec.resources {
-        let token = Token::of_recovery(uid, &resource.address, &last, &resource.content);
-        let token = retries.token(&resource.address, token, now);
-        is_ready &= add(
-            &mut plan,
-            &resource.address,
-            resource_step(spec, inventory, resource, token),
-        );
-    }
-    if is_ready {
-        recover(spec, uid, inventory, absent, retries, now)
-    } else {
-        plan
-    }
-}
-
-/// Plans a recovery. `terminated` is the machine of an only manager that the cluster state names.
-fn recover_after(
-    spec: &Spec,
-    uid: &ClusterUid,
-    inventory: &Inventory,
-    absent: &BTreeSet<Address>,
-    terminated: Option<&MachineId>,
-    retries: &mut RetryTracker,
-    now: Now,
-) -> Plan {
-    if !inventory.complete {
-        return waits(Condition::PartialListing);
-    }
-    if !is_formed(inventory) {
-        return waits(Condition::NotFormed);
-    }
-    let mut plan = Plan::default();
-    let swarm = SwarmView::default();
-    let observed = ObservedState::new(spec, inventory, &swarm);
-    retries.note_created(|address, token| observed.created_with(address, token));
-    let is_missing = |member: &MemberSpec| observed.member(&member.address).live().next().is_none();
-    let is_formed = |member: &MemberSpec| {
-        observed
-            .member(&member.address)
-            .volume()
-            .is_some_and(|volume| volume.formed)
-    };
-    let mut managers: Vec<&MemberSpec> = spec
-        .managers()
-        .iter()
-        .filter_map(|address| spec.members.get(address))
-        .collect();
-    // Existing machines first.
-    managers.sort_by_key(|member| is_missing(member));
-    let formed_exist = !managers
-        .iter()
-        .any(|member| is_missing(member) && is_formed(member));
-    for manager in managers {
-        let address = &manager.address;
-        let member = observed.member(address);
-        let (dead, volume) = (member.dead(), member.volume());
-        let mut next_step = || {
-            if is_missing(manager) {
-                let is_formed = volume
-                    .ok_or(Condition::VolumeDeleted {
-                        has_snapshots: false,
-                    })?
-                    .formed;
-                // A manager that died before its volume was tagged may have state. One without any
-                // known machine probably never joined, so it comes last, or the leader creates it.
-                let is_gone =
-                    dead.is_some() || (absent.contains(address) && (is_formed || formed_exist));
-                if !is_formed && !is_gone {
-                    return Ok(None);
-                }
-                if !is_gone {
-                    let at = inventory.at.boot;
-                    return Err(Condition::ConfirmingAbsence {
-                        seen_at: at,
-                        until: at,
-                    });
-                }
-            }
-            let volume = match (
-                repair::next_step(member, manager.ip, manager.volume.is_some(), inventory)?,
-                volume,
-            ) {
-                (RepairStep::Send(action, why), _) => return Ok(Some((action, why))),
-                (RepairStep::Create, Some(volume)) => volume,
-                _ => return Ok(None),
-            };
-            let loss = dead.map_or("machine is gone".into(), |dead| {
-                format!("{} is terminated", dead.id)
-            });
-            let loss = inventory.wording().choose(&*loss, "Docker is stopped");
-            let why = format!("{loss} and the Swarm has no leader");
-            let mut lost = LostMachine::of(dead, volume, spec);
-            if let Some(terminated) = terminated.filter(|_| dead.is_none()) {
-                // Without the listed machine, the request has another generation, and so needs
-                // another token.
-                lost.id = MachineId::new(format!("{terminated} unlisted"));
-            }
-            match repair::recreate(uid, spec, address, &lost, retries, now) {
-                Some(action) => unless_pending(address, action, why, retries, now),
-                None => Ok(None),
-            }
-        };
-        add(&mut plan, address, next_step());
-    }
-    plan
-}
-
-/// Plans the replacement of the only manager, after an operator approved the outage: terminates its
-/// machine, then recovers the member. Returns `None` if the cluster state has no machine for it to
-/// terminate.
-///
-/// `state` is the last one that could be read; there is none until the manager is back.
-#[must_use]
-pub fn outage(
-    spec: &Spec,
-    uid: &ClusterUid,
-    state: &ClusterState,
-    inventory: &Inventory,
-    absent: &BTreeSet<Address>,
-    retries: &mut RetryTracker,
-    now: Now,
-) -> Option<Plan> {
-    let [address] = spec.managers() else {
-        return None;
-    };
-    let pending = &state.operations.get(address)?.pending_termination;
-    let is_approved = state.approvals.contains(&Approval::Outage(address.clone()));
-    if pending.is_empty() || state.destroying || state.paused.is_some() || !is_approved {
-        return None;
-    }
-    // Managers may have joined since the approval. Until they are removed, this is not the only
-    // one.
-    let is_other_manager = |other: &Address| other != address && other.group() == address.group();
-    if inventory
-        .live_machines()
-        .any(|it| is_other_manager(&it.ownership.address))
-    {
-        return None;
-    }
-    let mut machines = inventory.live_machines_of(address);
-    let Some(machine) = machines.find(|machine| pending.contains(&machine.id)) else {
-        return Some(recover_after(
-            spec,
-            uid,
-            inventory,
-            absent,
-            pending.last(),
-            retries,
-            now,
-        ));
-    };
-    let mut plan = Plan::default();
-    let next = match machine.state {
-        MachineState::ShuttingDown | MachineState::Unknown => {
-            repair::check_running(machine).map(|()| None)
-        }
-        // It may lack another manager.
-        _ if !inventory.complete => Err(Condition::PartialListing),
-        _ => {
-            let action = Action::TerminateMachine {
-                machine: machine.id.clone(),
-            };
-            Ok(Some((action, "the outage was approved".to_owned())))
-        }
-    };
-    add(&mut plan, address, next);
-    Some(plan)
+    send(action, why)
 }
 
 /// Plans a destruction, after it is committed and the last lease has expired. Volumes are never
 /// part of it.
 #[must_use]
 pub fn plan_teardown(spec: &Spec, inventory: &Inventory) -> TeardownPlan {
-    let mut plan = Plan::default();
+    let mut plan = TeardownPlan::default();
     if !inventory.complete {
-        return TeardownPlan {
-            blocked: waits(Condition::PartialListing).blocked,
-            ..TeardownPlan::default()
-        };
+        plan.machines = waits(Condition::PartialListing);
+        return plan;
     }
+    let why = "the cluster is being destroyed";
     for machine in inventory.live_machines() {
         let next = match machine.state {
             MachineState::ShuttingDown => repair::check_running(machine).map(|()| None),
-            _ => {
-                let action = Action::TerminateMachine {
-                    machine: machine.id.clone(),
-                };
-                Ok(Some((action, "the cluster is being destroyed".to_owned())))
-            }
+            _ => send(terminate(machine), why),
         };
-        add(&mut plan, &machine.ownership.address, next);
+        add(&mut plan.machines, &machine.ownership.address, next);
     }
     for machine in &inventory.unfinished {
         let action = Action::DiscardMachine {
             machine: machine.id.clone(),
         };
-        let why = "the cluster is being destroyed".to_owned();
-        add(&mut plan, &machine.address, Ok(Some((action, why))));
+        add(&mut plan.machines, &machine.address, send(action, why));
     }
-    let mut resources = Vec::new();
-    if plan.steps.is_empty() && plan.blocked.is_empty() {
-        resources.extend(inventory.resources.iter().map(|live| live.address.clone()));
-        let position = |address: &Address| {
-            spec.resources
-                .iter()
-                .position(|resource| resource.address == *address)
-        };
-        resources.sort_by_key(|address| Reverse(position(address)));
+    if plan.machines == Plan::default() {
+        plan.resources
+            .extend(inventory.resources.iter().map(|live| live.address.clone()));
+        plan.resources.sort_by_key(|address| {
+            Reverse(
+                spec.resources
+                    .iter()
+                    .position(|resource| resource.address == *address),
+            )
+        });
     }
-    TeardownPlan {
-        steps: plan.steps,
-        resources,
-        blocked: plan.blocked,
-    }
+    plan
 }
 
 /// Remedy for a Swarm without a leader because the certificates of its managers have expired.
@@ -693,7 +603,7 @@ pub fn force_new_cluster(
     if valid >= needed {
         return ForceNewCluster::NotNeeded;
     }
-    let has_wrong_clock = |state: &ManagerState| state.is_expired() && state.expires_s > now_s;
+
     let of = |is: &dyn Fn(&ManagerState) -> bool| -> Vec<Address> {
         states
             .iter()
@@ -701,7 +611,7 @@ pub fn force_new_cluster(
             .map(|(address, _)| address.clone())
             .collect()
     };
-    let has_wrong_clock = of(&has_wrong_clock);
+    let has_wrong_clock = of(&|state| state.is_expired() && state.expires_s > now_s);
     if !has_wrong_clock.is_empty() {
         return ForceNewCluster::WrongClocks(has_wrong_clock);
     }

@@ -1,6 +1,6 @@
 //! Restore of a backup, after all managers have lost their Swarm state.
 //!
-//! The operator creates a machine for the manager of the backup ([`restore_manager`]). Its boot
+//! The operator creates a machine for the manager of the backup ([`OperatorPlanner::restore`]). Its boot
 //! starts the Swarm from the backup, and pauses the cluster ([`begin_restore`]), because the
 //! machines are newer than the state. The operator then compares them with the nodes, and ends the
 //! pause ([`finish_restore`]).
@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Approval, ClusterState, ClusterUid, Condition, Epoch, Generation, Inventory,
-    LeaseState, MAX_STATE_BYTES, Machine, MachineState, MemberSpec, NodeState, Now, Operation,
-    OperationKind, Plan, Role, Spec, SwarmView, Timestamp, Token,
+    Action, Approval, ClusterState, Condition, Epoch, Generation, Inventory, LeaseState,
+    MAX_STATE_BYTES, Machine, MachineState, MemberSpec, NodeState, Operation, OperationKind, Plan,
+    Role, Spec, SwarmView, Timestamp,
 };
 
 use crate::observed::ObservedState;
-use crate::operator::{NextStep, add, resource_step, unless_pending, volume_step};
+use crate::operator::{NextStep, OperatorPlanner, add, terminate};
 use crate::plan::waits;
 use crate::repair::{self, RepairStep, leader_request, with_boot};
 use crate::retries::RetryTracker;
@@ -38,72 +38,52 @@ pub fn restore_generation(epoch: Epoch, age: Duration, inventory: &Inventory) ->
     Generation(newest.saturating_add(1))
 }
 
-/// Plans the machine on which a backup is restored: missing resources, a volume if `member` has
-/// none, and a machine of `generation` that waits for the backup. The plan is empty once it runs.
-#[must_use]
-pub fn restore_manager(
-    spec: &Spec,
-    uid: &ClusterUid,
-    (member, generation): (&MemberSpec, Generation),
-    inventory: &Inventory,
-    retries: &mut RetryTracker,
-    now: Now,
-) -> Plan {
-    if !inventory.complete {
-        return waits(Condition::PartialListing);
-    }
-    let mut plan = Plan::default();
-    let mut is_ready = true;
-    for resource in &spec.resources {
-        let token = Token::of_generation(uid, &resource.address, generation);
-        let step = resource_step(spec, inventory, resource, token);
-        is_ready &= add(&mut plan, &resource.address, step);
-    }
-    let address = &member.address;
-    let mut live = inventory.live_machines_of(address);
-    if let Some(former) = live.find(|it| it.ownership.generation != generation) {
-        add(&mut plan, address, terminate(former, retries, now));
-    } else if is_ready {
-        let volume = volume_step(uid, inventory, member, generation, retries, now);
-        if add(&mut plan, address, volume) {
-            let machine = machine_step(spec, uid, (member, generation), inventory, retries, now);
-            add(&mut plan, address, machine);
+impl OperatorPlanner<'_> {
+    /// Plans the machine on which a backup is restored: missing resources, a volume if `member` has
+    /// none, and a machine of `generation` that waits for the backup. The plan is empty once it runs.
+    #[must_use]
+    pub fn restore(mut self, member: &MemberSpec, generation: Generation) -> Plan {
+        if !self.inventory.complete {
+            return waits(Condition::PartialListing);
         }
+        let mut plan = self.create_resources(generation);
+        let address = &member.address;
+        let mut live = self.inventory.live_machines_of(address);
+        let next = match live.find(|machine| machine.ownership.generation != generation) {
+            Some(former)
+                if matches!(
+                    former.state,
+                    MachineState::ShuttingDown | MachineState::Unknown
+                ) =>
+            {
+                repair::check_running(former).map(|()| None)
+            }
+            Some(former) => {
+                self.unless_pending(address, terminate(former), "it has lost its Swarm state")
+            }
+            None if plan == Plan::default() => self.restore_step(member, generation),
+            None => Ok(None),
+        };
+        add(&mut plan, address, next);
+        plan
     }
-    plan
-}
 
-fn terminate(machine: &Machine, retries: &RetryTracker, now: Now) -> NextStep {
-    if let MachineState::ShuttingDown | MachineState::Unknown = machine.state {
-        return repair::check_running(machine).map(|()| None);
-    }
-    let action = Action::TerminateMachine {
-        machine: machine.id.clone(),
-    };
-    let why = "it has lost its Swarm state".to_owned();
-    unless_pending(&machine.ownership.address, action, why, retries, now)
-}
-
-fn machine_step(
-    spec: &Spec,
-    uid: &ClusterUid,
-    (member, generation): (&MemberSpec, Generation),
-    inventory: &Inventory,
-    retries: &RetryTracker,
-    now: Now,
-) -> NextStep {
-    let (address, swarm) = (&member.address, SwarmView::default());
-    let observed = ObservedState::new(spec, inventory, &swarm);
-    match repair::next_step(observed.member(address), member.ip, true, inventory)? {
-        RepairStep::Send(action, why) => Ok(Some((action, why))),
-        RepairStep::Done => Ok(None),
-        RepairStep::Create => {
-            let request =
-                leader_request(uid, spec, address, generation).ok_or(Condition::CannotReproduce)?;
-            let request = with_boot(request, |boot| boot.restores = true);
-            let action = Action::CreateMachine(Arc::new(request));
-            let why = "it restores the backup".to_owned();
-            unless_pending(address, action, why, retries, now)
+    fn restore_step(&mut self, member: &MemberSpec, generation: Generation) -> NextStep {
+        if let Some(step) = self.volume_step(member, generation)? {
+            return Ok(Some(step));
+        }
+        let (address, swarm) = (&member.address, SwarmView::default());
+        let observed = ObservedState::new(self.spec, self.inventory, &swarm);
+        match repair::next_step(observed.member(address), member.ip, true, self.inventory)? {
+            RepairStep::Send(action, why) => Ok(Some((action, why))),
+            RepairStep::Done => Ok(None),
+            RepairStep::Create => {
+                let request = leader_request(self.uid, self.spec, address, generation)
+                    .ok_or(Condition::CannotReproduce)?;
+                let request = with_boot(request, |boot| boot.restores = true);
+                let action = Action::CreateMachine(Arc::new(request));
+                self.unless_pending(address, action, "it restores the backup")
+            }
         }
     }
 }

@@ -192,14 +192,14 @@ fn managers_missing_in_listings_are_recreated() {
     // An operator creates the same machines with the same tokens.
     let absent = [M2, M3].map(Address::from).into();
     let (spec, uid) = (Arc::clone(&it.cluster.specs["A"]), UID.into());
-    let plan = kit_planner::recover(
-        &spec,
-        &uid,
-        &it.cluster.inventory,
-        &absent,
-        &mut kit_planner::RetryTracker::default(),
-        at(100),
-    );
+    let plan = kit_planner::OperatorPlanner {
+        spec: &spec,
+        uid: &uid,
+        inventory: &it.cluster.inventory,
+        retries: &mut kit_planner::RetryTracker::default(),
+        now: at(100),
+    }
+    .recover(&absent);
     let made: Vec<&Action> = plan.steps.iter().map(|step| &step.action).collect();
     let recovered: Vec<&Action> = it.calls.iter().map(|call| &call.action).collect();
     assert_eq!(made, recovered);

@@ -10,7 +10,7 @@ use kit_model::{
     Action, Address, Approval, Epoch, Generation, Inventory, NodeState, Now, Plan, Timestamp,
 };
 use kit_planner::{
-    RESTORE_PAUSE, RetryTracker, begin_restore, finish_restore, restore_generation, restore_manager,
+    OperatorPlanner, RESTORE_PAUSE, RetryTracker, begin_restore, finish_restore, restore_generation,
 };
 
 const GENERATION: Generation = Generation(100);
@@ -48,14 +48,14 @@ fn plan_manager(cluster: &TestCluster) -> Plan {
     let spec = &cluster.specs["A"];
     let member = &spec.members[&Address::from("managers.m1")];
     let (uid, retries) = (UID.into(), &mut RetryTracker::default());
-    restore_manager(
+    OperatorPlanner {
         spec,
-        &uid,
-        (member, GENERATION),
-        &cluster.inventory,
+        uid: &uid,
+        inventory: &cluster.inventory,
         retries,
-        Now::default(),
-    )
+        now: Now::default(),
+    }
+    .restore(member, GENERATION)
 }
 
 #[test]

@@ -12,7 +12,7 @@ use kit_model::{
     MachineId, MachineState, Now, Observation, Outcome, Policy, StateVersion, SwarmView, Timestamp,
     Versioned, VolumeState,
 };
-use kit_planner::{ControllerRole, Reconciler, RetryTracker, bootstrap};
+use kit_planner::{ControllerRole, OperatorPlanner, Reconciler, RetryTracker};
 
 /// Returns true if a follower that becomes the leader acts on its first observation, which starts
 /// at `observed_at`. It read the last cluster state of the previous leader at `read_at`.
@@ -115,13 +115,14 @@ fn new_leader_ignores_an_earlier_observation() {
 fn operator_leaves_a_formed_cluster_to_its_leader() {
     let mut cluster = TestCluster::new();
     let bootstrap = |cluster: &TestCluster| {
-        bootstrap(
-            &cluster.specs["A"],
-            &UID.into(),
-            &cluster.inventory,
-            &mut RetryTracker::default(),
-            Now::default(),
-        )
+        OperatorPlanner {
+            spec: &cluster.specs["A"],
+            uid: &UID.into(),
+            inventory: &cluster.inventory,
+            retries: &mut RetryTracker::default(),
+            now: Now::default(),
+        }
+        .bootstrap()
     };
     assert!(!bootstrap(&cluster).steps.is_empty());
     cluster.apply("healthy managers.m1");
@@ -142,13 +143,14 @@ fn first_manager_of_an_earlier_file_is_replaced_before_the_swarm_exists() {
         .for_each(|volume| volume.formed = false);
     let actions = |cluster: &TestCluster| {
         let (spec, mut retries) = (&cluster.specs["A"], RetryTracker::default());
-        let plan = bootstrap(
+        let plan = OperatorPlanner {
             spec,
-            &UID.into(),
-            &cluster.inventory,
-            &mut retries,
-            Now::default(),
-        );
+            uid: &UID.into(),
+            inventory: &cluster.inventory,
+            retries: &mut retries,
+            now: Now::default(),
+        }
+        .bootstrap();
         Vec::from_iter(plan.steps.into_iter().map(|step| step.action))
     };
     assert_eq!(actions(&cluster), []);
@@ -182,13 +184,14 @@ fn failing_first_manager_is_recreated_with_backoff() {
             boot: BootInstant::from_millis(second * 1_000),
             wall: Timestamp::ZERO,
         };
-        let plan = bootstrap(
-            &cluster.specs["A"],
-            &UID.into(),
-            &cluster.inventory,
-            &mut retries,
+        let plan = OperatorPlanner {
+            spec: &cluster.specs["A"],
+            uid: &UID.into(),
+            inventory: &cluster.inventory,
+            retries: &mut retries,
             now,
-        );
+        }
+        .bootstrap();
         let Some(step) = plan.steps.first() else {
             continue;
         };

@@ -5,7 +5,6 @@
 use std::io;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
-use std::str::FromStr;
 
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, pq, x25519};
 use kit_swarm::Backup;
@@ -14,33 +13,21 @@ use kit_system::{OperatorError, ResultExt as _, codes};
 use crate::Result;
 
 /// Public key of age, to which a backup is encrypted.
-pub(crate) struct Recipient(Box<dyn age::Recipient + Send>);
+pub(crate) type Recipient = Box<dyn age::Recipient + Send>;
 
-/// Text that is not a public key. The error does not repeat it, because it may be a private key.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "expected a complete public key of age: `age1` and 58 more characters; `age-keygen` creates one"
-)]
-pub(crate) struct InvalidRecipient;
-
-impl FromStr for Recipient {
-    type Err = InvalidRecipient;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match (
-            text.parse::<x25519::Recipient>(),
-            text.parse::<pq::Recipient>(),
-        ) {
-            (Ok(key), _) => Ok(Self(Box::new(key))),
-            (_, Ok(key)) => Ok(Self(Box::new(key))),
-            _ => Err(InvalidRecipient),
-        }
+/// Parses a public key. The error does not repeat the text, because it may be a private key.
+pub(crate) fn parse_recipient(text: &str) -> Result<Recipient> {
+    if let Ok(key) = text.parse::<x25519::Recipient>() {
+        return Ok(Box::new(key));
     }
+    let why = "invalid recipient: expected a complete public key of age: `age1` and 58 more characters; `age-keygen` creates one";
+    let key = text.parse::<pq::Recipient>().or(Err(why));
+    Ok(Box::new(key.with_code(codes::BACKUP_FAILED)?))
 }
 
 /// Encrypts `archive`, so that the private key of each recipient opens it.
 pub(crate) fn encrypt(archive: &[u8], recipients: &[Recipient]) -> io::Result<Vec<u8>> {
-    let recipients = recipients.iter().map(|it| &*it.0 as &dyn age::Recipient);
+    let recipients = recipients.iter().map(|key| &**key as &dyn age::Recipient);
     let encryptor = Encryptor::with_recipients(recipients).map_err(io::Error::other)?;
     let mut writer = encryptor.wrap_output(Vec::new())?;
     writer.write_all(archive)?;
@@ -52,7 +39,7 @@ fn decrypt(
     identities: IdentityFile<age::NoCallbacks>,
 ) -> Result<Vec<u8>, DecryptError> {
     let identities = identities.into_identities()?;
-    let identities = identities.iter().map(|it| &**it as &dyn age::Identity);
+    let identities = identities.iter().map(|key| &**key as &dyn age::Identity);
     let mut archive = Vec::new();
     Decryptor::new_buffered(encrypted)?
         .decrypt(identities)?
@@ -98,7 +85,7 @@ mod tests {
     #[test]
     fn only_the_keys_of_recipients_decrypt() {
         let keys = [(); 3].map(|()| x25519::Identity::generate());
-        let recipients = [&keys[0], &keys[1]].map(|key| Recipient(Box::new(key.to_public())));
+        let recipients = [&keys[0], &keys[1]].map(|key| Box::new(key.to_public()) as Recipient);
         let file = encrypt(b"", &recipients).unwrap();
         assert!(error_of(&file, &keys[0]).ends_with("it lacks the file manifest.json"));
         assert!(error_of(&file, &keys[1]).ends_with("it lacks the file manifest.json"));
@@ -108,7 +95,7 @@ mod tests {
     #[test]
     fn changed_or_shortened_file_is_refused() {
         let key = x25519::Identity::generate();
-        let mut file = encrypt(&[0; 1024], &[Recipient(Box::new(key.to_public()))]).unwrap();
+        let mut file = encrypt(&[0; 1024], &[Box::new(key.to_public()) as Recipient]).unwrap();
         assert!(error_of(&file[..file.len() - 1], &key).contains("is damaged"));
         *file.last_mut().unwrap() ^= 1;
         assert!(error_of(&file, &key).contains("is damaged"));

@@ -3,20 +3,20 @@
 
 use std::time::Duration;
 
-use kit_model::{Action, Address, Generation, Inventory, Spec, Step, SwarmView, Timestamp};
+use itertools::Itertools as _;
+use kit_model::{Action, Address, Generation, Inventory, Spec, Step, Timestamp};
 use kit_planner::{RESTORE_PAUSE, identify_nodes, machines_outside};
 use kit_provider::Revision;
 use kit_swarm::{Backup, BackupOrigin};
 use kit_system::machine::RESTORED_BACKUP;
 use kit_system::{OperatorError, ResultExt as _, codes};
-use tokio::time::{Instant, sleep};
 
 use super::TRANSFER_TIMEOUT;
-use crate::connection::commands::without_code;
 use crate::driver::Driver;
 use crate::hosts::host_refused;
 use crate::operator::within;
-use crate::{Operator, Progress, Recovery, Result, Route};
+use crate::recovery::managers::Managers;
+use crate::{Operator, Progress, Result, Route};
 
 /// Timeout for the manager to boot and start the Swarm. It grows with `start_timeout`.
 const TIME_LIMIT: Duration = Duration::from_mins(15);
@@ -69,10 +69,9 @@ impl Operator {
                     .with_help("`kitc apply FILE` takes that Swarm over"));
             }
             // The listing cannot tell a host that was installed again from one that is off.
-            let is_new = |member: &Address| new_hosts.contains_key(member);
             inventory
                 .volumes
-                .retain(|it| !is_new(&it.ownership.address));
+                .retain(|volume| !new_hosts.contains_key(&volume.ownership.address));
         }
         self.check_states_are_lost(origin, spec, &inventory).await?;
         Ok(RestoreStage::Needed)
@@ -101,7 +100,7 @@ impl Operator {
             if is_checked_later {
                 continue;
             }
-            let why = match self.read_state(spec, member, &Recovery::default()).await {
+            let why = match Managers::new(self, spec, None).read_state(member).await {
                 Ok(Some(state)) if state.has_leader => {
                     let reached = self.reach_for(Some(spec)).await;
                     if reached.is_ok_and(|reached| reached.cluster_state.is_none()) {
@@ -142,11 +141,13 @@ impl Operator {
 
     /// Returns the manager if the Swarm runs from a backup, and its restore is not finished.
     async fn restored_manager(&self, spec: &Spec) -> Option<Address> {
-        let reached = match self.connect().await {
-            Ok(Some(connected)) => connected.reach_for(Some(spec)).await,
-            _ => self.reach_for(Some(spec)).await,
-        };
-        let reached = reached.ok()?;
+        let connected = self.connect().await.ok().flatten();
+        let reached = connected
+            .as_ref()
+            .unwrap_or(self)
+            .reach_for(Some(spec))
+            .await
+            .ok()?;
         let paused = reached.cluster_state?.value.paused?;
         (paused == RESTORE_PAUSE).then_some(reached.via)
     }
@@ -169,8 +170,23 @@ impl Operator {
             return Ok(());
         }
         let revision = Revision::of(&backup.graph)?;
-        self.prepare_restore(origin, &revision, spec, progress)
+        self.prepare_provider(&revision, spec, progress).await?;
+        if let Some(hosts) = self.provider().hosts() {
+            let mut lost = hosts.removed_hosts();
+            let inventory = self.list(&origin.uid, None).await?;
+            lost.retain(|member| inventory.has_joined(member));
+            hosts.fence_managers(&lost).await.map_err(host_refused)?;
+        } else {
+            // Claims the cluster's name again, with the ID of the backup.
+            self.call_provider(
+                self.provider()
+                    .claim_cluster(self.cluster(), origin.uid.clone()),
+            )
             .await?;
+            if let Some(bootstrap) = self.connection.bootstrap() {
+                bootstrap.finish_claim(&revision).await?;
+            }
+        }
         let inventory = self.list(&origin.uid, Some(spec)).await?;
         let age = self.now().wall - origin.taken_at;
         let mut run = RestoreRun {
@@ -185,48 +201,16 @@ impl Operator {
             generation: kit_planner::restore_generation(origin.epoch, age, &inventory),
             archive: Some(backup.to_archive().with_code(codes::BAD_BACKUP)?),
         };
+        let help = format!(
+            "`kitc logs {}` shows its boot; run the same command again to start over",
+            origin.member
+        );
         while let Some(waits_for) = run.round().await? {
-            if !run.driver.wait_for(&waits_for).await {
-                let why = format!("the Swarm did not start in time; waiting for {waits_for}");
-                return Err(
-                    OperatorError::new(codes::NOT_CONVERGED, why).with_help(format!(
-                        "`kitc logs {}` shows its boot; run the same command again to start over",
-                        origin.member
-                    )),
-                );
-            }
+            run.driver
+                .wait_for(&waits_for, "the Swarm did not start", &help)
+                .await?;
         }
         Ok(())
-    }
-
-    /// Sets up the hosts, or claims the cluster's name again, with the ID of the backup.
-    async fn prepare_restore(
-        &self,
-        origin: &BackupOrigin,
-        revision: &Revision,
-        spec: &Spec,
-        progress: &dyn Progress,
-    ) -> Result<()> {
-        let bootstrap = self.connection.bootstrap();
-        if let Some(bootstrap) = bootstrap {
-            let step = |line: &str| progress.step(line);
-            bootstrap.prepare(revision, &step).await?;
-        }
-        if let Some(hosts) = self.provider().hosts() {
-            self.prepare_hosts(spec, progress).await?;
-            let removed = hosts.removed_hosts();
-            let inventory = self.list(&origin.uid, None).await?;
-            let lost = Vec::from_iter(removed.into_iter().filter(|it| inventory.has_joined(it)));
-            return hosts.fence_managers(&lost).await.map_err(host_refused);
-        }
-        let claim = self
-            .provider()
-            .claim_cluster(self.cluster(), origin.uid.clone());
-        self.call_provider(claim).await?;
-        match bootstrap {
-            Some(bootstrap) => bootstrap.finish_claim(revision).await,
-            None => Ok(()),
-        }
     }
 
     /// Ends the pause of a restore. Returns the members and slots that now join as new nodes,
@@ -241,20 +225,46 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Vec<Address>> {
         let spec = self.committed_spec(None).await?;
-        let begun = Instant::now();
-        let (inventory, swarm) = loop {
-            let (inventory, swarm) = self.machines_and_nodes(origin, &spec).await?;
-            let mut outside = machines_outside(&spec, &inventory, &swarm).into_iter();
-            let worker = outside.find(|it| !spec.managers().contains(&it.ownership.address));
-            match worker.filter(|_| begun.elapsed() < RECONNECT_TIMEOUT) {
-                Some(worker) => {
-                    progress.waits_for(&format!("{} to connect again", worker.ownership.address));
-                }
-                None => break (inventory, swarm),
+        let mut poller = self.poller(RECONNECT_TIMEOUT);
+        let (inventory, swarm, outside) = loop {
+            let inventory = self.list(&origin.uid, Some(&spec)).await?;
+            if !inventory.complete {
+                let why = "the provider's listing is incomplete; run the same command again";
+                return Err(OperatorError::new(codes::NOT_ALL_SEEN, why));
             }
-            sleep(self.connection.poll_interval()).await;
+            let nodes = self.reach_for(Some(&spec)).await?.engine.nodes().await;
+            let swarm = identify_nodes(&nodes.with_code(codes::NO_MANAGER_ANSWERS)?, &inventory);
+            let outside = machines_outside(&spec, &inventory, &swarm)
+                .iter()
+                .map(|machine| machine.ownership.address.clone())
+                .collect_vec();
+            match outside
+                .iter()
+                .find(|member| !spec.managers().contains(member))
+            {
+                Some(worker) if !poller.is_over() => {
+                    progress.waits_for(&format!("{worker} to connect again"))
+                }
+                _ => break (inventory, swarm, outside),
+            }
+            poller.wait().await;
         };
-        self.check_no_later_members(&spec.at_maximum(), &inventory)?;
+        // An old revision must not remove any running machine.
+        let largest = spec.at_maximum();
+        let running = inventory
+            .live_machines()
+            .map(|machine| &machine.ownership.address);
+        let later = running
+            .filter(|member| !largest.contains(member))
+            .join(", ");
+        if !later.is_empty() {
+            let why = format!(
+                "the Swarm is restored, but {} stays paused: its revision does not have {later}, which Kit would remove",
+                self.cluster()
+            );
+            return Err(OperatorError::new(codes::RESTORE_REFUSED, why)
+                .with_help("run the same command again with a cluster file that has them"));
+        }
         let (paused, now) = (origin.paused.as_deref(), self.now().wall);
         self.change_state(Some(&spec), None, &|state| {
             Ok(kit_planner::finish_restore(
@@ -262,43 +272,7 @@ impl Operator {
             ))
         })
         .await?;
-        let outside = machines_outside(&spec, &inventory, &swarm).into_iter();
-        Ok(outside.map(|it| it.ownership.address.clone()).collect())
-    }
-
-    async fn machines_and_nodes(
-        &self,
-        origin: &BackupOrigin,
-        spec: &Spec,
-    ) -> Result<(Inventory, SwarmView)> {
-        let inventory = self.list(&origin.uid, Some(spec)).await?;
-        if !inventory.complete {
-            let why = "the provider's listing is incomplete; run the same command again";
-            return Err(OperatorError::new(codes::NOT_ALL_SEEN, why));
-        }
-        let nodes = self.reach_for(Some(spec)).await?.engine.nodes().await;
-        let swarm = identify_nodes(&nodes.with_code(codes::NO_MANAGER_ANSWERS)?, &inventory);
-        Ok((inventory, swarm))
-    }
-
-    /// Checks that `spec` has each running machine. An old revision must not remove any.
-    fn check_no_later_members(&self, spec: &Spec, inventory: &Inventory) -> Result<()> {
-        let addresses = inventory.live_machines().map(|it| &it.ownership.address);
-        let later = Vec::from_iter(
-            addresses
-                .filter(|it| !spec.contains(it))
-                .map(Address::as_str),
-        );
-        if later.is_empty() {
-            return Ok(());
-        }
-        let why = format!(
-            "the Swarm is restored, but {} stays paused: its revision does not have {}, which Kit would remove",
-            self.cluster(),
-            later.join(", ")
-        );
-        Err(OperatorError::new(codes::RESTORE_REFUSED, why)
-            .with_help("run the same command again with a cluster file that has them"))
+        Ok(outside)
     }
 }
 
@@ -321,15 +295,8 @@ impl RestoreRun<'_> {
             Ok(inventory) => inventory,
             Err(error) => return Ok(Some(error.in_one_line())),
         };
-        let manager = (&driver.spec.members[self.member], self.generation);
-        let plan = kit_planner::restore_manager(
-            driver.spec,
-            driver.uid,
-            manager,
-            &inventory,
-            &mut driver.retries,
-            driver.operator.now(),
-        );
+        let manager = &driver.spec.members[self.member];
+        let plan = driver.planner(&inventory).restore(manager, self.generation);
         driver.send_all(&plan.steps).await?;
         let step = plan.steps.first().map(|step| driver.describe(step));
         if let Some(pending) = step.or(driver.first_condition(&plan)) {
@@ -356,8 +323,8 @@ impl RestoreRun<'_> {
                 .connection
                 .pipe_kitc(member, &["boot", "--restore"], archive);
             if let Err(error) = within(TRANSFER_TIMEOUT, sent).await {
-                if let Ok(Some(state)) = operator
-                    .read_state(self.driver.spec, member, &Recovery::default())
+                if let Ok(Some(state)) = Managers::new(operator, self.driver.spec, None)
+                    .read_state(member)
                     .await
                     && state.committed > Some(0)
                 {
@@ -367,7 +334,7 @@ impl RestoreRun<'_> {
                     return Err(OperatorError::new(codes::RESTORE_REFUSED, why)
                         .with_help("`kitc recover` without a backup continues"));
                 }
-                let why = without_code(&error);
+                let why = error.of_kitc();
                 return Ok(Some(format!("{member} to accept the backup: {why}")));
             }
             self.archive = None;

@@ -41,7 +41,13 @@ impl Operator {
                 continue;
             }
             let former = spec.take();
-            spec = active_revision(engine, former.as_ref()).await;
+            // Backups during a restore or a destruction could displace good ones.
+            if let Some((state, committed)) = committed_revision(engine, former.as_ref()).await
+                && !state.destroying
+                && state.paused.as_deref() != Some(RESTORE_PAUSE)
+            {
+                spec = Some(committed);
+            }
             let Some((spec, schedule)) =
                 spec.as_ref().and_then(|it| Some((it, it.backup.as_ref()?)))
             else {
@@ -115,11 +121,4 @@ impl Operator {
     pub(crate) async fn backup_failure(&self, leader: &Address) -> Option<String> {
         String::from_utf8(self.controller_file(leader, FAILURE).await?).ok()
     }
-}
-
-/// Returns the committed revision, which may be `known`. None if it cannot be read, and during a
-/// restore or a destruction, whose backups could displace good ones.
-async fn active_revision(engine: &ManagerEngine, known: Option<&Arc<Spec>>) -> Option<Arc<Spec>> {
-    let (state, spec) = committed_revision(engine, known).await?;
-    (!state.destroying && state.paused.as_deref() != Some(RESTORE_PAUSE)).then_some(spec)
 }

@@ -9,8 +9,10 @@ use kit_graph::{Cluster, Graph};
 use kit_provider::{OperatorProvider, ProviderDefinition, Registry, Revision};
 use kit_system::atomic_file::if_exists;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use super::Endpoints;
 use super::simulated::CLOUD_FILE;
 use crate::{Connection, Result, SimulatedCloud, is_simulated};
 
@@ -24,13 +26,6 @@ pub struct Clusters<'a> {
     pub directory: &'a Path,
     /// Clusters of other providers are ignored.
     pub providers: &'static Registry,
-}
-
-/// Provider of a cluster that has a directory.
-#[derive(Clone, Copy)]
-enum Kind {
-    Simulated,
-    Real(&'static ProviderDefinition),
 }
 
 impl Clusters<'_> {
@@ -64,7 +59,7 @@ impl Clusters<'_> {
         let definition = self.providers.definition(&graph.cluster.provider.kind)?;
         let settings = settings_of(definition, graph)?;
         let connection = self.connect(definition, &graph.cluster.name, &settings)?;
-        let path = settings_file(connection.directory(), definition);
+        let path = self.settings_file(&graph.cluster.name, definition);
         private_directory::create(connection.directory())
             .and_then(|()| atomic_file::replace(&path, format!("{settings:#}").as_bytes()))
             .at_path(&path)?;
@@ -94,12 +89,11 @@ impl Clusters<'_> {
     /// # Errors
     /// If the provider is not supported or has a wrong field, or stored settings cannot be read.
     pub fn of_cluster(&self, cluster: &Cluster) -> Result<Option<Connection>> {
-        let (name, directory) = (&cluster.name, self.directory_of(&cluster.name));
+        let name = &cluster.name;
         if is_simulated(&cluster.provider.kind) {
-            return directory
-                .join(CLOUD_FILE)
-                .is_file()
-                .then(|| self.load(name, Kind::Simulated))
+            return self
+                .has_cloud(name)
+                .then(|| Ok(SimulatedCloud::load(name, self.directory)?.connection()))
                 .transpose();
         }
         let definition = self.providers.definition(&cluster.provider.kind)?;
@@ -108,8 +102,8 @@ impl Clusters<'_> {
             None => self
                 .connect(definition, name, &json!(cluster.provider))
                 .map(Some),
-            Some(_) if settings_file(&directory, definition).is_file() => {
-                self.load(name, Kind::Real(definition)).map(Some)
+            Some(_) if self.settings_file(name, definition).is_file() => {
+                self.load(name, definition).map(Some)
             }
             Some(_) => Ok(None),
         }
@@ -125,11 +119,8 @@ impl Clusters<'_> {
                 .definition(&graph.cluster.provider.kind)
                 .ok()?;
             let hosts = definition.hosts?(&Revision::of(graph).ok()?.spec).ok()?;
-            let stored = read_settings(&settings_file(
-                &self.directory_of(&graph.cluster.name),
-                definition,
-            ))
-            .ok()?;
+            let stored =
+                read_settings(&self.settings_file(&graph.cluster.name, definition)).ok()?;
             Some(hosts.keys().any(|ip| stored.get(ip).is_some()))
         };
         shares_a_host() == Some(false)
@@ -140,19 +131,31 @@ impl Clusters<'_> {
     /// # Errors
     /// If there is none, there are several, or its files cannot be read.
     pub fn find(&self, cluster: Option<&str>) -> Result<Connection> {
-        let (name, kind) = named(cluster, self.directory, self.list()?)?;
-        self.load(&name, kind)
+        let has_cluster = |name: &str| self.has_cloud(name) || self.stored_provider(name).is_some();
+        let name = self.choose(cluster, has_cluster)?;
+        match self.stored_provider(&name) {
+            Some(definition) if !self.has_cloud(&name) => self.load(&name, definition),
+            _ => Ok(SimulatedCloud::load(&name, self.directory)?.connection()),
+        }
     }
 
     /// Connects to a cluster through a provider that is open already. Writes nothing.
     #[must_use]
     pub fn of_provider(&self, cluster: &str, provider: OperatorProvider) -> Connection {
-        Connection::through_provider(
-            cluster,
-            self.directory_of(cluster),
-            provider,
-            self.providers,
-        )
+        let endpoints = match provider.machines {
+            Some(machines) => Endpoints::Direct(machines),
+            None => Endpoints::ProviderOnly {
+                providers: self.providers,
+                errors: Mutex::default(),
+            },
+        };
+        Connection {
+            cluster: cluster.to_owned(),
+            directory: self.directory_of(cluster),
+            provider: provider.provider,
+            bootstrap: Some(provider.bootstrap),
+            endpoints,
+        }
     }
 
     /// Returns the simulated cloud with this name, or the only one.
@@ -160,16 +163,68 @@ impl Clusters<'_> {
     /// # Errors
     /// As [`Self::find`].
     pub fn find_simulated(&self, cluster: Option<&str>) -> Result<SimulatedCloud> {
-        let mut known = self.list()?;
-        known.retain(|(_, kind)| matches!(kind, Kind::Simulated));
-        SimulatedCloud::load(&named(cluster, self.directory, known)?.0, self.directory)
+        SimulatedCloud::load(
+            &self.choose(cluster, |name| self.has_cloud(name))?,
+            self.directory,
+        )
     }
 
-    fn load(&self, cluster: &str, kind: Kind) -> Result<Connection> {
-        let Kind::Real(definition) = kind else {
-            return Ok(SimulatedCloud::load(cluster, self.directory)?.connection());
+    /// Returns the name `wanted`, or that of the only cluster, among those that `has_cluster` accepts.
+    fn choose(&self, wanted: Option<&str>, has_cluster: impl Fn(&str) -> bool) -> Result<String> {
+        let entries = if_exists(fs::read_dir(self.directory)).at_path(self.directory)?;
+        let known = entries
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|entry| file_name::text_of(entry.file_name().to_str()?))
+            .filter(|name| has_cluster(name))
+            .sorted()
+            .collect_vec();
+        let (directory, names) = (self.directory.display(), known.join(", "));
+        let help = match (wanted, &known[..]) {
+            (Some(name), _) if known.iter().any(|other| other == name) => {
+                return Ok(name.to_owned());
+            }
+            (None, [only]) => return Ok(only.clone()),
+            (Some(_), []) => {
+                "create one with `kitc apply FILE`, or set another directory with `--state-dir DIR`"
+            }
+            (Some(_), _) => &format!("it has: {names}"),
+            (None, []) => {
+                "add the cluster's file, `--via ssh://USER@MANAGER`, or another directory with `--state-dir DIR`"
+            }
+            (None, _) => {
+                let why = format!("{directory} has several clusters: {names}");
+                return Err(OperatorError::new(codes::MANY_CLUSTERS, why)
+                    .with_help("choose one with `--cluster NAME`"));
+            }
         };
-        let path = settings_file(&self.directory_of(cluster), definition);
+        let why = match wanted {
+            Some(name) => format!("no cluster {name} in {directory}"),
+            None => format!("no cluster in {directory}"),
+        };
+        Err(OperatorError::new(codes::NO_CLUSTER, why).with_help(help))
+    }
+
+    /// True if the cluster has a simulated cloud.
+    fn has_cloud(&self, cluster: &str) -> bool {
+        self.directory_of(cluster).join(CLOUD_FILE).is_file()
+    }
+
+    fn stored_provider(&self, cluster: &str) -> Option<&ProviderDefinition> {
+        self.providers
+            .providers
+            .iter()
+            .find(|definition| self.settings_file(cluster, definition).is_file())
+    }
+
+    fn settings_file(&self, cluster: &str, definition: &ProviderDefinition) -> PathBuf {
+        self.directory_of(cluster)
+            .join(format!("{}.json", definition.name))
+    }
+
+    fn load(&self, cluster: &str, definition: &ProviderDefinition) -> Result<Connection> {
+        let path = self.settings_file(cluster, definition);
         self.connect(definition, cluster, &read_settings(&path)?)
             .map_err(|error| match error.code {
                 codes::STATE_UNREADABLE => OperatorError::at_path(&path, error),
@@ -186,35 +241,6 @@ impl Clusters<'_> {
         let opened = (definition.for_operator)(cluster, settings)?;
         Ok(self.of_provider(cluster, opened))
     }
-
-    /// Returns the clusters in order of name.
-    fn list(&self) -> Result<Vec<(String, Kind)>> {
-        let entries = if_exists(fs::read_dir(self.directory)).at_path(self.directory)?;
-        let mut known: Vec<(String, Kind)> = entries
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(|entry| {
-                Some((
-                    file_name::text_of(entry.file_name().to_str()?)?,
-                    self.kind_in(&entry.path())?,
-                ))
-            })
-            .collect();
-        known.sort_by(|a, b| a.0.cmp(&b.0));
-        Ok(known)
-    }
-
-    fn kind_in(&self, directory: &Path) -> Option<Kind> {
-        if directory.join(CLOUD_FILE).is_file() {
-            return Some(Kind::Simulated);
-        }
-        self.providers
-            .providers
-            .iter()
-            .find(|definition| settings_file(directory, definition).is_file())
-            .map(Kind::Real)
-    }
 }
 
 /// Opens the provider of `graph` on an operator's computer.
@@ -230,42 +256,7 @@ fn settings_of(definition: &ProviderDefinition, graph: &Graph) -> Result<Value> 
     })
 }
 
-fn settings_file(directory: &Path, definition: &ProviderDefinition) -> PathBuf {
-    directory.join(format!("{}.json", definition.name))
-}
-
 fn read_settings(path: &Path) -> Result<Value> {
     let settings = atomic_file::read_json(path, MAX_SETTINGS_BYTES).at_path(path)?;
     settings.ok_or("file not found").at_path(path)
-}
-
-/// Returns the cluster with this name, or the only one.
-fn named(
-    cluster: Option<&str>,
-    clusters: &Path,
-    mut known: Vec<(String, Kind)>,
-) -> Result<(String, Kind)> {
-    let no_cluster = |message: String| OperatorError::new(codes::NO_CLUSTER, message);
-    let names = |known: &[(String, Kind)]| known.iter().map(|(name, _)| name).join(", ");
-    if let Some(cluster) = cluster {
-        if let Some(at) = known.iter().position(|(name, _)| name == cluster) {
-            return Ok(known.swap_remove(at));
-        }
-        let error = no_cluster(format!("no cluster {cluster} in {}", clusters.display()));
-        return Err(match known.as_slice() {
-            [] => error.with_help("create one with `kitc apply FILE`, or set another directory with `--state-dir DIR`"),
-            known => error.with_help(format!("it has: {}", names(known))),
-        });
-    }
-    match known.as_slice() {
-        [_] => Ok(known.swap_remove(0)),
-        [] => Err(no_cluster(format!("no cluster in {}", clusters.display())).with_help(
-            "add the cluster's file, `--via ssh://USER@MANAGER`, or another directory with `--state-dir DIR`",
-        )),
-        several => Err(OperatorError::new(
-            codes::MANY_CLUSTERS,
-            format!("{} has several clusters: {}", clusters.display(), names(several)),
-        )
-        .with_help("choose one with `--cluster NAME`")),
-    }
 }

@@ -1,19 +1,14 @@
 //! Commands of `kitc` on other machines, and its installation there.
 
-use std::fmt::Display;
 use std::path::Path;
-use std::process::Stdio;
 
 use kit_model::Address;
 use kit_provider::AccessError;
-use kit_system::OperatorError;
 use kit_system::machine::ENGINE_STATE;
 use kit_system::machine_program::Architecture;
 use kit_system::own_program::KITC;
-use kit_system::ssh::SshLogin;
 
 use super::Endpoints;
-use super::logins::Logins;
 use super::search::{NOT_CONNECTED, inventory_of};
 use crate::{Connection, Result};
 
@@ -45,19 +40,11 @@ impl Connection {
         if let Endpoints::Direct(machines) = &self.endpoints {
             return machines.pipe_kitc(member, arguments, input).await;
         }
-        let line = format!("{KITC} {}", arguments.join(" "));
-        Ok(self
-            .find_login(member)
-            .await?
-            .pipe_as_root(&line, input)
-            .await?)
-    }
-
-    /// Finds a login to the running machine of `member` through the provider.
-    async fn find_login(&self, member: &Address) -> Result<SshLogin, AccessError> {
         let inventory = inventory_of(&*self.provider, &self.cluster).await?;
         let machine = inventory.running_machine_of(member).ok_or(NOT_CONNECTED)?;
-        Logins::of(self).working(&inventory, machine).await
+        let login = self.working_login(&inventory, machine).await?;
+        let line = format!("{KITC} {}", arguments.join(" "));
+        Ok(login.pipe_as_root(&line, input).await?)
     }
 
     /// Runs `kitc` with these arguments as root on the machine of `member`, and returns its output.
@@ -81,14 +68,7 @@ impl Connection {
                 Ok(tunnel.run_kitc(ip, arguments).await?)
             }
             Endpoints::Direct(machines) => machines.run_kitc(member, arguments).await,
-            Endpoints::ProviderOnly { .. } => {
-                let line = format!("{KITC} {}", arguments.join(" "));
-                Ok(self
-                    .find_login(member)
-                    .await?
-                    .run_as_root(&line, Stdio::null())
-                    .await?)
-            }
+            Endpoints::ProviderOnly { .. } => self.pipe_kitc(member, arguments, &[]).await,
         }
     }
 
@@ -144,19 +124,4 @@ impl Connection {
             _ => "this computer cannot log in to a manager; `kitc status` shows why",
         })
     }
-}
-
-/// Returns the error of `kitc` on another machine without its code.
-pub(crate) fn without_code(error: &AccessError) -> String {
-    let text = error.to_string();
-    text.split_once("]: ").map_or(&*text, |it| it.1).to_owned()
-}
-
-/// Returns the error `WHAT: ERROR` for a failure of `kitc` on another machine.
-pub(crate) fn remote_failure(
-    code: &'static str,
-    what: impl Display,
-    error: AccessError,
-) -> OperatorError {
-    OperatorError::new(code, format!("{what}: {}", without_code(&error))).with_source(error)
 }

@@ -1,17 +1,16 @@
 //! The provider's credentials on a manager. They come from the Swarm, and each manager keeps a copy
 //! on its volume, because a quorum recovery cannot read the Swarm.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kit_graph::{Graph, Secrets};
-use kit_model::{RevisionId, StateStore as _, StoreError};
-use kit_provider::Credentials;
+use kit_model::{StateStore as _, StoreError};
 use kit_swarm::ManagerEngine;
-use kit_system::atomic_file;
+use kit_system::{AnyError, atomic_file};
 
-use super::Endpoints;
+use super::{Endpoints, Manager};
 use crate::{Connection, Result};
 
 /// Name of the copy, in the manager's directory. Only root can read it.
@@ -23,16 +22,10 @@ const MAX_COPY_BYTES: usize = 1 << 20;
 /// Interval at which a manager looks for a new revision: as often as a standby controller.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// Returns the credentials of the copy in `directory`. They are empty if it cannot be read.
-pub(super) fn from_copy(directory: &Path) -> Credentials {
-    let bytes = atomic_file::read_limited(&directory.join(COPY), MAX_COPY_BYTES);
-    let secrets = bytes
-        .ok()
-        .flatten()
-        .and_then(|it| Secrets::from_json(&it).ok());
-    let credentials = Credentials::default();
-    credentials.set(secrets.unwrap_or_default());
-    credentials
+/// Returns the secrets of the copy in `directory`, if it can be read.
+pub(super) fn from_copy(directory: &Path) -> Option<Secrets> {
+    let bytes = atomic_file::read_limited(&directory.join(COPY), MAX_COPY_BYTES).ok()??;
+    Secrets::from_json(&bytes).ok()
 }
 
 /// Reads the secrets that the provider of `graph` has in its fields, by name.
@@ -53,66 +46,50 @@ pub(super) async fn from_swarm(
     Ok(secrets.into_iter().collect())
 }
 
-/// Keeps the credentials of a manager and their copy as the committed revision has them.
-struct Follower {
-    engine: Arc<ManagerEngine>,
-    credentials: Credentials,
-    copy: PathBuf,
-    /// Counts until the first manager has committed it.
-    first: Graph,
-    /// The revision whose credentials are in the copy.
-    copied: Option<RevisionId>,
-}
-
-impl Follower {
-    async fn update(&mut self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let state = self.engine.cluster_state().await?;
-        let revision = state.map(|state| state.value.revision);
-        let graph = match &revision {
-            Some(_) if revision == self.copied => return Ok(()),
-            Some(revision) => &Graph::from_bytes(&self.engine.revision(revision).await?)?,
-            None => &self.first,
-        };
-        let secrets = from_swarm(&self.engine, graph).await?;
-        let json = secrets.to_json();
-        // First, so that a full disk does not stop repairs.
-        self.credentials.set(secrets);
-        self.credentials.set_plugin(graph.cluster.provider.plugin());
-        atomic_file::replace_private(&self.copy, &json)?;
-        self.copied = revision;
-        Ok(())
-    }
-}
-
 impl Connection {
     /// Follows the provider's credentials and plugin in the committed revision, until it is dropped.
-    /// Ends at once if the provider of `graph` has neither, or this machine is not a manager.
-    pub fn follow_credentials(&self, graph: &Graph) -> impl Future<Output = ()> + use<> {
-        let provider = &graph.cluster.provider;
-        let follower = match &self.endpoints {
-            Endpoints::OnManager(manager)
-                if provider.plugin().is_some()
-                    || !kit_model::credentials_of(provider).is_empty() =>
-            {
-                Some(Follower {
-                    engine: Arc::clone(&manager.engine),
-                    credentials: manager.credentials.clone(),
-                    copy: self.directory.join(COPY),
-                    first: graph.clone(),
-                    copied: None,
-                })
-            }
-            _ => None,
+    /// `first` counts until the first manager has committed it. Ends at once if its provider has
+    /// neither, or this machine is not a manager.
+    pub async fn follow_credentials(self: Arc<Self>, first: Graph) {
+        let provider = &first.cluster.provider;
+        let Endpoints::OnManager(Manager {
+            engine,
+            credentials,
+            ..
+        }) = &self.endpoints
+        else {
+            return;
         };
-        async move {
-            let Some(mut follower) = follower else { return };
-            loop {
-                // Without a leader this fails each time, and the copy counts.
-                if let Err(error) = follower.update().await {
-                    tracing::debug!(%error, "cannot update the provider's credentials");
-                }
-                tokio::time::sleep(CHECK_EVERY).await;
+        // The revision whose credentials are in the copy.
+        let mut copied = None;
+        if provider.plugin().is_none() && kit_model::credentials_of(provider).is_empty() {
+            return;
+        }
+        loop {
+            let update = async {
+                let revision = engine
+                    .cluster_state()
+                    .await?
+                    .map(|state| state.value.revision);
+                let graph = match &revision {
+                    Some(_) if revision == copied => return Ok(()),
+                    Some(revision) => &Graph::from_bytes(&engine.revision(revision).await?)?,
+                    None => &first,
+                };
+                let secrets = from_swarm(engine, graph).await?;
+                let json = secrets.to_json();
+                // First, so that a full disk does not stop repairs.
+                credentials.set(secrets);
+                credentials.set_plugin(graph.cluster.provider.plugin());
+                atomic_file::replace_private(&self.directory.join(COPY), &json)?;
+                copied = revision;
+                Ok::<_, AnyError>(())
+            };
+            // Without a leader this fails each time, and the copy counts.
+            if let Err(error) = update.await {
+                tracing::debug!(%error, "cannot update the provider's credentials");
             }
+            tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use itertools::Itertools as _;
 use kit_model::{Address, Inventory, Machine, MachineLogin, MachineState, Provider, ProviderError};
 use kit_provider::AccessError;
 use kit_system::console::ConsoleLog;
@@ -39,7 +40,7 @@ pub(crate) enum LoginError {
     NotListed,
     /// `ssh -G` failed, with this message.
     #[error("cannot read the configuration of ssh: {0}")]
-    Configuration(ProcessError),
+    Configuration(#[from] ProcessError),
     #[error("cannot store its host key in {0}")]
     Store(#[from] PathError),
     #[error(transparent)]
@@ -47,7 +48,6 @@ pub(crate) enum LoginError {
 }
 
 /// One way to a manager.
-#[derive(Debug, Clone)]
 pub(crate) struct ManagerLogin {
     pub(crate) address: Address,
     pub(crate) ip: IpAddr,
@@ -55,7 +55,6 @@ pub(crate) struct ManagerLogin {
 }
 
 /// Finds the logins to the machines of one cluster.
-#[derive(Clone)]
 pub(crate) struct Logins {
     provider: Arc<dyn Provider>,
     directory: PathBuf,
@@ -81,18 +80,14 @@ impl Logins {
         let listed = details.and_then(|details| details.login.as_ref());
         let (pinned, default_user) = self.pin_key(machine, listed).await?;
         let public_ip = details.and_then(|details| details.public_ip);
-        let defaults = SshSettings::of(UNCONFIGURED_HOST)
-            .await
-            .map_err(LoginError::Configuration)?;
+        let defaults = SshSettings::of(UNCONFIGURED_HOST).await?;
         let ips = [public_ip, machine.ip]
             .into_iter()
             .flatten()
             .map(|ip| (ip.to_string(), true));
         let mut logins = Vec::new();
         for (host, is_address) in std::iter::once((machine.id.to_string(), false)).chain(ips) {
-            let settings = SshSettings::of(&host)
-                .await
-                .map_err(LoginError::Configuration)?;
+            let settings = SshSettings::of(&host).await?;
             let is_own = |name: &str| {
                 settings.get(name).is_some() && settings.get(name) != defaults.get(name)
             };
@@ -109,45 +104,48 @@ impl Logins {
         Ok(logins.into_iter().map(|(_, login)| login).collect())
     }
 
-    /// Returns the first login to a machine that works.
-    pub(crate) async fn working(
-        &self,
-        inventory: &Inventory,
-        machine: &Machine,
-    ) -> Result<SshLogin, AccessError> {
-        let logins = self.all(inventory, machine).await;
-        Ok(working_login(logins.map_err(AccessError::other)?).await?)
-    }
-
     /// Returns the logins to all running managers, with the best login of each before the others,
     /// and the errors of managers without one.
     pub(crate) async fn of_managers(
         &self,
         inventory: Inventory,
     ) -> (Vec<ManagerLogin>, BTreeMap<Address, String>) {
-        let machines = running_managers(&inventory);
-        let logins = join_all(machines.iter().map(|machine| self.all(&inventory, machine))).await;
-        let (mut ranked, mut errors) = (BTreeMap::new(), BTreeMap::new());
-        for (order, (machine, logins)) in machines.iter().zip(logins).enumerate() {
-            let address = machine.ownership.address.clone();
-            match (logins, machine.ip) {
-                (Ok(logins), Some(ip)) => {
-                    for (rank, login) in logins.into_iter().enumerate() {
-                        ranked.insert(
-                            (rank, order),
-                            ManagerLogin {
+        // The oldest first: a new one may still boot.
+        let machines = inventory
+            .machines
+            .iter()
+            .filter(|machine| {
+                machine.state == MachineState::Running
+                    && inventory.has_joined(&machine.ownership.address)
+            })
+            .sorted_by_key(|machine| inventory.details.get(machine.id.as_str())?.created_at);
+        let logins = join_all(
+            machines
+                .clone()
+                .map(|machine| self.all(&inventory, machine)),
+        )
+        .await;
+        let (mut ranked, mut errors) = (Vec::new(), BTreeMap::new());
+        for (machine, logins) in machines.zip(logins) {
+            let address = &machine.ownership.address;
+            match logins {
+                Ok(logins) => ranked.extend(
+                    logins
+                        .into_iter()
+                        .filter_map(|login| {
+                            Some(ManagerLogin {
                                 address: address.clone(),
-                                ip,
+                                ip: machine.ip?,
                                 login,
-                            },
-                        );
-                    }
-                }
-                (Ok(_), None) => {}
-                (Err(error), _) => drop(errors.insert(address, error.to_string())),
+                            })
+                        })
+                        .enumerate(),
+                ),
+                Err(error) => drop(errors.insert(address.clone(), error.to_string())),
             }
         }
-        (ranked.into_values().collect(), errors)
+        ranked.sort_by_key(|(rank, _)| *rank);
+        (ranked.into_iter().map(|(_, login)| login).collect(), errors)
     }
 
     /// Stores the `listed` host key of a machine, or that from its console output, with the default
@@ -160,7 +158,7 @@ impl Logins {
         let alias = machine.id.to_string();
         let path = self.directory.join(file_name::of(&alias));
         let not_stored = PathError::at(&path);
-        let mut entry = fs::read_to_string(&path).ok();
+        let entry = fs::read_to_string(&path).ok();
         let stored_user = entry
             .as_deref()
             .and_then(|entry| entry.split_whitespace().nth(3))
@@ -176,12 +174,13 @@ impl Logins {
         let user = console.user.or(stored_user);
         if let Some(key) = console.host_key {
             let current = format!("{alias} {key} {}\n", user.as_deref().unwrap_or_default());
-            if entry.replace(current.clone()).as_ref() != Some(&current) {
+            if entry.as_ref() != Some(&current) {
                 private_directory::create(&self.directory).map_err(not_stored)?;
                 atomic_file::replace(&path, current.as_bytes()).map_err(not_stored)?;
             }
+        } else if entry.is_none() {
+            return Err(LoginError::NoHostKey);
         }
-        entry.ok_or(LoginError::NoHostKey)?;
         Ok((
             PinnedKey {
                 alias,
@@ -192,29 +191,23 @@ impl Logins {
     }
 }
 
-/// Returns the running machines of managers that have joined the Swarm, the oldest first: a new one
-/// may still boot.
-fn running_managers(inventory: &Inventory) -> Vec<&Machine> {
-    let is_manager = |machine: &&Machine| inventory.has_joined(&machine.ownership.address);
-    let running = inventory
-        .machines
-        .iter()
-        .filter(|machine| machine.state == MachineState::Running);
-    let mut managers: Vec<&Machine> = running.filter(is_manager).collect();
-    managers.sort_by_key(|machine| {
-        inventory
-            .details
-            .get(machine.id.as_str())
-            .and_then(|it| it.created_at)
-    });
-    managers
+impl Connection {
+    /// Returns the first login to a machine that works.
+    pub(crate) async fn working_login(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<SshLogin, AccessError> {
+        let logins = Logins::of(self).all(inventory, machine).await;
+        Ok(working_login(logins.map_err(AccessError::other)?).await?)
+    }
 }
 
 impl Operator {
     /// Returns the login to a machine of a cloud, by the same kind of address as that of the
     /// manager in use. None if the provider does not show its host key.
     pub async fn login_to(&self, inventory: &Inventory, machine: &Machine) -> Option<SshLogin> {
-        let mut logins = Logins::of(&self.connection)
+        let logins = Logins::of(&self.connection)
             .all(inventory, machine)
             .await
             .ok()?;
@@ -235,18 +228,16 @@ impl Operator {
                     .any(|machine| machine.ip == Some(ip)),
             )
         };
-        if let Some(index) = logins
-            .iter()
-            .position(|login| is_private(login) == is_private(&manager))
-        {
-            return Some(logins.swap_remove(index));
+        let with_address = |kind| {
+            logins
+                .iter()
+                .find(|login| is_private(login) == kind)
+                .cloned()
+        };
+        if let Some(login) = with_address(is_private(&manager)) {
+            return Some(login);
         }
         manager.add_to_known_hosts().await;
-        Some(
-            logins
-                .into_iter()
-                .find(|login| is_private(login) == Some(true))?
-                .through(&manager),
-        )
+        Some(with_address(Some(true))?.through(&manager))
     }
 }

@@ -76,44 +76,34 @@ impl Connection {
             EngineLocation::Local(engine) => (engine, None),
             EngineLocation::Remote(tunnel) => (Engine::at(tunnel.socket()), Some(tunnel)),
         };
-        let (manager, graph, member) = open_manager(engine, tunnel.as_deref()).await?;
-        let managers = managers_of(&graph);
-        if let Some(tunnel) = &tunnel {
-            tunnel.add_managers(
-                managers
-                    .iter()
-                    .filter(|(_, other)| **other != member)
-                    .map(|(ip, _)| *ip)
-                    .collect(),
-            );
-        }
-        let credentials = Credentials::default();
-        if tunnel.is_none() {
-            // Without them, the provider's error says so.
-            credentials.set(from_swarm(&manager, &graph).await.unwrap_or_default());
-        }
-        let manager = Manager {
-            member,
-            credentials: credentials.clone(),
-            engine: Arc::new(manager),
-            machine: ThisMachine::new(BOOT_DOCUMENT),
-            peers: managers,
-        };
+        let (manager, graph) = open_manager(engine, tunnel.as_deref()).await?;
         let mut bootstrap = None;
         let (provider, directory, endpoints) = match tunnel {
-            None => (
-                providers.for_manager(&graph.cluster, credentials),
-                directory.to_owned(),
-                Endpoints::OnManager(manager),
-            ),
-            Some(tunnel) => (
-                operator_provider(providers, &graph).map(|opened| {
-                    bootstrap = Some(opened.bootstrap);
-                    opened.provider
-                }),
-                directory.join(file_name::of(&graph.cluster.name)),
-                Endpoints::ThroughManager(manager, tunnel),
-            ),
+            None => {
+                // Without them, the provider's error says so.
+                let secrets = from_swarm(&manager.engine, &graph).await;
+                manager.credentials.set(secrets.unwrap_or_default());
+                (
+                    providers.for_manager(&graph.cluster, manager.credentials.clone()),
+                    directory.to_owned(),
+                    Endpoints::OnManager(manager),
+                )
+            }
+            Some(tunnel) => {
+                let others = manager
+                    .peers
+                    .iter()
+                    .filter(|(_, other)| **other != manager.member);
+                tunnel.add_managers(others.map(|(ip, _)| *ip).collect());
+                (
+                    operator_provider(providers, &graph).map(|opened| {
+                        bootstrap = Some(opened.bootstrap);
+                        opened.provider
+                    }),
+                    directory.join(file_name::of(&graph.cluster.name)),
+                    Endpoints::ThroughManager(manager, tunnel),
+                )
+            }
         };
         let provider = provider.unwrap_or_else(|error| {
             let error = ProviderError::new(error.code, error.message).permanent();
@@ -163,7 +153,8 @@ impl Connection {
                 .ok_or(error)
                 .with_code(codes::NO_MANAGER_ANSWERS)?,
         };
-        let credentials = from_copy(&directory);
+        let credentials = Credentials::default();
+        credentials.set(from_copy(&directory).unwrap_or_default());
         let manager = Manager {
             member: boot.address,
             credentials: credentials.clone(),
@@ -181,19 +172,24 @@ impl Connection {
         Ok((connection, graph))
     }
 
-    /// Prepares the controller of `machine`, whose connection this is, and returns the service that
+    /// Prepares the controller of this machine, and returns the service that
     /// lets new machines join while it leads. On the first manager, copies the first revision from
     /// the boot files: the controller writes it into the Swarm.
     ///
     /// # Errors
-    /// If the graph is invalid, a file cannot be written, or this machine is not a manager.
+    /// If the first revision is invalid, a file cannot be written, or this machine is not a manager.
     pub async fn prepare_controller(
         &self,
-        machine: &ThisMachine,
-        graph: &Graph,
+        spec: Arc<Spec>,
         events: Arc<dyn EventSink>,
     ) -> Result<JoinService> {
-        let Endpoints::OnManager(Manager { member, engine, .. }) = &self.endpoints else {
+        let Endpoints::OnManager(Manager {
+            member,
+            engine,
+            machine,
+            ..
+        }) = &self.endpoints
+        else {
             return Err(OperatorError::new(
                 codes::NOT_A_MANAGER,
                 "this machine is not a manager",
@@ -204,13 +200,13 @@ impl Connection {
             self.cache_first_revision(member, &Revision::of(&first)?)
                 .await?;
         }
-        let (spec, directory) = (Revision::of(graph)?.spec, self.member_directory(member));
+
         JoinService::new(
             machine,
             self.controller_context(member)?,
             Arc::clone(engine),
             spec,
-            &directory,
+            &self.member_directory(member),
             events,
         )
     }
@@ -237,20 +233,16 @@ impl Connection {
     }
 }
 
-/// Checks that `engine` is a manager of a cluster. Returns it, the committed graph and its member.
-async fn open_manager(
-    engine: Engine,
-    tunnel: Option<&SshTunnel>,
-) -> Result<(ManagerEngine, Graph, Address)> {
+/// Checks that `engine` is a manager of a cluster. Returns it, and the committed graph.
+async fn open_manager(engine: Engine, tunnel: Option<&SshTunnel>) -> Result<(Manager, Graph)> {
     let at = tunnel.map_or("this machine", SshTunnel::to);
     let silent = |why: String| match tunnel {
         // The error names the local end of the tunnel, which means nothing to the operator.
         Some(tunnel) => {
-            let why = why.replace(&tunnel.socket().display().to_string(), tunnel.to());
+            let why = why.replace(&tunnel.socket().display().to_string(), at);
             OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(format!(
-                    "`docker info` on {} must show a Swarm with a leader, and your user there needs sudo or the group \
-                     docker. Without a leader, use `kitc status FILE` without --via",
-                    tunnel.to()
+                    "`docker info` on {at} must show a Swarm with a leader, and your user there needs sudo or the group \
+                     docker. Without a leader, use `kitc status FILE` without --via"
                 ))
         }
         None => OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
@@ -284,21 +276,21 @@ async fn open_manager(
                 "on a manager, `sudo kitc apply FILE` stores it again, if you give it the same file and parameters",
             ),
         })?;
-    // A manager without the label of its member can answer, too.
-    let member = identity
-        .address
-        .unwrap_or_else(|| Address::from("this-manager"));
-    Ok((manager, graph, member))
-}
-
-fn managers_of(graph: &Graph) -> BTreeMap<IpAddr, Address> {
-    let Ok(spec) = Spec::from_graph(graph) else {
-        return BTreeMap::new();
+    let peers = Spec::from_graph(&graph).map(|spec| {
+        spec.managers()
+            .iter()
+            .filter_map(|address| Some((spec.ip_of(address)?, address.clone())))
+            .collect()
+    });
+    let manager = Manager {
+        // A manager without the label of its member can answer, too.
+        member: identity.address.unwrap_or("this-manager".into()),
+        engine: Arc::new(manager),
+        machine: ThisMachine::new(BOOT_DOCUMENT),
+        credentials: Credentials::default(),
+        peers: peers.unwrap_or_default(),
     };
-    let managers = spec.managers().iter();
-    managers
-        .filter_map(|address| Some((spec.ip_of(address)?, address.clone())))
-        .collect()
+    Ok((manager, graph))
 }
 
 /// Returns the last graph that the controller of this machine used.
@@ -310,10 +302,14 @@ async fn cached(directory: &Path, boot: &BootDocument) -> Option<Graph> {
 
 /// Returns the committed graph.
 async fn committed(manager: &ManagerEngine) -> Result<Graph> {
-    let state = manager.cluster_state().await.and_then(|state| {
-        state.ok_or_else(|| StoreError::Unavailable(Condition::StoreLost.to_string()))
-    });
-    let revision = state.with_code(codes::NO_MANAGER_ANSWERS)?.value.revision;
+    let lost = StoreError::Unavailable(Condition::StoreLost.to_string());
+    let revision = manager
+        .cluster_state()
+        .await
+        .and_then(|state| state.ok_or(lost))
+        .with_code(codes::NO_MANAGER_ANSWERS)?
+        .value
+        .revision;
     let bytes = read_stored(manager, &revision).await?;
     Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, error))
 }

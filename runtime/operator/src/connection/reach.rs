@@ -9,7 +9,6 @@ use kit_model::{
 use kit_provider::AccessError;
 use kit_swarm::{Engine, ManagerEngine};
 use kit_system::{OperatorError, codes};
-use tokio::time::timeout;
 
 use super::Endpoints;
 use super::search::NOT_CONNECTED;
@@ -112,7 +111,7 @@ impl Operator {
         let mut errors = Vec::new();
         let mut following = None;
         for via in candidates {
-            match self.ask(via).await {
+            match self.in_time(self.ask(via)).await {
                 Ok(reached) if reached.leader.as_ref() == Some(via) => return Ok(reached),
                 Ok(reached) => {
                     following.get_or_insert(reached);
@@ -152,29 +151,23 @@ impl Operator {
     }
 
     async fn ask(&self, via: &Address) -> Result<Reached, AccessError> {
-        let time_limit = self.time_limit();
-        let answer = async {
-            self.connection.check_running(via).await?;
-            let engine = self.connection.api_of(via).await?;
-            let leader = match engine.observe().await {
-                Leadership::Leader => Some(via.clone()),
-                Leadership::Follower(leader) => leader,
-                other => return Err(other.why_no_leader().unwrap_or_default().into()),
-            };
-            let cluster_state = engine.cluster_state().await.map_err(|error| match error {
-                StoreError::Unavailable(why) => AccessError::Unavailable(why),
-                other => AccessError::other(other),
-            })?;
-            Ok(Reached {
-                via: via.clone(),
-                leader,
-                cluster_state,
-                engine,
-            })
+        self.connection.check_running(via).await?;
+        let engine = self.connection.api_of(via).await?;
+        let leader = match engine.observe().await {
+            Leadership::Leader => Some(via.clone()),
+            Leadership::Follower(leader) => leader,
+            other => return Err(other.why_no_leader().unwrap_or_default().into()),
         };
-        timeout(time_limit, answer)
-            .await
-            .map_err(|_| format!("no answer within {} s", time_limit.as_secs()))?
+        let cluster_state = engine.cluster_state().await.map_err(|error| match error {
+            StoreError::Unavailable(why) => AccessError::Unavailable(why),
+            other => AccessError::other(other),
+        })?;
+        Ok(Reached {
+            via: via.clone(),
+            leader,
+            cluster_state,
+            engine,
+        })
     }
 
     /// Returns the leadership that the Docker Engine of `member` reports.
@@ -192,7 +185,7 @@ impl Operator {
     /// If none answers.
     pub(crate) async fn reach_for(&self, spec: Option<&Spec>) -> Result<Reached> {
         let members = match spec {
-            Some(spec) => candidates(Some(spec), None),
+            Some(spec) => spec.managers().to_vec(),
             None if self.connection.manager().is_some() => Vec::new(),
             None => {
                 let uid = self.existing_uid().await?;

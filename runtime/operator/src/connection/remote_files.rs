@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use futures_util::future::join_all;
+use itertools::iproduct;
 use kit_controller::{CACHED_STATE, StateDirectory};
 use kit_model::Address;
 use kit_provider::AccessError;
@@ -14,7 +15,9 @@ use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
+use super::Endpoints;
 use super::reach::candidates;
+use crate::state::cache::open_cache;
 use crate::{Operator, Result, Route};
 
 /// Temporary directory with copied files, in a subdirectory for each member.
@@ -42,13 +45,7 @@ impl CopiedFiles {
     /// True if nothing was copied yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.directories().next().is_none()
-    }
-
-    /// Returns the directories of all members.
-    pub(crate) fn directories(&self) -> impl Iterator<Item = PathBuf> {
-        let members = fs::read_dir(self.members()).into_iter().flatten();
-        members.flatten().map(|member| member.path())
+        entries_of(self.members()).next().is_none()
     }
 
     /// Returns the directory of a member.
@@ -56,6 +53,12 @@ impl CopiedFiles {
     pub fn of(&self, member: &Address) -> PathBuf {
         self.directory.path().join(member.as_str())
     }
+}
+
+/// Returns the paths in a directory. Empty if it cannot be read.
+pub(crate) fn entries_of(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten();
+    entries.flatten().map(|entry| entry.path())
 }
 
 impl Operator {
@@ -78,37 +81,21 @@ impl Operator {
         serde_json::from_slice(&self.controller_file(manager, name).await?).ok()
     }
 
-    /// Copies files of the controllers of `members`. After an error, the last copy stays.
-    ///
-    /// # Errors
-    /// The last error.
-    async fn copy_files(
+    /// Copies a file of the controller of `member`. After an error, the last copy stays.
+    async fn copy_file(
         &self,
         copies: &CopiedFiles,
-        members: &[Address],
-        names: &[String],
+        member: &Address,
+        name: &str,
     ) -> Result<(), AccessError> {
-        let mut outcome = Ok(());
-        for member in members {
-            let directory = copies.of(member);
-            for name in names {
-                let answer =
-                    timeout(self.time_limit(), self.connection.remote_file(member, name)).await;
-                match answer
-                    .unwrap_or_else(|_| Err(format!("{member} did not answer in time").into()))
-                {
-                    // A file that cannot be written is not shown.
-                    Ok(Some(bytes)) => {
-                        let path = directory.join(name);
-                        let _ = kit_system::atomic_file::create_parent(&path)
-                            .and_then(|()| fs::write(&path, bytes));
-                    }
-                    Ok(None) => {}
-                    Err(error) => outcome = Err(error),
-                }
-            }
+        let answer = timeout(self.time_limit(), self.connection.remote_file(member, name)).await;
+        if let Some(bytes) = answer.map_err(|_| format!("{member} did not answer in time"))?? {
+            let path = copies.of(member).join(name);
+            // A file that cannot be written is not shown.
+            let _ = kit_system::atomic_file::create_parent(&path)
+                .and_then(|()| fs::write(&path, bytes));
         }
-        outcome
+        Ok(())
     }
 
     /// Copies the event logs of all managers. Through one manager, they are its own log and its
@@ -117,45 +104,46 @@ impl Operator {
     /// # Errors
     /// The last error of a copy.
     pub async fn copy_events(&self, copies: &CopiedFiles) -> Result<(), AccessError> {
-        let mut names = vec![EVENTS.to_owned(), FORMER_EVENTS.to_owned()];
-        for peer in self.connection.other_managers() {
-            names.extend([EVENTS, FORMER_EVENTS].map(|name| format!("{PEERS}/{peer}/{name}")));
+        let members = match self.connection.manager() {
+            Some(only) => vec![only.clone()],
+            None => candidates(None, self.try_list(None).await.as_ref()),
+        };
+        let mut directories = vec![String::new()];
+        if let Endpoints::ThroughManager(manager, _) = &self.connection.endpoints {
+            let others = manager
+                .peers
+                .values()
+                .filter(|peer| !members.contains(peer));
+            directories.extend(others.map(|peer| format!("{PEERS}/{peer}/")));
         }
-        self.copy_files(copies, &self.remote_managers().await, &names)
-            .await
+        let mut outcome = Ok(());
+        for (member, directory, name) in iproduct!(&members, &directories, [EVENTS, FORMER_EVENTS])
+        {
+            outcome = self
+                .copy_file(copies, member, &format!("{directory}{name}"))
+                .await
+                .and(outcome);
+        }
+        outcome
     }
 
     /// Copies the cluster state and its revisions that the controllers on hosts have cached. That
     /// needs no quorum. None for other clusters.
     pub(crate) async fn copy_caches_of_hosts(&self) -> Option<CopiedFiles> {
-        let hosts = self
-            .provider()
-            .hosts()
-            .filter(|_| self.route() == Route::Direct)?;
-        let (copies, managers) = (CopiedFiles::create().ok()?, hosts.managers());
+        let managers = self.direct_hosts()?.managers();
+        let copies = CopiedFiles::create().ok()?;
         let copy = async |manager: &Address| {
-            let only = std::slice::from_ref(manager);
-            self.copy_files(&copies, only, &[CACHED_STATE.into()])
-                .await
-                .ok()?;
-            let state = StateDirectory::open(copies.of(manager))
-                .ok()?
-                .cached_state()?;
-            let revisions = BTreeSet::from_iter(state.value.revisions());
-            let names = Vec::from_iter(revisions.into_iter().map(StateDirectory::revision_file));
-
-            self.copy_files(&copies, only, &names).await.ok()
+            self.copy_file(&copies, manager, CACHED_STATE).await.ok()?;
+            let state = open_cache(copies.of(manager))?.cached_state()?;
+            for revision in BTreeSet::from_iter(state.value.revisions()) {
+                let _ = self
+                    .copy_file(&copies, manager, &StateDirectory::revision_file(revision))
+                    .await;
+            }
+            Some(())
         };
         // Managers that do not answer are left out.
         join_all(managers.iter().map(copy)).await;
         Some(copies)
-    }
-
-    /// Returns the managers on other machines whose files are accessible.
-    async fn remote_managers(&self) -> Vec<Address> {
-        if let Some(only) = self.connection.manager() {
-            return vec![only.clone()];
-        }
-        candidates(None, self.try_list(None).await.as_ref())
     }
 }

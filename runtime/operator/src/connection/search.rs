@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kit_model::{Address, Inventory, Provider, ProviderError};
-use kit_provider::Registry;
+use futures_util::TryFutureExt as _;
+use kit_model::{Inventory, Provider, ProviderError};
 use kit_system::ssh::{FindManagers, SshTunnel, first_success};
 use kit_system::{OperatorError, ResultExt as _, codes};
+use tokio::task::spawn_blocking;
 
 use super::Endpoints;
 use super::logins::{Logins, ManagerLogin};
@@ -41,10 +42,21 @@ impl Connection {
             .await
             .with_code(codes::PROVIDER_SILENT)?;
         let (logins, mut errors) = Logins::of(self).of_managers(inventory).await;
-        let attempts: Vec<_> = logins
-            .into_iter()
-            .map(|login| self.connect_to(login, providers))
-            .collect();
+        // The files of the new connection are in the same directory, so that the last committed
+        // revision is known while no manager answers.
+        let clusters = self.directory.parent().unwrap_or(Path::new(""));
+        let connect = |ManagerLogin { address, login, .. }| {
+            let (cluster, clusters) = (self.cluster.clone(), clusters.to_owned());
+            let (find, providers) = (self.manager_finder(), *providers);
+            async move {
+                let tunnel = spawn_blocking(move || SshTunnel::open_found(&login, find)).await;
+                let engine =
+                    EngineLocation::Remote(Box::new(tunnel.with_code(codes::NOT_REACHABLE)??));
+                Self::to_manager(engine, Some(&cluster), &clusters, providers).await
+            }
+            .map_err(|error| (address, error.message))
+        };
+        let attempts = Vec::from_iter(logins.into_iter().map(connect));
         match first_success(attempts).await {
             Ok(connection) => return Ok(Some(connection)),
             // The error of a manager's best login counts.
@@ -61,39 +73,6 @@ impl Connection {
         }
         let why = format!("cannot reach a manager of {}", self.cluster);
         Err(OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes))
-    }
-
-    /// Opens a tunnel to a manager, and reads the cluster through it. Its files on this machine are
-    /// in this connection's directory, so that the last committed revision is known while no
-    /// manager answers.
-    fn connect_to(
-        &self,
-        manager: ManagerLogin,
-        providers: &'static Registry,
-    ) -> impl Future<Output = Result<Self, (Address, String)>> + use<> {
-        let (cluster, find) = (self.cluster.clone(), self.manager_finder());
-        let clusters = self
-            .directory
-            .parent()
-            .map(Path::to_owned)
-            .unwrap_or_default();
-        async move {
-            let ManagerLogin { address, login, .. } = manager;
-            let tunnel =
-                tokio::task::spawn_blocking(move || SshTunnel::open_found(&login, find)).await;
-            let failed = |error: OperatorError| (address.clone(), error.message);
-            let tunnel = tunnel
-                .map_err(|error| (address.clone(), error.to_string()))?
-                .map_err(failed)?;
-            Self::to_manager(
-                EngineLocation::Remote(Box::new(tunnel)),
-                Some(&cluster),
-                &clusters,
-                providers,
-            )
-            .await
-            .map_err(failed)
-        }
     }
 
     /// Returns the search for managers that a tunnel runs on its own thread. After an error, the

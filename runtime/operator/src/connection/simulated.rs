@@ -76,9 +76,8 @@ pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<()> {
 /// If the cloud exists with another speed, or the directory cannot be written.
 pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<()> {
     let directory = clouds.join(file_name::of(&graph.cluster.name));
-    check_pace(graph, clouds, pace)?;
     if directory.join(CLOUD_FILE).exists() {
-        return Ok(());
+        return check_pace(graph, clouds, pace);
     }
     let path = directory.join("pace");
     private_directory::create(&directory)
@@ -198,9 +197,7 @@ impl SimulatedCloud {
             swarm: Arc::clone(&on_member) as _,
             store: Arc::clone(&on_member) as _,
             host: Arc::new(SimulatedHost { on_member }),
-            clock: Arc::new(SimulatedClock {
-                file: self.file.clone(),
-            }),
+            clock: Arc::new(SimulatedClock(self.file.clone())),
         }
     }
 }
@@ -230,65 +227,54 @@ impl Host for SimulatedHost {
 
     async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         let findings = self.on_member.boot_reports().unwrap_or_default();
+        // The simulated machines of stateful services follow the orders of this leader, as real
+        // ones do through its join service.
         if findings
             .iter()
             .any(|(_, found)| matches!(found, BootReport::Service(_)))
+            && let Ok(Some(Versioned { value: state, .. })) = self.on_member.cluster_state().await
+            && let Ok(bytes) = self.on_member.revision(&state.revision).await
+            && let Ok(spec) = spec_of(&bytes, &state.revision)
         {
-            self.order_services(&findings).await;
+            let memberships = kit_planner::memberships(&state, &spec, &findings);
+            // After an error, the next observation tries again.
+            let _ = self.on_member.order_services(&memberships);
         }
         findings
     }
 }
 
-impl SimulatedHost {
-    /// Lets the simulated machines of stateful services follow the orders of this leader, as its
-    /// join service does for real ones.
-    async fn order_services(&self, findings: &[(Address, BootReport)]) {
-        if let Ok(Some(Versioned { value: state, .. })) = self.on_member.cluster_state().await
-            && let Ok(bytes) = self.on_member.revision(&state.revision).await
-            && let Ok(spec) = spec_of(&bytes, &state.revision)
-        {
-            let memberships = kit_planner::memberships(&state, &spec, findings);
-            // After an error, the next observation tries again.
-            let _ = self.on_member.order_services(&memberships);
-        }
-    }
-}
-
 /// The clock of the simulated cloud.
-struct SimulatedClock {
-    file: SimFile,
-}
+struct SimulatedClock(SimFile);
 
 impl Clock for SimulatedClock {
     fn now(&self) -> Now {
-        self.file.now()
+        self.0.now()
     }
 }
 
 impl SimulatedCloud {
+    /// Reads or changes the simulated cloud.
+    fn with_cloud<T>(&self, access: impl FnOnce(&mut SimCloud) -> T) -> Result<T> {
+        self.file.with(access).map_err(unusable)
+    }
+
     /// Returns the member or slot in `text`, or the Swarm leader for `leader`.
     fn resolve_address(&self, text: &str) -> Result<Address> {
         if text != "leader" {
             return Ok(Address::from(text));
         }
-        self.file
-            .with(|cloud| cloud.leader())
-            .map_err(unusable)?
-            .ok_or_else(|| {
-                OperatorError::new(codes::SIM_REFUSED, "the simulated Swarm has no leader")
-            })
+        self.with_cloud(|cloud| cloud.leader())?
+            .ok_or("the simulated Swarm has no leader")
+            .with_code(codes::SIM_REFUSED)
     }
 
     fn inflict(&self, fault: &CloudFault) -> Result<()> {
-        let done = self.file.with(|cloud| {
-            let now = cloud.now();
-            cloud.inject(fault, now)
-        });
-        done.map_err(unusable)?.map_err(|error| {
-            OperatorError::from_source(codes::SIM_REFUSED, error)
-                .with_help("`kitc simulate status` shows the simulated machines")
-        })
+        self.with_cloud(|cloud| cloud.inject(fault, cloud.now()))?
+            .map_err(|error| {
+                OperatorError::from_source(codes::SIM_REFUSED, error)
+                    .with_help("`kitc simulate status` shows the simulated machines")
+            })
     }
 
     /// Applies a fault to the member or slot in `text`, and returns its address.
@@ -314,21 +300,11 @@ impl SimulatedCloud {
             Ok(ip) => ip,
             Err(_) => {
                 let address = self.resolve_address(text)?;
-                let ip = self
-                    .file
-                    .with(|cloud| {
-                        cloud
-                            .machines_at(&address)
-                            .last()
-                            .and_then(|machine| machine.ip)
-                    })
-                    .map_err(unusable)?;
-                ip.ok_or_else(|| {
-                    OperatorError::new(
-                        codes::SIM_REFUSED,
-                        format!("no simulated machine of {address} has an IP address"),
-                    )
-                })?
+                self.with_cloud(|cloud| cloud.machines_at(&address).last()?.ip)?
+                    .ok_or(format!(
+                        "no simulated machine of {address} has an IP address"
+                    ))
+                    .with_code(codes::SIM_REFUSED)?
             }
         };
         self.inflict(&fault(ip))?;
@@ -341,9 +317,7 @@ impl SimulatedCloud {
     /// # Errors
     /// If it cannot be read.
     pub fn truth(&self, all: bool) -> Result<Vec<String>> {
-        self.file
-            .with(|cloud| truth_of(cloud, all))
-            .map_err(unusable)
+        self.with_cloud(|cloud| truth_of(cloud, all))
     }
 
     /// Returns the moves of the committed revision, also while the Swarm has no leader.
@@ -351,10 +325,8 @@ impl SimulatedCloud {
     /// # Errors
     /// If it cannot be read.
     pub fn moves(&self) -> Result<kit_graph::Moves> {
-        let bytes = self.file.with(|cloud| cloud.committed_revision());
-        let graph = bytes
-            .map_err(unusable)?
-            .and_then(|it| Graph::from_bytes(&it).ok());
+        let bytes = self.with_cloud(|cloud| cloud.committed_revision());
+        let graph = bytes?.and_then(|it| Graph::from_bytes(&it).ok());
         Ok(graph.map(|graph| graph.moves()).unwrap_or_default())
     }
 
@@ -363,17 +335,15 @@ impl SimulatedCloud {
     /// # Errors
     /// If it cannot be read.
     pub fn addresses(&self) -> Result<std::collections::BTreeSet<Address>> {
-        self.file
-            .with(|cloud| {
-                let machines = cloud
-                    .machines()
-                    .map(|machine| machine.ownership.address.clone());
-                let volumes = cloud
-                    .volumes()
-                    .map(|volume| volume.ownership.address.clone());
-                machines.chain(volumes).collect()
-            })
-            .map_err(unusable)
+        self.with_cloud(|cloud| {
+            let machines = cloud
+                .machines()
+                .map(|machine| machine.ownership.address.clone());
+            let volumes = cloud
+                .volumes()
+                .map(|volume| volume.ownership.address.clone());
+            machines.chain(volumes).collect()
+        })
     }
 }
 

@@ -16,7 +16,6 @@ use tokio::time::Instant;
 
 use super::Driver;
 use super::launches::SeenTerminations;
-use crate::connection::logins::Logins;
 use crate::{Operator, Result};
 
 /// Time for which a problem must last before the command ends. A machine repeats a failed boot
@@ -31,7 +30,7 @@ const BLIND_PATIENCE: Duration = Duration::from_secs(300);
 pub(crate) const LOGIN_HELP: &str = "a machine needs a minute to start. ssh needs the private key of one of its SSH keys, and port 22 must be open for this computer's address";
 
 /// Observations of booting machines.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct BootWatch {
     /// First observation of a problem.
     problem_since: BTreeMap<MachineId, Instant>,
@@ -40,24 +39,12 @@ pub(crate) struct BootWatch {
     /// First managers that got the secrets of the cluster over SSH.
     with_secrets: BTreeSet<MachineId>,
     /// Machines whose last login has failed.
-    unreachable: BTreeSet<MachineId>,
+    pub(crate) unreachable: BTreeSet<MachineId>,
     /// Machines whose boot has ended.
     booted: BTreeSet<MachineId>,
-    /// Members whose machine runs `kitc`, as far as the operator can know.
-    started: BTreeSet<Address>,
+    /// Members whose machine runs `kitc`, as far as the operator can know. They no longer need it.
+    pub(crate) started: BTreeSet<Address>,
     terminations: SeenTerminations,
-}
-
-impl BootWatch {
-    /// True if the last login to a machine has failed.
-    pub(crate) fn has_failed_login(&self) -> bool {
-        !self.unreachable.is_empty()
-    }
-
-    /// True if the machine of `member` no longer needs the operator.
-    pub(crate) fn has_started(&self, member: &Address) -> bool {
-        self.started.contains(member)
-    }
 }
 
 impl Driver<'_> {
@@ -148,10 +135,12 @@ impl Driver<'_> {
         if let Some(console) = self.operator.provider().console() {
             return match self.operator.within_time_limit(console.output(id)).await {
                 Ok(output) => Ok(ConsoleLog::parse(&output)),
-                Err(error) if error.is_permanent => Err(self
-                    .operator
-                    .provider_error(&error)
-                    .about(format!("cannot watch the boot of {address}: {error}"))),
+                Err(error) if error.is_permanent => {
+                    let what = format!("cannot watch the boot of {address}");
+                    let blind =
+                        OperatorError::caused_by(codes::PROVIDER_SILENT, what, error.clone());
+                    Err(self.operator.with_remedy(blind, &error.code))
+                }
                 Err(_) => Ok(ConsoleLog::default()),
             };
         }
@@ -185,8 +174,10 @@ impl Driver<'_> {
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<ConsoleLog, AccessError> {
-        let login = Logins::of(&self.operator.connection)
-            .working(inventory, machine)
+        let login = self
+            .operator
+            .connection
+            .working_login(inventory, machine)
             .await?;
         let script = format!(
             "[ -e /var/lib/kit/boot.json ] || exit 0; if {WAITS_FOR_PROGRAM}; then echo waits; else {KITC} boot --last-error; fi; true"
@@ -233,8 +224,10 @@ impl Driver<'_> {
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<(), AccessError> {
-        let login = Logins::of(&self.operator.connection)
-            .working(inventory, machine)
+        let login = self
+            .operator
+            .connection
+            .working_login(inventory, machine)
             .await?;
         let program = MachineProgram::find(&login.architecture().await?)?;
         let path = program.path()?;

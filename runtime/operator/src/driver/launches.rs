@@ -24,25 +24,23 @@ impl Operator {
         seen: &mut SeenTerminations,
         progress: &dyn Progress,
     ) -> Result<()> {
-        let mut terminated = inventory
-            .machines
-            .iter()
-            .filter_map(|it| Some((it, inventory.termination_reason(it)?)));
-        let seen = seen
-            .0
-            .get_or_insert_with(|| terminated.by_ref().map(|(it, _)| it.id.clone()).collect());
-        for (machine, reason) in terminated.filter(|(machine, _)| seen.insert(machine.id.clone())) {
-            let message = format!(
-                "{}: the provider terminated machine {}: {reason}",
-                machine.ownership.address, machine.id
-            );
-            match self.remedy_for(reason) {
-                Some(remedy) => {
+        let is_first_listing = seen.0.is_none();
+        let seen = seen.0.get_or_insert_default();
+        for machine in &inventory.machines {
+            if let Some(reason) = inventory.termination_reason(machine)
+                && seen.insert(machine.id.clone())
+                && !is_first_listing
+            {
+                let message = format!(
+                    "{}: the provider terminated machine {}: {reason}",
+                    machine.ownership.address, machine.id
+                );
+                if let Some(remedy) = self.provider().remedy(&reason.code) {
                     return Err(
                         OperatorError::new(codes::PROVIDER_SILENT, message).with_help(remedy)
                     );
                 }
-                None => progress.step(&message),
+                progress.step(&message);
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ use crate::{Connection, Operator};
 /// Deadline and pace of a loop.
 pub(crate) struct Poller<'a> {
     connection: &'a Connection,
+    pub(crate) time_limit: Duration,
     pub(crate) deadline: Instant,
     round_begun: Instant,
 }
@@ -19,6 +20,7 @@ impl Operator {
         let round_begun = Instant::now();
         Poller {
             connection: &self.connection,
+            time_limit,
             deadline: round_begun + time_limit,
             round_begun,
         }
@@ -35,10 +37,16 @@ impl Poller<'_> {
         self.pause(self.connection.poll_interval()).await
     }
 
-    /// Like [`Self::wait`], but for `interval`, or longer if the round has burdened the managers.
-    pub(crate) async fn rest(&mut self, interval: Duration) -> bool {
-        self.pause(interval.max(self.connection.rest_after(self.round_begun.elapsed())))
-            .await
+    /// Like [`Self::wait`], but for `interval`, or longer if the round has burdened the managers. If
+    /// each file is read with a login, rounds without pauses take the time that a slow manager needs
+    /// for its leases.
+    pub(crate) async fn rest(&mut self, mut interval: Duration) -> bool {
+        const RESTS_PER_ROUND: u32 = 4;
+        const MAX_REST: Duration = Duration::from_mins(1);
+        if !self.connection.connect_time().is_zero() {
+            interval = interval.max(MAX_REST.min(self.round_begun.elapsed() * RESTS_PER_ROUND));
+        }
+        self.pause(interval).await
     }
 
     async fn pause(&mut self, duration: Duration) -> bool {

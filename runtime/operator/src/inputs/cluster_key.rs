@@ -13,7 +13,14 @@ use crate::Result;
 /// # Errors
 /// If it cannot be read, or is invalid.
 pub fn key_of(cluster: &str, clouds: &Path) -> Result<Option<ClusterKey>> {
-    read(&path_of(cluster, clouds))
+    let path = path_of(cluster, clouds);
+    let Some(bytes) = atomic_file::read_limited(&path, KEY_BYTES).at_path(&path)? else {
+        return Ok(None);
+    };
+    let bytes = bytes
+        .try_into()
+        .map_err(|_| format!("expected {KEY_BYTES} bytes"));
+    Ok(Some(ClusterKey::new(bytes.at_path(&path)?)))
 }
 
 /// Returns a new random key.
@@ -39,7 +46,7 @@ pub fn store_key(cluster: &str, clouds: &Path, key: &ClusterKey) -> Result<()> {
     if atomic_file::create_private(&path, key.expose()).at_path(&path)? {
         return Ok(());
     }
-    match read(&path)? {
+    match key_of(cluster, clouds)? {
         Some(stored) if stored.expose() == key.expose() => Ok(()),
         _ => Err(OperatorError::new(
             codes::STATE_UNREADABLE,
@@ -51,14 +58,6 @@ pub fn store_key(cluster: &str, clouds: &Path, key: &ClusterKey) -> Result<()> {
 
 fn path_of(cluster: &str, clouds: &Path) -> PathBuf {
     clouds.join(file_name::of(cluster)).join("key")
-}
-
-fn read(path: &Path) -> Result<Option<ClusterKey>> {
-    let bytes = atomic_file::read_limited(path, KEY_BYTES).at_path(path)?;
-    let Some(bytes) = bytes else { return Ok(None) };
-    let bytes = <[u8; KEY_BYTES]>::try_from(bytes)
-        .map_err(|_| OperatorError::at_path(path, format!("expected {KEY_BYTES} bytes")))?;
-    Ok(Some(ClusterKey::new(bytes)))
 }
 
 #[cfg(test)]

@@ -13,19 +13,17 @@ impl Operator {
     /// # Errors
     /// If one is missing that a machine of `spec` reads.
     pub fn set_first_secrets(&self, spec: &Spec, secrets: Secrets, restarts: bool) -> Result<()> {
-        let is_missing = |(_, fingerprint): &(&str, Option<&String>)| {
-            fingerprint.is_none_or(|fingerprint| secrets.get(fingerprint).is_none())
-        };
-        let is_in_setup = |name: &str| {
-            spec.managers()
-                .iter()
-                .any(|it| spec.secrets_of(it).contains(name))
-        };
         let mut needed = needed(spec);
-        needed.retain(|(name, _)| !restarts || is_in_setup(name));
-        if let Some((name, _)) = needed.into_iter().find(is_missing) {
-            return Err(missing_secret(name));
-        }
+        needed.retain(|name| {
+            !restarts
+                || spec
+                    .managers()
+                    .iter()
+                    .any(|manager| spec.secrets_of(manager).contains(name))
+        });
+        check_present(spec, &needed, |fingerprint| {
+            secrets.get(fingerprint).is_some()
+        })?;
         if let Some(bootstrap) = self.connection.bootstrap() {
             bootstrap.set_secrets(secrets);
         }
@@ -48,7 +46,7 @@ impl Operator {
                     "it is empty",
                 ));
             }
-            if let Some((secret, bootstrap)) = secret.zip(self.connection.credentials_check()) {
+            if let Some((secret, bootstrap)) = secret.zip(self.connection.bootstrap.as_ref()) {
                 bootstrap.check_credentials(secret).await.map_err(|error| {
                     OperatorError::new(codes::CANNOT_APPLY, format!("{what}: {}", error.message))
                         .with_source(error)
@@ -69,35 +67,37 @@ impl Operator {
             return Ok(());
         }
         self.check_credentials(spec, secrets).await?;
-        let known: Vec<String> = needed
-            .iter()
-            .filter_map(|(_, fingerprint)| fingerprint.cloned())
-            .collect();
-        let missing = self.connection.store_secrets(secrets, &known).await?;
-        let is_missing = |(_, fingerprint): &&(&str, Option<&String>)| {
-            fingerprint.is_none_or(|fingerprint| missing.contains(fingerprint))
-        };
-        match needed.iter().find(is_missing) {
-            Some((name, _)) => Err(missing_secret(name)),
-            None => Ok(()),
-        }
+        let known = Vec::from_iter(
+            needed
+                .iter()
+                .filter_map(|name| spec.fingerprints.get(*name).cloned()),
+        );
+        let missing = self
+            .connection
+            .ask_a_manager(async |manager| manager.store_secrets(secrets, &known).await)
+            .await?
+            .unwrap_or_default();
+        check_present(spec, &needed, |fingerprint| !missing.contains(fingerprint))
     }
 }
 
-/// Returns the names and fingerprints of the secrets that machines of `spec` read. Simulated
+/// Returns the names of the secrets that machines of `spec` read. Simulated
 /// machines run no script.
-fn needed(spec: &Spec) -> Vec<(&str, Option<&String>)> {
+fn needed(spec: &Spec) -> Vec<&str> {
     if is_simulated(&spec.provider.kind) {
         return Vec::new();
     }
-    spec.secrets()
-        .into_iter()
-        .map(|name| (name, spec.fingerprints.get(name)))
-        .collect()
+    Vec::from_iter(spec.secrets())
 }
 
-fn missing_secret(name: &str) -> OperatorError {
-    let why = format!("the file uses the secret {name}, which the cluster does not have");
-    OperatorError::new(codes::CANNOT_APPLY, why)
-        .with_help(format!("add `--secret {name}=@FILE` to the command"))
+/// Checks that each of these secrets has a fingerprint that `is_present`.
+fn check_present(spec: &Spec, names: &[&str], is_present: impl Fn(&String) -> bool) -> Result<()> {
+    for &name in names {
+        if !spec.fingerprints.get(name).is_some_and(&is_present) {
+            let why = format!("the file uses the secret {name}, which the cluster does not have");
+            return Err(OperatorError::new(codes::CANNOT_APPLY, why)
+                .with_help(format!("add `--secret {name}=@FILE` to the command")));
+        }
+    }
+    Ok(())
 }

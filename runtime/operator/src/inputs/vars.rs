@@ -134,17 +134,8 @@ fn is_name(text: &str) -> bool {
 /// The data source `meta.vars`.
 #[derive(Debug, Clone)]
 pub struct VarsSource {
-    clusters: PathBuf,
-}
-
-impl VarsSource {
-    /// Returns the data source. `clusters` is the directory for clusters.
-    #[must_use]
-    pub fn new(clusters: impl Into<PathBuf>) -> Self {
-        Self {
-            clusters: clusters.into(),
-        }
-    }
+    /// The directory for clusters.
+    pub clusters: PathBuf,
 }
 
 impl MetadataSource for VarsSource {

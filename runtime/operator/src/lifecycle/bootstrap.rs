@@ -6,10 +6,9 @@
 use std::fs;
 use std::time::Duration;
 
-use kit_controller::describe_failure;
 use kit_model::{
-    Action, Address, ClusterClaim, ClusterUid, Condition, ErrorClass, Generation, Inventory,
-    Outcome, Plan, RevisionId, Spec, Step, Token,
+    Action, Address, CallError, ClusterClaim, ClusterUid, Condition, ErrorClass, Generation,
+    Inventory, Plan, RevisionId, Spec, Step, Token,
 };
 use kit_provider::Revision;
 use kit_provider::user_data::UserDataError;
@@ -26,14 +25,6 @@ use crate::{Operator, Progress, Result, Route};
 
 /// Interval at which the first manager is asked for the error of its boot.
 const BOOT_CHECK_EVERY: Duration = Duration::from_secs(10);
-
-/// Result of the creation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bootstrapped {
-    /// True if this process created the first manager, which then initialized the Swarm with the
-    /// given revision.
-    pub created_first_manager: bool,
-}
 
 impl Operator {
     /// Claims the cluster's name, or returns the existing claim.
@@ -53,7 +44,8 @@ impl Operator {
     }
 
     /// Creates the cluster until its first manager has initialized the Swarm. May be interrupted
-    /// and repeated, also by several operators at once.
+    /// and repeated, also by several operators at once. Returns true if this process created the
+    /// first manager, which then initialized the Swarm with the given revision.
     ///
     /// # Errors
     /// If the provider refuses permanently, or the Swarm is not initialized within `timeout`.
@@ -62,14 +54,10 @@ impl Operator {
         revision: &Revision,
         timeout: Duration,
         progress: &dyn Progress,
-    ) -> Result<Bootstrapped> {
+    ) -> Result<bool> {
         let revision = &self.initial_revision(revision)?;
-        if let Some(bootstrap) = self.connection.bootstrap() {
-            bootstrap
-                .prepare(revision, &|line| progress.step(line))
-                .await?;
-        }
-        self.prepare_hosts(&revision.spec, progress).await?;
+        self.prepare_provider(revision, &revision.spec, progress)
+            .await?;
         let (uid, spec) = (self.claim().await?.uid, &*revision.spec);
         let mut driver = Driver::new(self, &uid, spec, timeout, progress);
         let total = targets_of(spec);
@@ -81,12 +69,15 @@ impl Operator {
                 // Checked before each request: once the Swarm is initialized, the operator creates
                 // nothing more.
                 Ok(inventory) if kit_planner::is_formed(&inventory) => {
-                    if is_prepared {
-                        self.forget_first_secrets(&uid, spec).await;
+                    if is_prepared
+                        && !spec.fingerprints.is_empty()
+                        && let Some(store) = self.provider().secret_store()
+                    {
+                        // The first manager usually deleted its secrets already. After an error, they
+                        // are deleted with the cluster.
+                        let _ = store.forget_secrets(&uid).await;
                     }
-                    return Ok(Bootstrapped {
-                        created_first_manager,
-                    });
+                    return Ok(created_first_manager);
                 }
                 Ok(inventory) => {
                     if let (false, Some(seed)) = (is_prepared, spec.seed()) {
@@ -130,7 +121,7 @@ impl Operator {
                 break;
             }
         }
-        let help = if boot_error.is_some() && driver.boots.has_failed_login() {
+        let help = if boot_error.is_some() && !driver.boots.unreachable.is_empty() {
             LOGIN_HELP
         } else if self.route() == Route::ProviderOnly {
             "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
@@ -145,17 +136,19 @@ impl Operator {
         Err(OperatorError::new(codes::NOT_FORMED, why).with_help(help))
     }
 
-    /// Deletes the secrets that the provider stored for the first manager.
-    async fn forget_first_secrets(&self, uid: &ClusterUid, spec: &Spec) {
-        if let Some(store) = self
-            .provider()
-            .secret_store()
-            .filter(|_| !spec.fingerprints.is_empty())
-        {
-            // The first manager usually deleted them already. After an error, they are
-            // deleted with the cluster.
-            let _ = store.forget_secrets(uid).await;
+    /// Prepares the provider for a first manager of `revision`, and sets up the new hosts of `spec`.
+    pub(crate) async fn prepare_provider(
+        &self,
+        revision: &Revision,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        if let Some(bootstrap) = self.connection.bootstrap() {
+            bootstrap
+                .prepare(revision, &|line| progress.step(line))
+                .await?;
         }
+        self.prepare_hosts(spec, progress).await
     }
 
     /// Returns the revision to create the cluster with: `revision`, or the part of it that fits
@@ -199,7 +192,12 @@ impl Operator {
             (Some(bootstrap), route) => {
                 bootstrap.finish_claim(revision).await?;
                 if route == Route::ProviderOnly {
-                    self.note_first_revision(&revision.spec.revision);
+                    let directory = self.connection.directory();
+                    let line = format!("{}\n", revision.spec.revision);
+                    // After an error, a later `kitc apply` must be repeated once.
+                    let _ = private_directory::create(directory).and_then(|()| {
+                        atomic_file::append(&directory.join(FIRST_REVISIONS), line.as_bytes())
+                    });
                 }
                 Ok(())
             }
@@ -244,15 +242,6 @@ impl Operator {
             .with_help("run the same command again: it shows the changes and commits them")
     }
 
-    /// Records that this computer gives `revision` to the first manager. After an error, a later
-    /// `kitc apply` must be repeated once.
-    fn note_first_revision(&self, revision: &RevisionId) {
-        let directory = self.connection.directory();
-        let (path, line) = (directory.join(FIRST_REVISIONS), format!("{revision}\n"));
-        let _ = private_directory::create(directory)
-            .and_then(|()| atomic_file::append(&path, line.as_bytes()));
-    }
-
     /// True if this computer has given `revision` to the first manager in a cloud, perhaps before
     /// the operator corrected the file.
     #[must_use]
@@ -265,39 +254,31 @@ impl Operator {
 
 impl Driver<'_> {
     fn plan_bootstrap(&mut self, inventory: &Inventory) -> Plan {
-        let Self { spec, uid, .. } = *self;
-        let mut plan =
-            kit_planner::bootstrap(spec, uid, inventory, &mut self.retries, self.operator.now());
+        let mut plan = self.planner(inventory).bootstrap();
         // The operator may have corrected the file since an earlier attempt, such as the addresses
         // in a firewall.
-        let changes = kit_planner::update_resources(spec, spec, uid, inventory).steps;
-        let is_change =
-            |step: &Step| matches!(step.action, Action::CreateResource { changes: true, .. });
-        plan.steps
-            .splice(..0, changes.into_iter().filter(is_change));
+        let mut changes =
+            kit_planner::update_resources(self.spec, self.spec, self.uid, inventory).steps;
+        changes.retain(|step| matches!(step.action, Action::CreateResource { changes: true, .. }));
+        plan.steps.splice(..0, changes);
         plan
     }
 
-    /// Sends the first step that was not sent shortly before. Returns it with its description.
+    /// Sends the first step that was not sent shortly before, and pauses if it fails. Returns it
+    /// with its description.
     async fn send_first<'p>(&mut self, plan: &'p Plan) -> Result<Option<(&'p Step, String)>> {
+        let (provider, accepted) = (self.operator.provider(), self.done.len());
+        let is_final = |error: &CallError| {
+            matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
+                || provider.remedy(&error.code).is_some()
+        };
         for step in &plan.steps {
-            let Some(outcome) = self.send(step).await else {
-                continue;
-            };
-            if let Outcome::Refused(error) = &outcome
-                && (matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
-                    || self.operator.provider().remedy(&error.code).is_some())
-            {
-                return Err(self
-                    .operator
-                    .with_remedy(self.refusal(step, error), &error.code));
+            if let Some(result) = self.send(step, is_final).await? {
+                if self.done.len() == accepted {
+                    self.poller.wait().await;
+                }
+                return Ok(Some((step, result)));
             }
-            let mut result = self.describe(step);
-            if let Some(failure) = describe_failure(&outcome) {
-                result += &format!(": {failure}");
-                self.poller.wait().await;
-            }
-            return Ok(Some((step, result)));
         }
         Ok(None)
     }

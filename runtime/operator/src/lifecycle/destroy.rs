@@ -84,49 +84,40 @@ impl Operator {
                 .collect(),
             ..DestroyPlan::default()
         };
-        self.plan_snapshots(&uid, spec, &inventory, &mut planned)
-            .await;
-        Ok(planned)
-    }
-
-    /// Adds the snapshots of all members that have or had a volume. An error does not prevent the
-    /// destruction.
-    async fn plan_snapshots(
-        &self,
-        uid: &ClusterUid,
-        spec: &Spec,
-        inventory: &Inventory,
-        planned: &mut DestroyPlan,
-    ) {
+        // The snapshots of all members that have or had a volume.
         let listed = inventory
             .all_volumes()
             .map(|volume| volume.ownership.address.clone());
-        let addresses: BTreeSet<Address> = listed
-            .chain(spec.volumes().map(|volume| volume.address))
-            .collect();
-        let capability = self.provider().snapshots();
-        let outlive = capability.is_some_and(|it| it.outlive_their_volume());
-        for address in addresses {
-            match self.snapshots_of(uid, &address).await {
-                Ok(snapshots) => {
-                    for snapshot in snapshots {
-                        let mut removed = planned.removed.iter();
-                        if !outlive && removed.any(|(_, id)| *id == snapshot.volume) {
-                            planned.lose_snapshots.insert(snapshot.volume);
-                        } else {
-                            let staying = planned.snapshots.entry(address.clone());
-                            staying.or_default().push(snapshot.id);
-                        }
-                    }
-                }
+        let outlive = self
+            .provider()
+            .snapshots()
+            .is_some_and(|snapshots| snapshots.outlive_their_volume());
+        for address in
+            BTreeSet::from_iter(listed.chain(spec.volumes().map(|volume| volume.address)))
+        {
+            let snapshots = match self.snapshots_of(&uid, &address).await {
+                Ok(snapshots) => snapshots,
+                // It does not prevent the destruction. Without snapshots in the file, the operator
+                // needs no right to list them.
                 Err(error) => {
-                    // Without snapshots in the file, the operator needs no right to list them.
                     let has_snapshots = spec.volumes().any(|volume| volume.snapshots.is_some());
                     planned.snapshots_unknown = has_snapshots.then_some(error.message);
-                    return;
+                    break;
+                }
+            };
+            for snapshot in snapshots {
+                if !outlive && volumes.contains(&snapshot.volume) {
+                    planned.lose_snapshots.insert(snapshot.volume);
+                } else {
+                    planned
+                        .snapshots
+                        .entry(address.clone())
+                        .or_default()
+                        .push(snapshot.id);
                 }
             }
         }
+        Ok(planned)
     }
 
     /// Returns a complete listing. A resource that it lacks would stay without a cluster.
@@ -184,19 +175,7 @@ impl Operator {
         driver.stop_healing().await?;
         driver.poller = self.poller(TIME_LIMIT);
         driver.tear_down().await?;
-        let machines = driver.done.iter().unique_by(|step| &step.address).count();
-        let (removed, retained) = driver.remove_volumes(volumes).await?;
-        if retained.is_empty() {
-            // While a volume exists, the name stays claimed: a new cluster with this name could not
-            // use the volume.
-            self.call_provider(self.provider().release_cluster(self.cluster(), &uid))
-                .await?;
-        }
-        Ok(Destroyed {
-            machines,
-            removed,
-            kept: retained,
-        })
+        driver.remove_volumes(volumes).await
     }
 }
 

@@ -51,12 +51,11 @@ impl Operator {
             _ => return Some(DestroyOutcome::Gone),
         }
         let inventory = self.list(uid, spec).await.ok()?;
-        let cached = self.cached(uid).await;
-        let last_seen = cached
-            .as_ref()
-            .map(|(cluster_state, _)| &cluster_state.value);
-        let spec = cached.as_ref().map(|(_, spec)| &**spec).or(spec);
-        kept_volumes(&inventory, spec, last_seen).map(DestroyOutcome::Kept)
+        match self.cached(uid).await {
+            Some((state, spec)) => kept_volumes(&inventory, Some(&spec), Some(&state.value)),
+            None => kept_volumes(&inventory, spec, None),
+        }
+        .map(DestroyOutcome::Kept)
     }
 
     /// True if the cluster was destroyed and its volumes were kept.
@@ -66,22 +65,20 @@ impl Operator {
 
     /// Returns the error of a command that needs a running cluster, if this one was destroyed.
     pub async fn if_destroyed(&self, spec: Option<&Spec>) -> Option<OperatorError> {
-        let cluster_claim = self.cluster_claim().await.ok()??;
-        match self.over(&cluster_claim.uid, spec).await? {
-            DestroyOutcome::Gone => None,
-            DestroyOutcome::Kept(volumes) => Some(self.destroyed(&volumes)),
-        }
-    }
-
-    /// Error for a destroyed cluster whose volumes were kept.
-    pub(crate) fn destroyed(&self, volumes: &[VolumeId]) -> OperatorError {
-        let name = self.cluster();
-        let ids = volumes.iter().join(", ");
-        OperatorError::new(
-            codes::DESTROYED,
-            format!("cluster {name} was destroyed; its volumes {ids} are kept"),
+        let DestroyOutcome::Kept(volumes) =
+            self.over(&self.existing_uid().await.ok()?, spec).await?
+        else {
+            return None;
+        };
+        let why = format!(
+            "cluster {} was destroyed; its volumes {} are kept",
+            self.cluster(),
+            volumes.iter().join(", ")
+        );
+        Some(
+            OperatorError::new(codes::DESTROYED, why)
+                .with_help("start it again on these volumes with `kitc apply FILE`"),
         )
-        .with_help("start it again on these volumes with `kitc apply FILE`")
     }
 }
 

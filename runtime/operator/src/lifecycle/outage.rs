@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Address, Approval, ClusterState, Spec};
+use kit_model::{Address, Approval, ClusterState, Spec, Versioned};
 use kit_planner::Resume;
 use kit_system::{OperatorError, codes};
 
@@ -25,8 +25,7 @@ impl Operator {
         time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<()> {
-        let members = spec.managers();
-        let [member] = members else {
+        let [member] = spec.managers() else {
             return Err(OperatorError::new(
                 codes::CHANGE_REFUSED,
                 "the cluster has more than one manager, so no outage is needed",
@@ -35,23 +34,22 @@ impl Operator {
         };
         let uid = self.existing_uid().await?;
         let mut driver = Driver::new(self, &uid, spec, time_limit, progress);
-        let mut last: Option<ClusterState> = None;
+        let mut last = None;
         let mut waits_for = "an answer from the manager".to_owned();
 
         loop {
             if let Ok(reached) = self.reach_for(Some(spec)).await
-                && let Some(cluster_state) = reached.cluster_state
+                && let Some(Versioned { value: state, .. }) = reached.cluster_state
             {
-                if !self.is_outage_due(spec, member, &cluster_state.value).await {
+                if !self.is_outage_due(spec, member, &state).await {
                     return Ok(());
                 }
                 let approval = Approval::Outage(member.clone());
-                let pending_termination = cluster_state
-                    .value
+                let pending_termination = state
                     .operations
                     .get(member)
-                    .is_some_and(|it| !it.pending_termination.is_empty());
-                if !pending_termination && !cluster_state.value.approvals.contains(&approval) {
+                    .is_some_and(|operation| !operation.pending_termination.is_empty());
+                if !pending_termination && !state.approvals.contains(&approval) {
                     // Only this address: a pause and failures of others stay.
                     let what = Resume {
                         address: Some(member.clone()),
@@ -63,22 +61,16 @@ impl Operator {
                         "{member}: replacement approved; the Swarm has no leader until it is back"
                     ));
                 }
-                last = Some(cluster_state.value);
+                last = Some(state);
             }
             if let Some(cluster_state) = &last
                 && let Ok(inventory) = driver.list().await
             {
                 let absent = driver.confirmed_absent(&inventory);
-                let plan = kit_planner::outage(
-                    spec,
-                    &uid,
-                    cluster_state,
-                    &inventory,
-                    &absent,
-                    &mut driver.retries,
-                    self.now(),
-                )
-                .unwrap_or_default();
+                let plan = driver
+                    .planner(&inventory)
+                    .outage(cluster_state, &absent)
+                    .unwrap_or_default();
                 driver.send_all(&plan.steps).await?;
                 waits_for = driver
                     .watch_boots(&inventory)
@@ -86,15 +78,10 @@ impl Operator {
                     .or(driver.first_condition(&plan))
                     .unwrap_or_else(|| format!("the new machine of {member}"));
             }
-            if !driver.wait_for(&waits_for).await {
-                let message = format!(
-                    "the only manager was not replaced within {} s; waiting for {waits_for}",
-                    time_limit.as_secs()
-                );
-                return Err(OperatorError::new(codes::NOT_CONVERGED, message).with_help(
-                    "run the same command again; if no manager runs, run `kitc recover`",
-                ));
-            }
+            let help = "run the same command again; if no manager runs, run `kitc recover`";
+            driver
+                .wait_for(&waits_for, "the only manager was not replaced", help)
+                .await?;
         }
     }
 

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use kit_controller::describe_failure;
-use kit_model::{Action, ErrorClass, GroupSpec, Outcome, ResourceSpec, Spec, VolumeSpec};
+use kit_model::{Action, ErrorClass, GroupSpec, ResourceSpec, Spec, VolumeSpec};
 use kit_system::{OperatorError, codes};
 use tokio::time::sleep;
 
@@ -83,21 +82,14 @@ impl Operator {
                 return Ok(());
             }
             for step in &plan.steps {
-                let Some(outcome) = driver.send(step).await else {
-                    continue;
-                };
-                if let Outcome::Refused(error) = &outcome
-                    && matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
-                {
-                    let help = "nothing was committed, but the steps above may have taken effect. Correct the file and apply it";
-                    return Err(driver.refusal(step, error).with_help(help));
-                }
-
-                waits_for = format!(
-                    "{}: {}",
-                    step.address,
-                    describe_failure(&outcome).unwrap_or_default()
-                );
+                let sent = driver.send(step, |error| {
+                    matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
+                });
+                let help = "nothing was committed, but the steps above may have taken effect. Correct the file and apply it";
+                waits_for = sent
+                    .await
+                    .map_err(|error| error.with_help(help))?
+                    .unwrap_or(waits_for);
             }
             if !driver.poller.wait().await {
                 let why = format!(

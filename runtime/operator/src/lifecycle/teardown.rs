@@ -3,23 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{Address, ClusterState, Inventory, LeaseState, Machine, Spec, VolumeId};
+use kit_planner::TeardownPlan;
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
-use crate::driver::Driver;
+use crate::driver::{CONTINUE, Driver, is_fatal};
 use crate::hosts::describe_host_problem;
-use crate::{Result, Route};
+use crate::{Destroyed, Result, Route};
 
 /// Timeout for the deletion of all resources. A NAT gateway or a load balancer keeps its subnet in
 /// use for some minutes. After that, something outside of the cluster uses it.
 const RESOURCES_TIME_LIMIT: Duration = Duration::from_secs(600);
 
-/// Advice after an error in the middle of a destruction.
-const CONTINUE: &str = "correct this, and run the same command again to continue";
-
-/// Number of complete listings that prove that no manager runs.
-const CONFIRMING_LISTINGS: u32 = 2;
+const SECOND_CHECK: &str = "a second check that no manager runs";
 
 impl Driver<'_> {
     /// Terminates the machines, and then deletes the resources.
@@ -28,19 +26,19 @@ impl Driver<'_> {
         let pause = self.operator.connection.policy().backoff;
         let mut requested_at: BTreeMap<Address, Instant> = BTreeMap::new();
 
-        let mut last_error = None;
+        let mut last_error = Vec::new();
         loop {
             let inventory = self.list().await?;
             let left = kit_planner::plan_teardown(self.spec, &inventory);
-            if left.steps.is_empty() && left.blocked.is_empty() && left.resources.is_empty() {
+            if left == TeardownPlan::default() {
                 return Ok(());
             }
             check_hosts_answer(&inventory)?;
             // All other requests of the round are sent first, so that one protected machine does
             // not keep the others running.
             let mut permanent = Vec::new();
-            for step in &left.steps {
-                let sent = self.send_all(std::slice::from_ref(step)).await;
+            for step in &left.machines.steps {
+                let sent = self.send(step, is_fatal).await;
                 permanent.extend(sent.err().map(|error| error.message));
             }
             for address in &left.resources {
@@ -50,11 +48,10 @@ impl Driver<'_> {
                 {
                     continue;
                 }
+                if requested_at.is_empty() {
+                    self.poller = self.operator.poller(RESOURCES_TIME_LIMIT);
+                }
                 requested_at.insert(address.clone(), Instant::now());
-                self.poller.deadline = self
-                    .poller
-                    .deadline
-                    .min(Instant::now() + RESOURCES_TIME_LIMIT);
                 self.progress.step(&format!("{address}: delete"));
                 let provider = self.operator.provider();
                 if let Err(error) = self
@@ -65,7 +62,7 @@ impl Driver<'_> {
                     let message = format!("{address}: cannot delete: {error}");
                     self.progress.step(&message);
                     permanent.extend(error.is_permanent.then(|| message.clone()));
-                    last_error = Some(message);
+                    last_error = vec![message];
                 }
             }
             if !permanent.is_empty() {
@@ -77,43 +74,38 @@ impl Driver<'_> {
                     .with_causes(permanent)
                     .with_help(CONTINUE));
             }
-            let waits = match (left.blocked.first(), left.resources.first()) {
+            let waits = match (left.machines.blocked.first(), left.resources.first()) {
                 (Some(blocked), _) => blocked.reason.message_in(inventory.wording()),
                 (None, Some(address)) => format!("the deletion of {address}"),
                 (None, None) => "the termination of its machines".to_owned(),
             };
-            if !self.wait_for(&waits).await {
-                return Err(OperatorError::new(
-                    codes::NOT_CONVERGED,
-                    format!("not finished in time; waiting for {waits}"),
-                )
-                .with_causes(last_error.into_iter().collect())
-                .with_help(CONTINUE));
-            }
+            self.wait_for(&waits, "not finished", CONTINUE)
+                .await
+                .map_err(|error| error.with_causes(last_error.clone()))?;
         }
     }
 
     /// Commits the destruction, and waits until the last lease has expired. If no manager runs,
     /// nothing can be committed or repaired. If none answers, they are terminated.
     pub(super) async fn stop_healing(&mut self) -> Result<()> {
-        let mut managers = BTreeSet::new();
+        let policy = self.operator.connection.policy();
+        let has_no_manager = |inventory: &Inventory| {
+            inventory.complete && managers_of(self.spec, inventory).next().is_none()
+        };
+        let mut inventory = self.list().await?;
         // One listing may lack a manager whose controller would repair the cluster during its
         // destruction.
-        for listing in 0..CONFIRMING_LISTINGS {
-            if listing > 0 {
-                self.progress
-                    .waits_for("a second check that no manager runs");
-                sleep(self.operator.connection.policy().absence_interval).await;
-            }
-            let inventory = self.list().await?;
-            managers.extend(managers_of(self.spec, &inventory).map(|machine| machine.id.clone()));
-            if !inventory.complete || managers_of(self.spec, &inventory).next().is_some() {
-                break;
-            }
-            if inventory.strong || listing + 1 == CONFIRMING_LISTINGS {
-                return Ok(());
-            }
+        if has_no_manager(&inventory) && !inventory.strong {
+            self.progress.waits_for(SECOND_CHECK);
+            sleep(policy.absence_interval).await;
+            inventory = self.list().await?;
         }
+        if has_no_manager(&inventory) {
+            return Ok(());
+        }
+        let managers = managers_of(self.spec, &inventory)
+            .map(|machine| machine.id.clone())
+            .collect();
         let begin = |state: &ClusterState| Ok(kit_planner::destroy(state, &managers));
         let changed = match self
             .operator
@@ -144,10 +136,10 @@ impl Driver<'_> {
             .step("destruction committed; repairs have ended");
         if changed.now.value.lease == LeaseState::Open {
             self.progress.waits_for("the controller's lease to expire");
-            sleep(self.operator.connection.policy().takeover_wait).await;
+            sleep(policy.takeover_wait).await;
         } else if self.operator.route() != Route::Simulated {
             // A controller that loses the quorum before it has read this state would recover it.
-            sleep(3 * self.operator.connection.policy().standby_every).await;
+            sleep(3 * policy.standby_every).await;
         }
         Ok(())
     }
@@ -161,7 +153,9 @@ impl Driver<'_> {
             let managers = BTreeSet::from_iter(
                 managers_of(self.spec, &inventory).map(|machine| &machine.ownership.address),
             );
-            let mut steps = kit_planner::plan_teardown(self.spec, &inventory).steps;
+            let mut steps = kit_planner::plan_teardown(self.spec, &inventory)
+                .machines
+                .steps;
             steps.retain(|step| managers.contains(&step.address));
             self.send_all(&steps).await?;
             none_since = managers
@@ -171,28 +165,22 @@ impl Driver<'_> {
                 Some(since) if since.elapsed() >= self.absence_interval(&inventory) => {
                     return Ok(());
                 }
-                Some(_) => "a second check that no manager runs",
+                Some(_) => SECOND_CHECK,
                 None => "the termination of the managers",
             };
-            if !self.wait_for(waits_for).await {
-                return Err(OperatorError::new(
-                    codes::NOT_CONVERGED,
-                    "the managers were not terminated in time",
-                )
-                .with_help(CONTINUE));
-            }
+            self.wait_for(waits_for, "the managers were not terminated", CONTINUE)
+                .await?;
         }
     }
 
-    pub(super) async fn remove_volumes(
-        &mut self,
-        named: &BTreeSet<VolumeId>,
-    ) -> Result<(Vec<VolumeId>, Vec<VolumeId>)> {
-        let (mut removed, mut retained) = (Vec::new(), Vec::new());
-        let inventory = self.operator.list_complete(self.uid, self.spec).await?;
+    /// Deletes the `named` volumes, and releases the name of a cluster that keeps none.
+    pub(super) async fn remove_volumes(&self, named: &BTreeSet<VolumeId>) -> Result<Destroyed> {
+        let (operator, provider) = (self.operator, self.operator.provider());
+        let (mut removed, mut kept) = (Vec::new(), Vec::new());
+        let inventory = operator.list_complete(self.uid, self.spec).await?;
         for volume in inventory.all_volumes() {
             if !named.contains(&volume.id) {
-                retained.push(volume.id.clone());
+                kept.push(volume.id.clone());
                 continue;
             }
             self.progress.step(&format!(
@@ -200,10 +188,8 @@ impl Driver<'_> {
                 volume.ownership.address, volume.id
             ));
             // The volume may still be attached to the terminated machine.
-            let mut poller = self.operator.poller(self.operator.time_limit());
-            let provider = self.operator.provider();
-            while let Err(error) = self
-                .operator
+            let mut poller = operator.poller(operator.time_limit());
+            while let Err(error) = operator
                 .within_time_limit(provider.remove_volume(self.uid, &volume.id))
                 .await
             {
@@ -217,7 +203,19 @@ impl Driver<'_> {
             }
             removed.push(volume.id.clone());
         }
-        Ok((removed, retained))
+        if kept.is_empty() {
+            // While a volume exists, the name stays claimed: a new cluster with this name could not
+            // use the volume.
+            operator
+                .call_provider(provider.release_cluster(operator.cluster(), self.uid))
+                .await?;
+        }
+        let machines = self.done.iter().unique_by(|step| &step.address).count();
+        Ok(Destroyed {
+            machines,
+            removed,
+            kept,
+        })
     }
 }
 

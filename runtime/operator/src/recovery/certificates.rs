@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kit_graph::format_duration;
-use kit_model::{Address, Inventory, ManagerState, Spec};
+use kit_model::{Address, Inventory, ManagerState};
 use kit_planner::ForceNewCluster;
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
 
-use crate::{Operator, Progress, Recovery, Result};
+use super::RecoveryRun;
+use crate::{Recovered, Result};
 
 const HOUR_S: u64 = 3600;
 const DAY_S: u64 = 24 * HOUR_S;
@@ -25,54 +26,37 @@ pub(crate) enum ElectionAbility {
     Unknown(Option<String>),
     /// They can elect one.
     Able,
-    /// They have elected one.
-    Elected,
-    /// One of them started the Swarm again. These others must rejoin as new nodes.
-    StartedAgain(Vec<Address>),
+    /// They have elected one, or one of them started the Swarm again.
+    Done(Recovered),
 }
 
-impl ElectionAbility {
-    /// Describes what the recovery waits for.
-    pub(crate) fn waits(&self, managers: &str) -> String {
-        match self {
-            Self::Unknown(Some(why)) => {
-                format!("{managers} to elect a leader; cannot check their certificates ({why})")
-            }
-            _ => format!("{managers} to elect a leader"),
-        }
-    }
-}
-
-impl Operator {
+impl RecoveryRun<'_> {
     /// Checks the certificates of the managers in `inventory`, which have run `since` then without
-    /// a leader. If a majority expired, the manager in `recovery` starts the Swarm again.
+    /// a leader. If a majority expired, the chosen manager starts the Swarm again.
     ///
     /// # Errors
-    /// If `recovery` has no manager, another one has a newer state, clocks are wrong, or the Swarm
+    /// If no manager is chosen, another one has a newer state, clocks are wrong, or the Swarm
     /// does not start.
-    pub(crate) async fn check_certificates(
+    pub(super) async fn check_certificates(
         &self,
-        spec: &Spec,
         inventory: &Inventory,
         since: Instant,
-        recovery: &Recovery,
-        progress: &dyn Progress,
     ) -> Result<ElectionAbility> {
-        let voters = inventory.joined_managers(spec);
+        let voters = inventory.joined_managers(self.driver.spec);
         let (mut states, mut silent) = (BTreeMap::new(), None);
         for member in &voters {
-            match self.state_of(spec, member, recovery).await {
+            match self.managers.state_of(member).await {
                 Ok(state) => drop(states.insert((*member).clone(), state)),
                 Err(why) => silent = Some(format!("{member}: {why}")),
             }
         }
         if states.values().any(|state| state.has_leader) {
-            return Ok(ElectionAbility::Elected);
+            return Ok(ElectionAbility::Done(Recovered::Answers));
         }
         if silent.is_some() && since.elapsed() < SILENT_TIMEOUT {
             return Ok(ElectionAbility::Unknown(silent));
         }
-        let now_s = self.now().wall.since_epoch().as_secs();
+        let now_s = self.driver.operator.now().wall.since_epoch().as_secs();
         let count = u32::try_from(voters.len()).unwrap_or(u32::MAX);
         let newest = match kit_planner::force_new_cluster(count, &states, now_s) {
             ForceNewCluster::TooFewAnswer => return Ok(ElectionAbility::Unknown(silent)),
@@ -82,7 +66,7 @@ impl Operator {
             }
             ForceNewCluster::From(newest) => newest,
         };
-        let Some(member) = &recovery.force_new_cluster else {
+        let Some(member) = self.chosen else {
             return Err(expired(&newest, &states));
         };
         if !newest.contains(member) {
@@ -90,14 +74,11 @@ impl Operator {
                 "{member} does not have the newest state of the Swarm"
             )));
         }
-        self.force_new_cluster(spec, member, recovery, progress)
-            .await?;
-        let lost = states
-            .into_iter()
-            .filter(|(other, state)| other != member && state.is_expired());
-        Ok(ElectionAbility::StartedAgain(
-            lost.map(|(other, _)| other).collect(),
-        ))
+        self.force_new_cluster(member).await?;
+        states.retain(|other, state| other != member && state.is_expired());
+        Ok(ElectionAbility::Done(Recovered::StartedAgain(
+            states.into_keys().collect(),
+        )))
     }
 }
 
@@ -105,12 +86,11 @@ impl Operator {
 /// `newest`.
 fn expired(newest: &[Address], states: &BTreeMap<Address, ManagerState>) -> OperatorError {
     let lines = states.iter().map(|(member, state)| {
-        let left = match state.expires_s.checked_sub(state.clock_s) {
-            Some(left_s) if left_s > 0 => format!("is valid for {}", shown(left_s)),
-            _ => format!(
-                "expired {} ago",
-                shown(state.clock_s.saturating_sub(state.expires_s))
-            ),
+        let time = shown(state.expires_s.abs_diff(state.clock_s));
+        let left = if state.expires_s > state.clock_s {
+            format!("is valid for {time}")
+        } else {
+            format!("expired {time} ago")
         };
         let log = state.committed.map_or_else(
             || "is lost".to_owned(),

@@ -1,159 +1,119 @@
 //! Recovery of managers on hosts, which Kit can restart but not replace.
 
-use std::collections::BTreeMap;
-
-use kit_model::{Action, Address, ClusterUid, HostProblem, Inventory, Outcome, Spec, Step};
+use kit_model::{Action, Address, HostProblem, Inventory, Step};
 use kit_system::{OperatorError, codes};
 
-use super::raft_state::majority_of;
+use super::{Managers, RecoveryRun};
 use crate::driver::Driver;
 use crate::hosts::describe_host_problem;
-use crate::{Operator, Progress, Recovery, Result, Route};
+use crate::{Recovered, Result};
 
-/// Returns the managers that have joined the Swarm, and whose hosts answer.
-fn answering_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
-    inventory
-        .joined_managers(spec)
-        .into_iter()
-        .filter(|address| !inventory.has_unreachable_host(address))
-        .cloned()
-        .collect()
-}
-
-/// `newest` is the manager that answers and has the newest state of the Swarm.
-fn lost_managers_help(newest: Option<&Address>) -> String {
-    let or_else = newest.map(|member| {
-                format!(
-                    ". If they are lost, `kitc recover --force-new-cluster {member}` starts the Swarm again from the newest state that \
-                     is left; its last changes may be missing"
-                )
-            });
-    format!(
-        "turn the other hosts on; the Swarm then recovers by itself{}",
-        or_else.unwrap_or_default()
-    )
-}
-
-impl Operator {
-    /// Restarts the hosts of managers that hang, and waits until a majority answers. If too few
-    /// can, the manager in `recovery` starts the Swarm again: then returns the other managers,
-    /// which must join as new nodes.
+impl RecoveryRun<'_> {
+    /// Restarts the hosts of managers that hang, and waits for an election. If too few can answer,
+    /// the chosen manager starts the Swarm again, and the others must join as new nodes.
     ///
     /// Controllers never do this. Without a quorum they cannot tell a lost majority from their own
     /// isolation.
-    pub(crate) async fn recover_hosts(
-        &self,
-        uid: &ClusterUid,
-        spec: &Spec,
-        inventory: &Inventory,
-        recovery: &Recovery,
-        progress: &dyn Progress,
-    ) -> Result<Option<Vec<Address>>> {
-        let managers = spec.managers();
+    pub(super) async fn recover_hosts(mut self, inventory: &Inventory) -> Result<Recovered> {
+        let Driver {
+            operator,
+            spec,
+            progress,
+            ..
+        } = self.driver;
         let voters = inventory.joined_managers(spec).len();
-        let needed = majority_of(voters);
-        let mut left = answering_managers(spec, inventory);
-        let Some(hosts) = self
-            .provider()
-            .hosts()
-            .filter(|_| !inventory.problems.is_empty())
-        else {
-            return Ok(None);
-        };
-        if left.len() >= needed || recovery.force_new_cluster.is_none() {
-            let mut driver = Driver::new(self, uid, spec, self.boot_timeout(spec), progress);
-            let restarted = driver.restart_hosts(inventory).await;
-            driver.poller = self.poller(self.boot_timeout(spec));
+        let needed = voters / 2 + 1;
+        let mut left = self.managers.answering(inventory);
+        if left.len() >= needed || self.chosen.is_none() {
+            let restarted = self.driver.restart_hosts(inventory).await?;
+            let mut poller = operator.poller(operator.boot_timeout(spec));
             while left.len() < needed && left.len() + restarted >= needed {
-                let waits_for = format!(
+                progress.waits_for(&format!(
                     "the hosts of {needed} managers to answer; {} do",
                     left.len()
-                );
-                if !driver.wait_for(&waits_for).await {
+                ));
+                if !poller.wait().await {
                     break;
                 }
-                left = answering_managers(spec, &driver.list().await?);
+                left = self.managers.answering(&self.driver.list().await?);
             }
         }
         if left.len() >= needed {
-            return Ok(None);
+            return self.elect().await;
         }
-        let mut logs = BTreeMap::new();
-        for member in &left {
-            let state = self.state_of(spec, member, recovery).await;
-            logs.extend(
-                state
-                    .ok()
-                    .and_then(|state| Some((member, state.committed?))),
-            );
+        let mut logs = Vec::new();
+        for &member in &left {
+            if let Ok(state) = self.managers.state_of(member).await
+                && let Some(committed) = state.committed
+            {
+                logs.push((committed, member));
+            }
         }
-        let newest = logs.iter().max_by_key(|(_, committed)| **committed);
+        let newest = logs.iter().max();
         let is_newest = |member: &&Address| {
-            logs.get(member)
-                .is_some_and(|own| Some(own) == newest.map(|it| it.1))
+            newest.is_some_and(|(committed, _)| logs.contains(&(*committed, member)))
         };
-        let Some(member) = recovery.force_new_cluster.as_ref().filter(is_newest) else {
-            let problems = managers
+        let Some(member) = self.chosen.filter(is_newest) else {
+            let problems = spec
+                .managers()
                 .iter()
                 .filter_map(|member| describe_host_problem(inventory, member));
             let why = format!(
                 "{} of {voters} managers answer, and the Swarm needs {needed}",
                 left.len()
             );
-            let help = lost_managers_help(newest.map(|(member, _)| *member));
+            let mut help = "turn the other hosts on; the Swarm then recovers by itself".to_owned();
+            if let Some((_, member)) = newest {
+                help += &format!(
+                    ". If they are lost, `kitc recover --force-new-cluster {member}` starts the Swarm again from the newest state that \
+                     is left; its last changes may be missing"
+                );
+            }
             return Err(OperatorError::new(codes::MANAGERS_LOST, why)
                 .with_causes(problems.collect())
                 .with_help(help));
         };
-        let others: Vec<Address> = managers
-            .iter()
-            .filter(|other| *other != member)
-            .cloned()
-            .collect();
-        if self.route() != Route::Direct {
+        let Some(hosts) = operator.direct_hosts() else {
             let why =
                 "only an operator with a login to each host can leave managers out of a recovery";
             return Err(OperatorError::new(codes::MANAGERS_LOST, why)
                 .with_help("run `kitc recover FILE` on your own computer"));
-        }
+        };
+        let mut others = spec.managers().to_vec();
+        others.retain(|other| other != member);
         hosts.fence_managers(&others).await.map_err(|error| {
             OperatorError::new(codes::MANAGERS_LOST, &error.message).with_source(error)
         })?;
-        self.force_new_cluster(spec, member, recovery, progress)
-            .await?;
-        self.wait_for_answer(spec).await;
-        Ok(Some(others))
+        self.start_without(member, others).await
+    }
+}
+
+impl<'a> Managers<'a> {
+    /// Returns the managers that have joined the Swarm, and whose hosts answer.
+    fn answering(&self, inventory: &Inventory) -> Vec<&'a Address> {
+        let mut members = inventory.joined_managers(self.spec);
+        members.retain(|member| !inventory.has_unreachable_host(member));
+        members
     }
 
     /// Checks that the fault is not in the way from this computer to the managers. A restart would
     /// then stop a working Swarm.
-    pub(crate) async fn check_recovery_is_needed(
-        &self,
-        spec: &Spec,
-        inventory: &Inventory,
-        recovery: &Recovery,
-    ) -> Result<()> {
-        let answering = answering_managers(spec, inventory);
-        let led = self.manager_with_leader(spec, &answering, recovery);
-        let lost = async {
-            match self
-                .provider()
-                .hosts()
-                .filter(|_| self.route() == Route::Direct)
-            {
-                Some(hosts) => hosts.confirm_lost_managers().await,
-                None => Ok(()),
-            }
+    pub(super) async fn check_hosts_are_lost(&self, inventory: &Inventory) -> Result<()> {
+        let doubt = async {
+            self.operator
+                .direct_hosts()?
+                .confirm_lost_managers()
+                .await
+                .err()
         };
-        let (led, lost) = tokio::join!(led, lost);
-        let why = match (lost, led) {
-            (Err(error), _) => error.message,
-            (Ok(()), Some(member)) => {
+        let why = match tokio::join!(doubt, self.with_leader(self.answering(inventory))) {
+            (Some(error), _) => error.message,
+            (None, Some(member)) => {
                 format!(
                     "the Swarm of {member} has a leader, but this computer cannot reach its Docker"
                 )
             }
-            (Ok(()), None) => return Ok(()),
+            (None, None) => return Ok(()),
         };
         let help = "nothing was restarted; you need a login to each running manager, and its sshd must allow forwarding";
         Err(OperatorError::new(codes::MANAGERS_RUN, why).with_help(help))
@@ -163,14 +123,13 @@ impl Operator {
 impl Driver<'_> {
     /// Reboots managers whose Docker hangs, and runs the power command of those that do not answer.
     /// Returns the number of the latter.
-    async fn restart_hosts(&mut self, inventory: &Inventory) -> usize {
-        let managers = self.spec.managers();
+    async fn restart_hosts(&mut self, inventory: &Inventory) -> Result<usize> {
         let mut powered = 0;
         let mut machines = Vec::from_iter(
             inventory
                 .machines
                 .iter()
-                .filter(|it| managers.contains(&it.ownership.address)),
+                .filter(|machine| self.spec.managers().contains(&machine.ownership.address)),
         );
         // A manager must run the power commands before it reboots.
         machines.sort_by_key(|machine| !inventory.is_unreachable(&machine.id));
@@ -190,9 +149,9 @@ impl Driver<'_> {
                 action,
                 why: why.to_owned(),
             };
-            let outcome = self.send(&step).await;
-            powered += usize::from(is_powered && outcome == Some(Outcome::Done));
+            self.send(&step, |_| false).await?;
+            powered += usize::from(is_powered && self.done.contains(&step));
         }
-        powered
+        Ok(powered)
     }
 }

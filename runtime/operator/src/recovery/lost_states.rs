@@ -4,17 +4,17 @@
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use itertools::Itertools as _;
-use kit_model::{Address, Inventory, Leadership, Spec};
+use kit_model::{Address, Inventory, Leadership};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, timeout_at};
 
-use super::raft_state::{LEADER_TIMEOUT, majority_of};
-use crate::{ConditionReport, Operator, Recovery, Route};
+use super::managers::{LEADER_TIMEOUT, Managers};
+use crate::{ConditionReport, Route};
 
 const RESTORE: &str = "kitc recover --from-backup BACKUP --identity KEY";
 
 /// Answer of one manager about its Raft log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq)]
 enum RaftLog {
     Present,
     Lost,
@@ -22,7 +22,6 @@ enum RaftLog {
 }
 
 /// Voters of a Swarm in which too few have a state for any election.
-#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct LostStates {
     pub(crate) lost: Vec<Address>,
     survivors: Vec<Address>,
@@ -38,8 +37,7 @@ impl LostStates {
             Vec::from_iter(members.map(|(member, _)| (*member).clone()))
         };
         let lost = with(RaftLog::Lost);
-        let needed = majority_of(answers.len());
-        (!lost.is_empty() && answers.len() - lost.len() < needed).then(|| Self {
+        (!lost.is_empty() && 2 * lost.len() >= answers.len()).then(|| Self {
             lost,
             survivors: with(RaftLog::Present),
             unknown: with(RaftLog::Unknown),
@@ -112,25 +110,21 @@ impl LostStates {
     }
 }
 
-impl Operator {
+impl Managers<'_> {
     /// Asks the voters of a Swarm without a leader for their Raft logs. Returns none unless the
     /// answers prove that no election can succeed.
-    pub(crate) async fn lost_states(
-        &self,
-        spec: &Spec,
-        inventory: &Inventory,
-        recovery: &Recovery,
-    ) -> Option<LostStates> {
-        if !inventory.complete || matches!(self.route(), Route::Simulated | Route::OnManager) {
+    pub(crate) async fn lost_states(&self, inventory: &Inventory) -> Option<LostStates> {
+        if !inventory.complete
+            || matches!(self.operator.route(), Route::Simulated | Route::OnManager)
+        {
             return None;
         }
-        let voters = inventory.joined_managers(spec);
+        let voters = inventory.joined_managers(self.spec);
         let ask = async |(index, member): (usize, &&Address)| {
-            let log = self.raft_log(spec, inventory, member, recovery).await;
-            (index, log)
+            (index, self.raft_log(inventory, member).await)
         };
         let mut pending: FuturesUnordered<_> = voters.iter().enumerate().map(ask).collect();
-        let mut answers = Vec::from_iter(voters.iter().map(|it| (*it, RaftLog::Unknown)));
+        let mut answers = Vec::from_iter(voters.iter().map(|voter| (*voter, RaftLog::Unknown)));
         // A manager without a state answers at once. One with a state takes 20 s, which only a
         // proven loss is worth.
         let (deadline, mut others) = (Instant::now() + LEADER_TIMEOUT, 0);
@@ -148,22 +142,18 @@ impl Operator {
         LostStates::from_answers(&answers)
     }
 
-    async fn raft_log(
-        &self,
-        spec: &Spec,
-        inventory: &Inventory,
-        member: &Address,
-        recovery: &Recovery,
-    ) -> RaftLog {
+    async fn raft_log(&self, inventory: &Inventory, member: &Address) -> RaftLog {
         if inventory.running_machine_of(member).is_none() {
             return RaftLog::Unknown;
         }
-        match self.read_state(spec, member, recovery).await {
+        match self.read_state(member).await {
             Ok(Some(state)) if state.has_leader || state.committed > Some(0) => RaftLog::Present,
             Ok(Some(_)) => RaftLog::Lost,
-            Ok(None) if self.has_hosts() => RaftLog::Lost,
+            Ok(None) if self.operator.has_hosts() => RaftLog::Lost,
             // A new machine shows no state until it has mounted its volume. Docker starts after that.
-            Ok(None) if self.leadership_at(member).await == Leadership::NotManager => RaftLog::Lost,
+            Ok(None) if self.operator.leadership_at(member).await == Leadership::NotManager => {
+                RaftLog::Lost
+            }
             Ok(None) | Err(_) => RaftLog::Unknown,
         }
     }

@@ -8,7 +8,7 @@ use kit_controller::{CACHED_STATE, StateDirectory, spec_of};
 use kit_model::{Address, ClusterState, ClusterUid, Spec, Versioned};
 use kit_planner::Specs;
 
-use crate::connection::reach::candidates;
+use crate::connection::remote_files::entries_of;
 use crate::{CopiedFiles, Operator};
 
 impl Operator {
@@ -51,7 +51,11 @@ impl Operator {
     /// Returns the caches of controllers and operators on this machine, and those in `copies`.
     fn caches(&self, copies: Option<&CopiedFiles>) -> Vec<StateDirectory> {
         self.cache_directories()
-            .chain(copies.into_iter().flat_map(CopiedFiles::directories))
+            .chain(
+                copies
+                    .into_iter()
+                    .flat_map(|copies| entries_of(copies.members())),
+            )
             .filter_map(open_cache)
             .collect()
     }
@@ -59,7 +63,7 @@ impl Operator {
     /// Returns a former revision, if the cached cluster state shows that managers of it are being
     /// removed and may still vote.
     pub(crate) async fn revision_with_removed_voters(&self) -> Option<Arc<Spec>> {
-        let uid = self.cluster_claim().await.ok()??.uid;
+        let uid = self.existing_uid().await.ok()?;
         let (cached, committed) = self.cached(&uid).await?;
         let cluster_state = cached.value;
         let mut specs = Specs::from_iter([Arc::clone(&committed)]);
@@ -81,21 +85,17 @@ impl Operator {
 
     /// Returns the managers of the last committed revision that this machine knows.
     pub async fn committed_managers(&self) -> Vec<Address> {
-        let Ok(Some(cluster_claim)) = self.cluster_claim().await else {
-            return Vec::new();
-        };
-        let committed = self.cached(&cluster_claim.uid).await.map(|(_, spec)| spec);
-        candidates(committed.as_deref(), None)
+        if let Ok(uid) = self.existing_uid().await
+            && let Some((_, spec)) = self.cached(&uid).await
+        {
+            return spec.managers().to_vec();
+        }
+        Vec::new()
     }
 
     /// Returns the directories of controllers on this machine.
     pub(crate) fn member_directories(&self) -> impl Iterator<Item = PathBuf> {
-        let members = std::fs::read_dir(self.connection.directory().join("members"));
-        members
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path())
+        entries_of(&self.connection.directory().join("members"))
     }
 
     /// Returns the directories that may have a copy of the cluster state.

@@ -22,7 +22,7 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Changed> {
         let reached = self.reach_for(Some(&new.spec)).await?;
-        let state = self.state_at(&reached).await?;
+        let state = &self.state_at(&reached).await?.value;
         let committed = self
             .revision_at(&*reached.engine, base)
             .await?

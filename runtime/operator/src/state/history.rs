@@ -40,7 +40,7 @@ impl Operator {
     /// If no manager answers, or nothing was committed yet.
     pub async fn history(&self) -> Result<Vec<HistoryEntry>> {
         let reached = self.reach_for(None).await?;
-        let state = self.state_at(&reached).await?;
+        let state = &self.state_at(&reached).await?.value;
         let mut entries = Vec::new();
         let mut previous: Option<Revision> = None;
         for revision in state.history.iter().rev().chain([&state.revision]) {

@@ -20,7 +20,7 @@ impl Operator {
     /// If no manager answers, or the revision does not exist.
     pub async fn rollback_target(&self, wanted: Option<&str>) -> Result<RevisionId> {
         let reached = self.reach_for(None).await?;
-        kit_planner::rollback_target(self.state_at(&reached).await?, wanted).map_err(refused)
+        kit_planner::rollback_target(&self.state_at(&reached).await?.value, wanted).map_err(refused)
     }
 
     /// Returns a stored revision. A rollback commits it again.
@@ -56,7 +56,7 @@ impl Operator {
     /// Returns the last revision that this machine knows, and its graph.
     pub async fn cached_graph(&self) -> Option<(RevisionId, Graph)> {
         let (cluster_state, bytes) = self
-            .cached_revision(&self.cluster_claim().await.ok()??.uid)
+            .cached_revision(&self.existing_uid().await.ok()?)
             .await?;
         Some((
             cluster_state.value.revision,
@@ -122,7 +122,7 @@ impl Operator {
     /// Returns the cluster state, and its revision with the current counts.
     pub(crate) async fn committed(&self, spec: Option<&Spec>) -> Result<(ClusterState, Revision)> {
         let reached = self.reach_for(spec).await?;
-        let state = self.state_at(&reached).await?;
+        let state = &self.state_at(&reached).await?.value;
         let mut revision = self.revision_at(&*reached.engine, &state.revision).await?;
         revision.spec = revision.spec.scaled(state);
         Ok((state.clone(), revision))

@@ -10,8 +10,8 @@ use aws_sdk_ec2::types::{
 };
 use kit_model::{
     Address, Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId,
-    MachineState, Now, Outcome, ResourceId, Timestamp, UnmanagedResource, Volume, VolumeId,
-    VolumeState,
+    MachineState, Now, Outcome, ProviderError, ResourceId, Timestamp, UnmanagedResource, Volume,
+    VolumeId, VolumeState,
 };
 use tokio::task::JoinSet;
 
@@ -387,7 +387,7 @@ fn details<'a>(
 
 /// Returns why EC2 terminated an instance by itself. Source: EC2 API reference, `StateReason`. Its
 /// message begins with the code.
-fn termination_reason(instance: &ec2::Instance) -> Option<String> {
+fn termination_reason(instance: &ec2::Instance) -> Option<ProviderError> {
     let has_ended = matches!(
         state_of(instance),
         MachineState::ShuttingDown | MachineState::Terminated
@@ -397,7 +397,7 @@ fn termination_reason(instance: &ec2::Instance) -> Option<String> {
     let message = message
         .strip_prefix(code)
         .map_or(message, |rest| rest.trim_start_matches([':', ' ']));
-    (!code.ends_with("InitiatedShutdown")).then(|| format!("{code}: {message}"))
+    (!code.ends_with("InitiatedShutdown")).then(|| ProviderError::new(code, message))
 }
 
 pub(crate) fn timestamp(time: &DateTime) -> Option<Timestamp> {

@@ -10,7 +10,7 @@ use kit_model::{
     NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
-    Resume, RetryTracker, Specs, bootstrap, commit_revision, order, outage, pause, recover, resume,
+    OperatorPlanner, Resume, RetryTracker, Specs, commit_revision, order, pause, resume,
     rollback_target,
 };
 use kit_sim::{NodeChange, Sender};
@@ -180,13 +180,14 @@ impl Simulation {
         }
         if self.operator.requests_in_flight == 0 {
             let now = self.operator_now();
-            let plan = bootstrap(
-                self.cluster.spec(),
-                &self.uid,
-                &inventory,
-                &mut self.operator.retries,
+            let plan = OperatorPlanner {
+                spec: self.cluster.spec(),
+                uid: &self.uid,
+                inventory: &inventory,
+                retries: &mut self.operator.retries,
                 now,
-            );
+            }
+            .bootstrap();
             self.send_as_operator(plan, &inventory, Purpose::Bootstrap);
         }
     }
@@ -646,15 +647,14 @@ impl Simulation {
         };
         let absent = self.absent_managers(&inventory);
         let now = self.operator_now();
-        match outage(
-            &spec,
-            &self.uid,
-            &state,
-            &inventory,
-            &absent,
-            &mut self.operator.retries,
+        let planner = OperatorPlanner {
+            spec: &spec,
+            uid: &self.uid,
+            inventory: &inventory,
+            retries: &mut self.operator.retries,
             now,
-        ) {
+        };
+        match planner.outage(&state, &absent) {
             None => self.operator.outage = None,
             Some(plan) if self.operator.requests_in_flight == 0 => {
                 self.send_as_operator(plan, &inventory, Purpose::Outage);
@@ -720,14 +720,14 @@ impl Simulation {
             Arc::clone(self.history.spec().unwrap_or_else(|| self.cluster.spec()))
         });
         let now = self.operator_now();
-        let plan = recover(
-            &spec,
-            &self.uid,
-            &inventory,
-            &absent,
-            &mut self.operator.retries,
+        let plan = OperatorPlanner {
+            spec: &spec,
+            uid: &self.uid,
+            inventory: &inventory,
+            retries: &mut self.operator.retries,
             now,
-        );
+        }
+        .recover(&absent);
         if let Some(step) = plan
             .steps
             .first()
