@@ -70,7 +70,7 @@ impl Recover {
             force_new_cluster: self
                 .force_new_cluster
                 .as_ref()
-                .map(|it| it.first(&spec.moves)),
+                .map(|member| member.first(&spec.moves)),
             tunnel,
         };
         // The recovery checks this again, because the answer to the prompt may take long.
@@ -123,7 +123,9 @@ impl Recover {
             console.out(),
             "{name} has a leader again; its controllers repair the other nodes"
         )?;
-        if let Recovered::StartedAgain(lost) = &recovered {
+        if let Recovered::StartedAgain(lost) = &recovered
+            && !lost.is_empty()
+        {
             if operator.route() == Route::ProviderOnly {
                 let named: Vec<String> = lost
                     .iter()
@@ -131,7 +133,7 @@ impl Recover {
                     .collect();
                 writeln!(
                     console.out(),
-                    "the certificates of other managers have expired; let them join as new nodes on their volumes\n  \
+                    "other managers have lost their Swarm state, or their certificates have expired; let them join as new nodes on their volumes\n  \
                      Run: {}",
                     self.cluster
                         .complete(&format!("kitc resume {}", named.join(" ")), name)
@@ -141,7 +143,9 @@ impl Recover {
             for member in lost {
                 let when = match crate::providers::PROVIDERS.has_hosts(&spec.provider.kind) {
                     true => "when its host answers; if the host is lost, replace it in the file",
-                    false => "on its volume, because its certificate has expired",
+                    false => {
+                        "on its volume, because its Swarm state is lost or its certificate has expired"
+                    }
                 };
                 let member = member.current(&spec.moves);
                 writeln!(console.out(), "{member} joins as a new node {when}")?;

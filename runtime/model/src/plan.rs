@@ -106,7 +106,7 @@ pub enum Condition {
     },
     #[serde(rename = "volume-elsewhere")]
     #[display("volume {volume} is attached to machine {machine}, which is not {}", match is_unmanaged {
-        true => "part of this cluster. Kit continues when it is detached",
+        true => "part of this cluster",
         false => "this member's",
     })]
     VolumeInUse {
@@ -117,10 +117,7 @@ pub enum Condition {
         is_unmanaged: bool,
     },
     #[serde(rename = "volume-gone")]
-    #[display("volume was deleted. {}", match has_snapshots {
-        true => "It can be restored from its last snapshot",
-        false => "Its replacement starts with an empty volume; managers, and members of a service that can join again, get their data from the others",
-    })]
+    #[display("volume was deleted")]
     VolumeDeleted {
         /// True if Kit takes snapshots of the member's volume.
         has_snapshots: bool,
@@ -128,9 +125,7 @@ pub enum Condition {
     #[display("IP address is in use by machine {machine}")]
     IpHeldByMachine { machine: MachineId },
     #[serde(rename = "ip-held-by-stranger")]
-    #[display(
-        "IP address is in use by {what}, which is not part of this cluster. Kit continues when the address is free"
-    )]
+    #[display("IP address is in use by {what}, which is not part of this cluster")]
     IpHeldByUnmanaged { what: String },
     #[display("{} machines are running: {}", machines.len(), joined(machines))]
     TwoMachines { machines: Vec<MachineId> },
@@ -198,7 +193,7 @@ pub enum Condition {
         left: Duration,
     },
     #[display(
-        "{unhealthy} of {total} nodes are down at once: automatic replacement is on hold until fewer are. If the network is not the cause, order the repair"
+        "{unhealthy} of {total} nodes are down at once: automatic replacement is on hold until fewer are"
     )]
     MassFailure { unhealthy: u32, total: u32 },
     #[serde(rename = "frozen")]
@@ -225,6 +220,9 @@ pub enum Condition {
     #[display("{why}; retry in {}", short_duration(*left))]
     Backoff {
         why: String,
+        /// The provider's code, if it has refused the request.
+        #[serde(default)]
+        code: Option<String>,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
@@ -347,7 +345,7 @@ pub enum Condition {
     NeedsRecovery { why: String },
     /// The node of a worker is a manager.
     #[display(
-        "its node was promoted by hand and counts for the quorum, but the file has it as a worker. Demote it on a manager"
+        "its node was promoted by hand and counts for the quorum, but the file has it as a worker"
     )]
     PromotedByHand { node: NodeId },
     /// A node of the Swarm belongs to no member or slot.
@@ -403,7 +401,7 @@ pub enum Condition {
         left: Duration,
     },
     #[display(
-        "updates and removals stopped at {} with this problem: {}. The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue",
+        "updates and removals stopped at {} with this problem: {}",
         _0.address,
         _0.shortage
     )]
@@ -443,19 +441,14 @@ pub enum Condition {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
-    #[display(
-        "its drain may end service {service} permanently: {why}. Change the service, or allow that"
-    )]
+    #[display("its drain may end service {service} permanently: {why}")]
     ServiceWouldEnd { service: String, why: String },
     /// A voluntary change would delete the data of these services and containers, or leave it behind.
-    #[display(
-        "its change is on hold, because {} would lose data. Move the data, or consent to its loss",
-        joined(owners)
-    )]
+    #[display("its change is on hold, because {} would lose data", joined(owners))]
     DataAtRisk { owners: Vec<String> },
     /// A failed machine is not deleted, because of the data of these services and containers.
     #[display(
-        "its node is down, and Kit keeps machine {machine}, whose disk has data of {}. Repair the machine, or save the data and consent to its loss",
+        "its node is down, and Kit keeps machine {machine}, whose disk has data of {}",
         joined(owners)
     )]
     DataKept {

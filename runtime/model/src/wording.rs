@@ -1,7 +1,7 @@
 //! Words for machines and volumes in messages. Each message is rendered once, in the words of the
 //! cluster's platform.
 
-use crate::{Action, Condition, Inventory, short_duration};
+use crate::{Action, Condition, Finding, Inventory, short_duration};
 
 /// Words that a provider's users know.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -54,9 +54,47 @@ impl Action {
 }
 
 impl Condition {
-    /// Returns its message. `Display` has the one for machines.
+    /// Returns its problem, followed by the advice.
     #[must_use]
     pub fn message_in(&self, wording: Wording) -> String {
+        self.finding_in(wording).to_string()
+    }
+
+    /// Returns its problem and the advice apart. `Display` has only the problem, for machines.
+    #[must_use]
+    pub fn finding_in(&self, wording: Wording) -> Finding {
+        let advice = match self {
+            Self::VolumeDeleted {
+                has_snapshots: true,
+            } => "It can be restored from its last snapshot",
+            Self::VolumeDeleted { .. } => &format!(
+                "{}; managers, and members of a service that can join again, get their data from the others",
+                wording.choose(
+                    "Its replacement starts with an empty volume",
+                    "It can join as a new node"
+                )
+            ),
+            Self::VolumeInUse {
+                is_unmanaged: true, ..
+            } => "Kit continues when it is detached",
+            Self::IpHeldByUnmanaged { .. } => "Kit continues when the address is free",
+            Self::MassFailure { .. } => "If the network is not the cause, order the repair",
+            Self::PromotedByHand { .. } => "Demote it on a manager",
+            Self::ServiceHarmed(_) => {
+                "The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue"
+            }
+            Self::ServiceWouldEnd { .. } => "Change the service, or allow that",
+            Self::DataAtRisk { .. } => "Move the data, or consent to its loss",
+            Self::DataKept { .. } => "Repair the machine, or save the data and consent to its loss",
+            _ => "",
+        };
+        Finding {
+            problem: self.problem_in(wording),
+            advice: advice.to_owned(),
+        }
+    }
+
+    fn problem_in(&self, wording: Wording) -> String {
         match self {
             _ if wording == Wording::Machines => self.to_string(),
             Self::PartialListing => "some hosts of managers do not answer".into(),
@@ -64,11 +102,7 @@ impl Condition {
             Self::StateUnknown { .. } | Self::VolumeUnknown { .. } => {
                 "the host does not answer".into()
             }
-            Self::VolumeDeleted { .. } => {
-                "the host has lost its Swarm state. It can join as a new node; managers, and \
-                 members of a service that can join again, get their data from the others"
-                    .into()
-            }
+            Self::VolumeDeleted { .. } => "the host has lost its Swarm state".into(),
             Self::NewNode {
                 why,
                 keeps_disk: false,

@@ -113,12 +113,6 @@ impl Operator {
         self.connection.clock_now()
     }
 
-    /// Returns the remedy for the refusal in a controller's status file, whose format has the
-    /// provider's code only as `CODE: message`.
-    pub(crate) fn remedy_for(&self, error: &str) -> Option<&'static str> {
-        self.provider().remedy(error.split_once(':')?.0)
-    }
-
     /// Returns how long the machine of a manager may take to boot.
     pub(crate) fn boot_timeout(&self, spec: &Spec) -> Duration {
         let policy = self.connection.policy();

@@ -25,11 +25,11 @@ use kit_planner::{Next, drift};
 use kit_system::codes;
 use serde::{Serialize, Serializer};
 
-use crate::recovery::managers::Managers;
 use crate::lifecycle::kept_volumes::kept_volumes;
+use crate::recovery::managers::Managers;
 use crate::{
     AutoscaleReport, ClusterView, ConditionReport, ControllerReport, DataRisk, Health,
-    MemberReport, NodeReport, Operator, Quorum, Recovery, Result, Route, ServicesReport,
+    MemberReport, NodeReport, Operator, Quorum, Result, Route, ServicesReport,
 };
 
 /// State of a cluster.
@@ -236,8 +236,7 @@ impl Operator {
         // election. A Docker that looks for a leader has its state.
         if let (Some(spec), Ok(inventory), Err(_)) = (spec, &view.inventory, &view.via)
             && report.electing_managers() <= spec.managers().len() / 2
-            && let Some(lost) = Managers::new(self, spec, None).lost_states(inventory))
-                .await
+            && let Some(lost) = Managers::new(self, spec, None).lost_states(inventory).await
         {
             report
                 .conditions

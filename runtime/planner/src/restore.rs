@@ -18,7 +18,6 @@ use crate::observed::ObservedState;
 use crate::operator::{NextStep, OperatorPlanner, add, terminate};
 use crate::plan::waits;
 use crate::repair::{self, RepairStep, leader_request, with_boot};
-use crate::retries::RetryTracker;
 
 /// Reason of the pause between [`begin_restore`] and [`finish_restore`].
 pub const RESTORE_PAUSE: &str =

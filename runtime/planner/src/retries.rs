@@ -44,6 +44,8 @@ struct Attempt {
     next_at: BootInstant,
     /// The problem, if it had one.
     why: Option<String>,
+    /// The provider's code of that problem.
+    code: Option<String>,
     /// Its idempotency token, if it is a creation.
     #[serde(default)]
     token: Option<Token>,
@@ -76,6 +78,7 @@ impl RetryTracker {
             count,
             next_at: retry_at,
             why: None,
+            code: None,
             token: match &call.action {
                 Action::CreateMachine(request) => Some(request.token.clone()),
                 Action::CreateVolume { token, .. } | Action::CreateResource { token, .. } => {
@@ -126,6 +129,7 @@ impl RetryTracker {
             Outcome::Refused(error) => {
                 attempt.next_at = now.boot + growing(policy.backoff, count, policy);
                 attempt.why = Some(error.to_string());
+                attempt.code = Some(error.code.clone());
                 attempt.lacks_capacity = error.class == ErrorClass::Capacity;
                 if error.class == ErrorClass::Throttled {
                     attempt.count = count.saturating_sub(1);
@@ -156,6 +160,7 @@ impl RetryTracker {
         {
             return Err(Condition::Backoff {
                 why: "the provider asks for fewer requests".to_owned(),
+                code: None,
                 left: until - now.boot,
             });
         }
@@ -163,7 +168,11 @@ impl RetryTracker {
             Some(attempt) if now.boot < attempt.next_at && attempt.is_repeated_by(action) => {
                 let left = attempt.next_at - now.boot;
                 Err(match attempt.why.clone() {
-                    Some(why) => Condition::Backoff { why, left },
+                    Some(why) => Condition::Backoff {
+                        why,
+                        code: attempt.code.clone(),
+                        left,
+                    },
                     None => Condition::NoEffectYet { left },
                 })
             }
@@ -184,6 +193,7 @@ impl RetryTracker {
             {
                 attempt.next_at = attempt.retry_at;
                 attempt.why = Some("the last attempt was made only recently".to_owned());
+                attempt.code = None;
                 attempt.created = Some(machine.id.clone());
             }
         }
@@ -452,7 +462,7 @@ mod tests {
                 Some(&before.id)
             );
             let again = creation_of(&next);
-            let Err(Condition::Backoff { why, left }) =
+            let Err(Condition::Backoff { why, left, .. }) =
                 retries.may_send(&address(), &again, at(sent_at + 20))
             else {
                 panic!("expected a pause")

@@ -80,6 +80,11 @@ impl Timers {
         }
     }
 
+    /// Ends the timers of one kind.
+    pub(crate) fn reset(&mut self, timer: Timer) {
+        self.0.remove(&timer);
+    }
+
     /// Takes `time` off the running timers of one kind.
     pub(crate) fn discount(&mut self, timer: Timer, time: Duration) {
         for running in self
@@ -88,7 +93,7 @@ impl Timers {
             .into_iter()
             .flat_map(BTreeMap::values_mut)
         {
-            running.since = running.since + time;
+            running.since += time;
         }
     }
 

@@ -9,8 +9,10 @@ use std::time::Duration;
 use kit_graph::{Script, Secrets};
 use kit_join::{Answer, JoinGrant, JoinRequestError, PORT, Request, ask};
 use kit_model::{
-    BootDocument, BootReport, Generation, Nonce, ServiceOrders, ServiceReport, SwarmPin,
+    BootDocument, BootInstant, BootReport, Generation, Nonce, ServiceOrders, ServiceReport,
+    SwarmPin,
 };
+use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{OperatorError, ResultExt as _, atomic_file};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -161,7 +163,10 @@ impl JoinAttempts {
             managers: Vec::new(),
             ..self.pin.clone()
         };
-        matches!(self.report(found.clone(), &pin).await, Some(Answer::Stored))
+        matches!(
+            self.report(found.clone(), &pin).await,
+            Some((Answer::Stored, _))
+        )
     }
 
     /// Sends the next reports to the managers that these orders name. They may have changed since
@@ -172,12 +177,15 @@ impl JoinAttempts {
     }
 
     /// Reports the state of the machine's stateful service to the leader, and returns its orders.
-    pub(super) async fn report_service(&self, report: &ServiceReport) -> Option<ServiceOrders> {
+    pub(super) async fn report_service(
+        &self,
+        report: &ServiceReport,
+    ) -> Option<(ServiceOrders, BootInstant)> {
         match self
             .report(BootReport::Service(report.clone()), &self.pin)
             .await
         {
-            Some(Answer::Orders(orders)) => Some(*orders),
+            Some((Answer::Orders(orders), sent_at)) => Some((*orders, sent_at)),
             _ => None,
         }
     }
@@ -190,14 +198,16 @@ impl JoinAttempts {
                 &self.pin,
             )
             .await?
+            .0
         {
             Answer::HealthScript(script) => Some(HealthAnswer::Run(script)),
             _ => Some(HealthAnswer::Done),
         }
     }
 
-    /// Sends a report to one manager after another, and returns the answer of the leader.
-    async fn report(&self, found: BootReport, pin: &SwarmPin) -> Option<Answer> {
+    /// Sends a report to one manager after another, and returns the answer of the leader, with the
+    /// time of that request.
+    async fn report(&self, found: BootReport, pin: &SwarmPin) -> Option<(Answer, BootInstant)> {
         // A manager that has joined may be the leader itself.
         let own = self
             .from
@@ -207,9 +217,10 @@ impl JoinAttempts {
         left.extend(own.map(|ip| SocketAddr::new(ip, PORT)));
         left.reverse();
         while let Some(manager) = left.pop() {
+            let sent_at = SystemClock.now().boot;
             match ask(manager, self.from, pin, &request).await {
                 Ok(answer @ (Answer::Stored | Answer::Orders(_) | Answer::HealthScript(_))) => {
-                    return Some(answer);
+                    return Some((answer, sent_at));
                 }
                 Ok(Answer::NotLeader { leader }) => prefer(&mut left, leader),
                 Ok(

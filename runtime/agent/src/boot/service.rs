@@ -19,7 +19,7 @@ use kit_model::{
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink};
 use kit_system::mounts::is_mounted;
-use kit_system::process::{ErrorOutput, LastLine};
+use kit_system::process::{ErrorOutput, LastLine, ProcessGroup};
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -186,10 +186,11 @@ impl Member<'_> {
         command
             .stdin(Stdio::null())
             .stderr(Stdio::piped())
-            .kill_on_drop(true);
+            .process_group(0);
         let mut child = command
             .spawn()
             .map_err(|error| StepError::Spawn(name, error))?;
+        let group = ProcessGroup::of(&child);
         let errors = child.stderr.take().map(ErrorOutput::copy);
         let limit = if name == "health" {
             HEALTH_TIMEOUT
@@ -197,6 +198,8 @@ impl Member<'_> {
             Membership::SCRIPT_TIMEOUT
         };
         let result = timeout(limit, child.wait()).await;
+        // A child of the script must not change the members later.
+        drop(group);
         let last_line = LastLine::read(errors);
         match result {
             Ok(Ok(status)) if status.success() => Ok(()),
@@ -320,7 +323,7 @@ impl Machine<'_> {
             JOIN_TIMEOUT
         };
         let orders = loop {
-            if let Some(orders) = join_attempts.report_service(&report).await {
+            if let Some((orders, _)) = join_attempts.report_service(&report).await {
                 break Some(orders);
             }
             if begun.elapsed() > time_limit {
@@ -344,7 +347,10 @@ impl Machine<'_> {
                 healthy_on: None,
             },
             (None, None) => {
-                let why = format!("no manager answered within {} s", time_limit.as_secs());
+                let why = format!(
+                    "no manager sent its orders within {} s",
+                    time_limit.as_secs()
+                );
                 return Err(OperatorError::new(codes::SETUP_FAILED, why)
                     .with_help("run `kitc status` on a manager to see the state of this machine"));
             }
@@ -461,8 +467,7 @@ impl Member<'_> {
                 failure,
                 removed: removed.clone(),
             };
-            let sent_at = SystemClock.now().boot;
-            if let Some(orders) = join_attempts.report_service(&report).await {
+            if let Some((orders, sent_at)) = join_attempts.report_service(&report).await {
                 received_at = Some(sent_at);
                 join_attempts.follow(&orders);
                 let next = Progress {

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use itertools::Itertools;
 use kit_model::{
     Address, BootInstant, Condition, DISK_WARNING_PERCENT, DiskFacts, Finding, MAX_OPEN_ALERTS,
     Now, OperationKind, SentAlerts, SwarmService,
@@ -263,7 +264,11 @@ fn alerts_of_report(report: &Report) -> Vec<AlertChange> {
             .iter()
             .find(|condition| RESTARTS.contains(&condition.code));
         if restart.is_some() || member.operation == Some(OperationKind::Repair) {
-            let step = explain(restart.or(conditions.first()).map(|step| &step.message));
+            let step = explain(
+                restart
+                    .or(conditions.first())
+                    .map(|step| &step.message.problem),
+            );
             add(REPAIR, format!("Kit repairs {address}{step}").into());
         }
         if let Some(busy) = member.condition(BUSY) {
@@ -281,8 +286,11 @@ fn alerts_of_report(report: &Report) -> Vec<AlertChange> {
 
 fn alert_of_condition(condition: &ConditionReport) -> AlertChange {
     let (code, address) = (condition.code, condition.address.as_ref());
-    let problem = format!("{} [{code}]", about_address(address, &condition.message));
-    let advice = match &condition.command {
+    let problem = format!(
+        "{} [{code}]",
+        about_address(address, &condition.message.problem)
+    );
+    let step = match &condition.command {
         // A manager does not know the path of the operator's file.
         _ if code == Condition::NeedsOutage.code() => {
             "Apply the cluster's file again with --allow-outage".to_owned()
@@ -290,6 +298,8 @@ fn alert_of_condition(condition: &ConditionReport) -> AlertChange {
         Some(command) => format!("Run: {command}"),
         None => String::new(),
     };
+    let parts = [&condition.message.advice, &step].into_iter();
+    let advice = parts.filter(|part| !part.is_empty()).join(". ");
     AlertChange::start(code, address, Finding { problem, advice })
 }
 

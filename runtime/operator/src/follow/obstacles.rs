@@ -44,8 +44,15 @@ impl Operator {
             !frees_quota && inventory.live_machines_of(address).next().is_none()
         });
         for BlockedCondition { address, reason } in view.leader_conditions() {
-            if let (Some(address), Condition::Backoff { why, left }) = (address, reason)
-                && let Some(remedy) = self.remedy_for(why)
+            if let (
+                Some(address),
+                Condition::Backoff {
+                    why,
+                    code: Some(code),
+                    left,
+                },
+            ) = (address, reason)
+                && let Some(remedy) = self.provider().remedy(code)
             {
                 let seen = refusals.entry(address.clone()).or_insert(Refusals {
                     first_seen: Instant::now(),
@@ -142,7 +149,7 @@ pub(super) fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> 
         }
     };
     let command = reason.command(address)?;
-    let error = not_converged(about_address(address, reason));
+    let error = not_converged(about_address(address, &reason.message_in(view.wording)));
     Some(error.with_help(match reason {
         Condition::DataAtRisk { .. } | Condition::DataKept { .. } => {
             format!("`{command}` shows how; Kit then continues by itself")

@@ -6,8 +6,8 @@ use std::fmt::Display;
 
 use itertools::{Itertools as _, chain};
 use kit_model::{
-    Address, BlockedCondition, Claim, Condition, HostProblem, Inventory, MachineId, Node, Spec,
-    Wording,
+    Address, BlockedCondition, Claim, Condition, Finding, HostProblem, Inventory, MachineId, Node,
+    Spec, Wording,
 };
 use kit_planner::Outlook;
 use serde::Serialize;
@@ -25,7 +25,8 @@ pub struct ConditionReport {
     /// The code for `kitc explain`.
     pub code: &'static str,
     /// Description with its values.
-    pub message: String,
+    #[serde(serialize_with = "as_text")]
+    pub message: Finding,
     /// True if it does not resolve by itself.
     pub action_required: bool,
     /// The command that resolves it, if there is one. `FILE` in it is the cluster's file.
@@ -34,6 +35,10 @@ pub struct ConditionReport {
     /// Equal for the conditions of one code that are shown as one.
     #[serde(skip)]
     pub(crate) cause: serde_json::Value,
+}
+
+fn as_text<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(finding)
 }
 
 /// One cause for one or more members.
@@ -55,7 +60,7 @@ impl ConditionReport {
         Self {
             address: address.cloned(),
             code: reason.code(),
-            message: reason.message_in(wording),
+            message: reason.finding_in(wording),
             action_required: reason.needs_action(),
             command: reason.command(address),
             cause: cause_of(reason),
@@ -68,7 +73,7 @@ impl ConditionReport {
             address: None,
             code,
             cause: message.as_str().into(),
-            message,
+            message: message.into(),
             action_required: true,
             command,
         }
@@ -91,7 +96,7 @@ pub(crate) fn use_current_addresses(conditions: &mut [ConditionReport], moves: &
     } in conditions
     {
         *address = address.take().map(|address| address.current(moves));
-        *message = moves.in_text(message);
+        message.problem = moves.in_text(&message.problem);
         // A shell would need quotes for a key, and commands accept the first address too.
         if let Some(command) = command
             && !moves.in_text(command).contains('[')

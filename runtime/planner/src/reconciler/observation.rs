@@ -17,6 +17,7 @@ use crate::lease_guard::LeaseGuard;
 use crate::observed::{ObservedMember, ObservedState};
 use crate::plan::{plan_observed, waits};
 use crate::reconcile_state::ReconcileState;
+use crate::timers::Timer;
 
 /// Maximum number of revisions that are loaded at the same time.
 const MAX_LOADS: usize = 8;
@@ -161,6 +162,12 @@ impl Reconciler {
         if is_other && self.reconcile_state.is_some() {
             // After changes by another controller, the timers and results of this one are outdated.
             self.reconcile_state = Some(ReconcileState::new(now));
+        }
+        if let Some((known, memory)) = self.last_state.as_ref().zip(self.reconcile_state.as_mut())
+            && known.state.value.revision != state.value.revision
+        {
+            // A member can get orders from a revision that no plan has seen.
+            memory.timers.reset(Timer::Demotion);
         }
         // A redeemed join ticket opens no lease. Otherwise many joins would delay the leader again
         // and again.
