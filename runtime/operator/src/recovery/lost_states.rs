@@ -168,7 +168,7 @@ mod tests {
         let members = Vec::from_iter((1..=logs.len()).map(|n| Address::new(format!("m.{n}"))));
         let answers = Vec::from_iter(members.iter().zip(logs.iter().copied()));
         let condition = LostStates::from_answers(&answers)?.condition();
-        Some((condition.message, condition.command?))
+        Some((condition.message.to_string(), condition.command?))
     }
 
     #[test]

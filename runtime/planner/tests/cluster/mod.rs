@@ -1286,7 +1286,7 @@ pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
             text,
             "  {who}: {} {}",
             blocked.reason.code(),
-            blocked.reason
+            blocked.reason.message_in(kit_model::Wording::Machines)
         );
     }
     if let Some(address) = &plan.transfer_leadership {

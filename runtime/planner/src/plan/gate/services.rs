@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use kit_model::{
     Address, Availability, Batch, Condition, Generation, GroupSpec, Node, NodeState, Operation,
-    OperationKind, Phase, Role, ServiceGuard, Task, TaskState,
+    OperationKind, Phase, Role, ServiceGuard, SwarmService, Task, TaskState,
 };
 
 use crate::budget::ServiceHealth;
+use crate::placement::unmet_on_new_node;
 use crate::plan::gate::{Cause, Disruption, Harm, refuse, wait_for};
 use crate::plan::life_cycle::tasks::failure_on_new_nodes;
 use crate::plan::{PlanInput, Planner, StepResult};
@@ -255,8 +256,8 @@ impl<'s> PlanInput<'s> {
         }
     }
 
-    /// Checks that no task without a place is about to get one on a node that has just come to fit
-    /// it. It would pass for broken, or arrive on `node` just before the drain.
+    /// Checks that no task without a place is about to get one, on a node that joins or has just come
+    /// to fit it. It would pass for broken, or arrive on `node` just before the drain.
     fn check_placement_is_final(&self, node: &Node, services: &[ServiceHealth<'_>]) -> StepResult {
         for health in services
             .iter()
@@ -265,11 +266,33 @@ impl<'s> PlanInput<'s> {
             let placeable_for = self.elapsed(Timer::Placeable, &health.service.name);
             if placeable_for
                 .is_some_and(|elapsed| !self.timer(self.policy.stable_for, elapsed).is_zero())
+                || (health.unplaced > 0
+                    && health.tasks_on(&node.id) > 0
+                    && self.awaits_node_for(health.service))
             {
                 return Err(health.over_budget());
             }
         }
         Ok(())
+    }
+
+    /// True while a new machine has time left to join as a node that fits `service`.
+    fn awaits_node_for(&self, service: &SwarmService) -> bool {
+        self.inventory.live_machines().any(|machine| {
+            let address = &machine.ownership.address;
+            let Some((group, elapsed)) = self
+                .spec
+                .group_of(address)
+                .zip(self.elapsed(Timer::Joining, machine.id.as_str()))
+            else {
+                return false;
+            };
+            matches!(group.role, Role::Manager | Role::Worker)
+                && unmet_on_new_node(service, self.spec, address, false).is_none()
+                && !self
+                    .timer(self.policy.start_timeout(group), elapsed)
+                    .is_zero()
+        })
     }
 
     /// Returns a member, slot or group of an earlier plan's wave, which must end first.
