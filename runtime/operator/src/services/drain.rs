@@ -195,8 +195,8 @@ const fn lasting_shortage(health: &ServiceHealth<'_>) -> u32 {
     }
 }
 
-/// Returns the next request that moves the services which start first off `node`. That is paused
-/// meanwhile.
+/// Returns the next request that moves the services which start first off `node`. The node is
+/// paused during the move.
 fn move_request(node: &Node, services: &[ServiceHealth<'_>]) -> Option<Action> {
     if node.availability == Active {
         return Some(set_availability(node, Pause));

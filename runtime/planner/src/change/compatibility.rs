@@ -1,4 +1,4 @@
-//! What a new revision must not change in a cluster that exists.
+//! Settings of an existing cluster that a new revision must not change.
 
 use std::fmt;
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, Batch, Condition, GroupSpec, Machine, MachineState, Node,
-    NodeState, OperationKind, Phase, Role, Token,
+    NodeState, OperationKind, Phase, Role, Token, UnfinishedMachine,
 };
 
 use crate::budget::saturating_count;
@@ -633,6 +633,22 @@ impl<'s> Planner<'s> {
         }
         if !is_restored {
             return Ok(());
+        }
+        // A request that starts an unfinished successor never expires.
+        let is_successor = |machine: &&UnfinishedMachine| {
+            slots
+                .iter()
+                .any(|slot| slot.former.is_some() && slot.member.address == machine.address)
+        };
+        let mut unfinished = self
+            .input
+            .inventory
+            .unfinished
+            .iter()
+            .filter(is_successor)
+            .peekable();
+        if unfinished.peek().is_some() {
+            return unfinished.try_for_each(|machine| self.discard(machine));
         }
         self.check_settled(slots)?;
         // A repair needs the wave's join ticket.
