@@ -10,7 +10,7 @@ use kit_model::{
 };
 
 use crate::budget::ServiceHealth;
-use crate::placement::unmet_on_new_node;
+use crate::placement::{ends_with_promotion, unmet_on_new_node};
 use crate::plan::gate::{Cause, Disruption, Harm, refuse, wait_for};
 use crate::plan::life_cycle::tasks::failure_on_new_nodes;
 use crate::plan::{PlanInput, Planner, StepResult};
@@ -121,7 +121,9 @@ impl<'s> Planner<'s> {
                 .excused(&health.service.name)
                 .unwrap_or(0)
                 .min(self.broken_tasks(health, member.group));
-            let lost = health.missing().saturating_sub(excused) + health.left_behind(&drained);
+            let lost = health.missing().saturating_sub(excused)
+                + health.left_behind(&drained)
+                + input.lost_by_promotions(health, node);
             if !health.allows(node, &self.wave, lost) {
                 return Err(health.over_budget());
             }
@@ -274,6 +276,20 @@ impl<'s> PlanInput<'s> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the number of tasks beside those of `drained` that end because they need a worker. A
+    /// promotion waits for no budget.
+    fn lost_by_promotions(&self, health: &ServiceHealth<'_>, drained: &Node) -> u32 {
+        self.spec
+            .managers()
+            .iter()
+            .flat_map(|address| self.observed.member(address).nodes.iter())
+            .filter(|node| {
+                node.id != drained.id && ends_with_promotion(health.service, node, self.spec)
+            })
+            .map(|node| health.tasks_on(&node.id))
+            .sum()
     }
 
     /// True while a new machine has time left to join as a node that fits `service`.
