@@ -581,7 +581,11 @@ impl<'s> Planner<'s> {
                     self.finish_step(&slot.member, result);
                 }
                 None if !input.spec.contains(address) && input.inventory.complete => {
-                    self.next_state.end(address)
+                    // Only the wave tells the next leader that a creation may still arrive.
+                    match self.check_creation_is_known(address, wave.generation) {
+                        Ok(()) => self.next_state.end(address),
+                        Err(condition) => self.wait(Some(address), condition),
+                    }
                 }
                 None if !input.spec.contains(address) => {}
                 None if is_healthy_slot(&slot.member) => continue,
