@@ -238,10 +238,13 @@ impl Reconciler {
         if state.destroying {
             return Err(Condition::Destroying);
         }
-        // It can be read again once there is a leader.
-        let spec = self
-            .specs
-            .get(&state.revision)
+        // The quorum can end between the reads of a cluster state and of its revision. A manager that
+        // still votes then continues like one that has missed that commit.
+        let votes = matches!(seen.leadership, Leadership::NoLeader(_));
+        let spec = state
+            .revisions()
+            .filter(|revision| votes || **revision == state.revision)
+            .find_map(|revision| self.specs.get(revision))
             .cloned()
             .ok_or_else(no_quorum)?;
         let inventory = match &seen.inventory {
