@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, BlockedCondition, BootInstant, ClusterState, Condition, Effect,
-    Epoch, Inventory, Leadership, Level, Machine, MachineState, Now, Observation, Operation, Plan,
-    Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
+    Epoch, Inventory, Leadership, Level, Machine, MachineState, Now, Observation, Operation, Phase,
+    Plan, Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
 };
 
 use super::{ControllerRole, Reconciler, report};
@@ -317,7 +317,12 @@ impl Reconciler {
                 let is_other_manager = |address: &Address| {
                     *address != self.identity.member && spec.managers().contains(address)
                 };
+                // A later revision may have it again, although its demotion has taken effect.
+                let operation = self
+                    .cluster_state()
+                    .and_then(|state| state.value.intent(&self.identity.member));
                 is_removed
+                    || operation.is_some_and(|operation| operation.phase == Phase::Demote)
                     || spec
                         .members
                         .keys()

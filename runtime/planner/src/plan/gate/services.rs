@@ -278,7 +278,7 @@ impl<'s> PlanInput<'s> {
         Ok(())
     }
 
-    /// Returns the number of tasks beside those of `drained` that end because they need a worker. A
+    /// Returns the number of tasks outside of `drained` that end because they need a worker. A
     /// promotion waits for no budget.
     fn lost_by_promotions(&self, health: &ServiceHealth<'_>, drained: &Node) -> u32 {
         self.spec
