@@ -55,7 +55,7 @@ pub enum Event {
 }
 
 /// Effect for the driver, to be executed once.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Observes the cluster.
     Observe {

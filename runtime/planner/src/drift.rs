@@ -3,11 +3,11 @@
 
 use kit_model::{
     Address, Availability, ClusterState, Condition, GroupSpec, HostProblem, Inventory, Machine,
-    MachineState, Maintenance, Node, NodeState, Reachability, Role, Spec, SwarmView, Wording,
+    MachineState, Role, Spec, SwarmView, Wording,
 };
 
 use self::DriftKind::{NotReady, Outdated, Stabilizing, Unknown};
-use crate::observed::ObservedState;
+use crate::observed::{MachineHealth, NodeHealth, ObservedState, is_unreachable};
 use crate::plan::{has_labels, wanted_availability};
 
 /// One difference between the cluster and its revision.
@@ -140,7 +140,7 @@ impl DriftKind {
     }
 }
 
-/// Compares the machine, the volume and the node of a member or slot with the revision.
+/// Describes the health of a member or slot, unless it is ready.
 fn member_drift(
     observed: &ObservedState<'_>,
     role: Role,
@@ -176,106 +176,65 @@ fn member_drift(
                 .live()
                 .any(|machine| member.serves(machine, Role::Worker))
     };
-    match member.live().count() {
-        1 => {}
-        count if is_serving_slot() => {
-            return Outdated.because(format!("one of its {count} machines will be removed"));
+    let (health, machines) = (observed.health_of(address)?, member.live().count());
+    match health.machine {
+        MachineHealth::Single(MachineState::Running) => {}
+        MachineHealth::Several if is_serving_slot() => {
+            return Outdated.because(format!("one of its {machines} machines will be removed"));
         }
-        count => return NotReady.because(format!("{count} machines are running")),
-    }
-    if machine.state != MachineState::Running {
-        return NotReady.because(describe_machine(machine, wording));
+        MachineHealth::Several => {
+            return NotReady.because(format!("{machines} machines are running"));
+        }
+        _ => return NotReady.because(describe_machine(machine, wording)),
     }
     if let Some((actual, wanted)) = machine.ip.zip(spec.ip_of(address))
         && actual != wanted
     {
         return NotReady.because(Condition::WrongIp { actual, wanted }.to_string());
     }
-    let mut holders = member.volumes.iter().filter_map(|volume| volume.holder());
-    if spec.has_volume(address)
-        && !holders.any(|holder| holder.attached && holder.machine == machine.id)
-    {
+    if !health.volume.is_ready() {
         return NotReady.because("volume is not attached");
     }
-    let difference = match (role, &member.nodes[..]) {
+    match (role, health.node) {
         (Role::Plain, _) => None,
-        (Role::Stateful, _) => match member.service_on(machine) {
-            Some(report) => report
-                .failure
-                .as_ref()
-                .and_then(|why| NotReady.because(format!("service: {why}"))),
-            None => Unknown.because("its machine has not reported the state of its service yet"),
-        },
-        _ if !has_leader => Unknown.because("the Swarm has no leader that reports its nodes"),
-        // The Swarm reports the node of the former machine as ready until it misses its heartbeats.
-        (_, [node])
-            if node
-                .generation
-                .is_none_or(|generation| generation == machine.ownership.generation) =>
-        {
-            node_drift(role, node)
+        (Role::Stateful, NodeHealth::Missing) => {
+            Unknown.because("its machine has not reported the state of its service yet")
         }
-        (_, [] | [_]) => NotReady.because("node has not joined the Swarm yet"),
-        _ if is_serving_slot() => {
+        (Role::Stateful, _) => {
+            let why = member.service_on(machine)?.failure.as_ref()?;
+            NotReady.because(format!("service: {why}"))
+        }
+        _ if !has_leader => Unknown.because("the Swarm has no leader that reports its nodes"),
+        _ if member.nodes.len() > 1 && is_serving_slot() => {
             Outdated.because("the node of its former machine is being removed")
         }
-        (_, nodes) => NotReady.because(format!("{} nodes in the Swarm", nodes.len())),
-    };
-    if difference.is_some() || spec.content_of(address) == Some(&machine.ownership.content) {
-        return difference;
-    }
-    Outdated.because(match wording {
-        Wording::Machines => format!("machine {} is outdated", machine.id),
-        Wording::Hosts => "its setup is outdated".into(),
-    })
-}
-
-fn node_drift(role: Role, node: &Node) -> Difference {
-    let is_unreachable = node
-        .manager
-        .is_some_and(|status| status.reachability == Reachability::Unreachable);
-    match role {
-        _ if node.is_unknown() && !is_unreachable => {
+        _ if member.nodes.len() > 1 => {
+            NotReady.because(format!("{} nodes in the Swarm", member.nodes.len()))
+        }
+        (_, NodeHealth::Ready | NodeHealth::StaleVoter | NodeHealth::NotNeeded) => None,
+        (_, NodeHealth::Missing) => NotReady.because("node has not joined the Swarm yet"),
+        (_, NodeHealth::NotPromoted) => NotReady.because("node is not a manager"),
+        (_, NodeHealth::Unknown) if !member.nodes.iter().any(|node| is_unreachable(node)) => {
             Unknown.because("the new Swarm leader has not heard from its node yet")
         }
-        Role::Manager if node.manager.is_none() => NotReady.because("node is not a manager"),
-        Role::Manager if !node.is_healthy_voter() => {
-            NotReady.because("node is not a reachable manager")
-        }
-        Role::Worker if node.state != NodeState::Ready => NotReady.because("node is down"),
-        _ => None,
+        (Role::Manager, _) => NotReady.because("node is not a reachable manager"),
+        (Role::Worker, _) => NotReady.because("node is down"),
     }
 }
 
-/// Returns the work that is left for a member or slot that is ready on a current machine.
+/// Returns the work that is left for a member or slot that is ready.
 fn pending_work(
     observed: &ObservedState<'_>,
     group: &GroupSpec,
     address: &Address,
     state: Option<&ClusterState>,
 ) -> Difference {
-    let ObservedState {
-        spec, inventory, ..
-    } = observed;
     let member = observed.member(address);
-    if let Some(state) = state {
-        let is_due = |machine| Maintenance::is_due(state, spec, inventory, machine, |_| true);
-        if !state.maintenance.is_empty() && member.live().any(is_due) {
-            return Outdated.because("its maintenance is due");
-        }
-        if state.intent(address).is_some() {
-            return Stabilizing.because("stabilizing");
-        }
-        if state
-            .approvals
-            .iter()
-            .any(|order| order.is_order() && order.member() == *address)
-        {
-            return Outdated.because(inventory.wording().choose(
-                "an operator wants a new machine for it",
-                "an operator wants it set up again",
-            ));
-        }
+    if let Some(why) = observed.why_outdated(member.newest()?, state, |_| true) {
+        return Outdated.because(why.describe(observed.inventory.wording()));
+    }
+    if state.is_some_and(|state| state.intent(address).is_some()) {
+        return Stabilizing.because("stabilizing");
     }
     let node = member.nodes.first()?;
     if !has_labels(group.labels_of(address), node) {

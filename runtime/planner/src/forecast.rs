@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use kit_graph::Moves;
 use kit_model::{
-    Address, Availability, ClusterState, ContentHash, Inventory, LocalData, Machine, MachineState,
-    Maintenance, Node, NodeState, Pin, Spec, SwarmView, Workload,
+    Address, Availability, BlockedCondition, ClusterState, Inventory, LocalData, Machine,
+    MachineState, Node, NodeState, Pin, Spec, SwarmView, Workload,
 };
 use serde::Serialize;
 
@@ -18,8 +18,9 @@ pub use self::quorum::QuorumForecast;
 pub use self::services::{AffectedService, ServiceForecast};
 use crate::data::{DataEffect, DataFate, DataView};
 use crate::observed::{ObservedState, Specs};
+use crate::outdated::Outdated;
 use crate::placement::{could_swap_nodes, may_stay, needs_pin};
-use crate::plan::{is_former, wanted_availability, wanted_labels};
+use crate::plan::{held_updates, is_former, wanted_availability, wanted_labels};
 
 /// Number of items in one line of text. JSON has all.
 const MAX_NAMED: usize = 10;
@@ -29,6 +30,9 @@ const MAX_NAMED: usize = 10;
 pub struct Forecast {
     /// None before the Swarm is formed.
     pub quorum: Option<QuorumForecast>,
+    /// Refusals of the gate that hold up the update of a group now, at most one for each.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waits: Vec<BlockedCondition>,
     /// None without services, if their tasks are unknown, and if no node changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub services: Option<ServiceForecast>,
@@ -81,18 +85,13 @@ pub fn forecast(
         observed: &ObservedState::new(spec, inventory, swarm),
         specs,
     };
-    let pinned_ips = spec.pinned_ips();
     let (mut forecast, mut leaving) = (Forecast::default(), BTreeSet::new());
-    let mut stopped = Vec::new();
+    let mut stops_voter = false;
     for (address, node) in view.nodes() {
         let machine = view.machine_of(node);
-        let is_in_the_way = machine
-            .and_then(|machine| machine.ip)
-            .is_some_and(|ip| pinned_ips.contains(&ip) && spec.ip_of(address) != Some(ip));
         let ends = !spec.contains(address)
-            || is_in_the_way
             || machine.is_some_and(|machine| will_end(machine, view.observed, state));
-        stopped.extend((ends && node.may_vote()).then_some(address));
+        stops_voter |= ends && node.may_vote();
         if machine.is_some_and(|machine| machine.state == MachineState::ShuttingDown) {
             continue;
         }
@@ -128,7 +127,8 @@ pub fn forecast(
     forecast.add_recorded_data(view.observed, state);
     forecast.data.sort();
     let managers = spec.manager_group().map_or(0, |group| group.count);
-    forecast.quorum = Some(QuorumForecast::of(swarm, &stopped, managers));
+    forecast.quorum = Some(QuorumForecast::of(swarm, stops_voter, managers));
+    forecast.waits = held_updates(specs, view.observed, state);
     let before = without_temporary_states(swarm);
     let after = with_settings(before.clone(), spec, drain);
     if swarm.workload.has_services() && (!leaving.is_empty() || before.nodes != after.nodes) {
@@ -154,26 +154,17 @@ pub fn forecast(
     forecast
 }
 
-/// True if Kit will replace or remove `machine`, or restart Docker on its host.
+/// True if Kit will replace `machine`, or restart Docker on its host.
 fn will_end(machine: &Machine, observed: &ObservedState<'_>, state: &ClusterState) -> bool {
-    let ObservedState {
-        spec, inventory, ..
-    } = *observed;
-    let address = &machine.ownership.address;
-    let is_outdated = |content: &ContentHash| {
-        *content != machine.ownership.content && !inventory.is_unreachable(&machine.id)
-    };
-    spec.content_of(address).is_none_or(is_outdated)
-        || state
-            .approvals
-            .iter()
-            .any(|order| order.is_order() && order.member() == *address)
-        || state
-            .operations
-            .get(address)
-            .is_some_and(|operation| is_former(operation, machine))
+    let operation = state.operations.get(&machine.ownership.address);
+    // A host that does not answer reports no configuration.
+    let is_known =
+        |why| why != Outdated::Configuration || !observed.inventory.is_unreachable(&machine.id);
+    observed
+        .why_outdated(machine, Some(state), |_| true)
+        .is_some_and(is_known)
+        || operation.is_some_and(|operation| is_former(operation, machine))
         || state.guard.kept.contains_key(&machine.id)
-        || Maintenance::is_due(state, spec, inventory, machine, |_| true)
 }
 
 /// Returns the Swarm without Kit's pins, and without the unknown nodes after an election.
@@ -303,6 +294,13 @@ impl Forecast {
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let mut lines = Vec::from_iter(self.quorum.iter().map(ToString::to_string));
+        lines.extend(
+            self.waits
+                .iter()
+                .filter_map(|BlockedCondition { address, reason }| {
+                    Some(format!("Waits: {}: {reason}", address.as_ref()?))
+                }),
+        );
         lines.extend(self.services.iter().map(ToString::to_string));
         if !self.containers.is_empty() {
             let describe = |EndedContainer {

@@ -28,6 +28,7 @@ mod lease_guard;
 mod moves;
 mod observed;
 mod operator;
+mod outdated;
 mod outlook;
 mod placement;
 mod plan;

@@ -3,6 +3,7 @@
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
@@ -23,6 +24,8 @@ pub(crate) struct ObservedState<'a> {
     nothing: ObservedMember<'a>,
     /// Observed members and slots that the revision does not have, in order of address.
     pub(crate) removed: Vec<&'a Address>,
+    /// IP addresses of all members, once they are needed.
+    pinned_ips: OnceCell<Arc<BTreeSet<IpAddr>>>,
 }
 
 /// Observed machines, volumes and nodes of one member or slot, each in order of ID.
@@ -107,7 +110,12 @@ impl<'a> ObservedState<'a> {
             members,
             nothing: ObservedMember::default(),
             removed,
+            pinned_ips: OnceCell::new(),
         }
+    }
+
+    pub(crate) fn pinned_ips(&self) -> &Arc<BTreeSet<IpAddr>> {
+        self.pinned_ips.get_or_init(|| self.spec.pinned_ips())
     }
 
     pub(crate) fn member(&self, address: &Address) -> &ObservedMember<'a> {
@@ -283,10 +291,7 @@ impl<'a> ObservedMember<'a> {
     /// True if the Swarm reports all nodes as down, or as unreachable voters.
     pub(crate) fn has_only_down_nodes(&self) -> bool {
         self.nodes.iter().all(|node| {
-            let is_unreachable = node
-                .manager
-                .is_some_and(|status| status.reachability == Reachability::Unreachable);
-            !node.is_unknown() && (node.state != NodeState::Ready || is_unreachable)
+            !node.is_unknown() && (node.state != NodeState::Ready || is_unreachable(node))
         })
     }
 
@@ -346,6 +351,12 @@ impl<'a> ObservedMember<'a> {
         let is_down = matches!(node.state, NodeState::Down | NodeState::Disconnected);
         machine.state == MachineState::Running && is_down && serves && has_own_state
     }
+}
+
+/// True for a voter that the leader does not reach.
+pub(crate) fn is_unreachable(node: &Node) -> bool {
+    node.manager
+        .is_some_and(|status| status.reachability == Reachability::Unreachable)
 }
 
 /// Health of a member or slot: its machine, its volume and its node.
@@ -408,10 +419,7 @@ impl MemberHealth {
     /// True if one machine runs with its volume, and its node is ready without a stale voter.
     pub(crate) const fn is_healthy(&self) -> bool {
         matches!(self.machine, MachineHealth::Single(MachineState::Running))
-            && matches!(
-                self.volume,
-                VolumeHealth::NotNeeded | VolumeHealth::Attached
-            )
+            && self.volume.is_ready()
             && matches!(self.node, NodeHealth::NotNeeded | NodeHealth::Ready)
     }
 
@@ -425,6 +433,12 @@ impl MemberHealth {
             }
             _ => false,
         }
+    }
+}
+
+impl VolumeHealth {
+    pub(crate) const fn is_ready(self) -> bool {
+        matches!(self, Self::NotNeeded | Self::Attached)
     }
 }
 

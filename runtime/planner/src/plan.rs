@@ -7,6 +7,7 @@
 
 mod facts;
 mod gate;
+mod held_updates;
 mod life_cycle;
 mod load_balancer;
 mod pin;
@@ -16,8 +17,6 @@ mod state_update;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
@@ -26,6 +25,7 @@ use kit_model::{
     OperationKind, Phase, Plan, Policy, RevisionId, Role, Spec, StoppedUpdate, SwarmView,
 };
 
+pub(crate) use self::held_updates::held_updates;
 pub(crate) use self::life_cycle::is_former;
 pub(crate) use self::proposals::node_settings::{has_labels, wanted_availability, wanted_labels};
 pub use self::proposals::service::{membership, memberships, service_reports};
@@ -82,8 +82,6 @@ struct PlanInput<'a> {
     next_timer: Cell<Option<Duration>>,
     observed: &'a ObservedState<'a>,
     voters: Voters,
-    /// IP addresses of all members, once they are needed.
-    pinned_ips: OnceCell<Arc<BTreeSet<IpAddr>>>,
     /// Number of machines in each group, with requested ones, once it is needed.
     group_sizes: OnceCell<BTreeMap<&'a str, usize>>,
     /// Configuration of workers without a group in the revision, once it is needed.
@@ -178,14 +176,9 @@ pub(crate) fn plan_observed(
     me: &ControllerIdentity,
     now: Now,
 ) -> Plan {
-    let ObservedState {
-        spec,
-        inventory,
-        swarm,
-        ..
-    } = *observed;
     if state.destroying {
-        let machine = inventory
+        let machine = observed
+            .inventory
             .machines_of(&me.member)
             .find(|machine| machine.state == MachineState::Running);
         return match machine.and_then(|machine| restarted(state, machine)) {
@@ -200,26 +193,15 @@ pub(crate) fn plan_observed(
         return waits(Condition::Paused { why: why.clone() });
     }
     let specs = &specs.scaled(state);
-    let input = PlanInput {
+    let input = PlanInput::new(
         specs,
-        spec,
-        inventory,
-        swarm,
+        observed,
         state,
         reconcile_state,
         policy,
-        me: &me.member,
+        &me.member,
         now,
-        next_timer: Cell::new(None),
-        group_sizes: OnceCell::new(),
-        observed,
-        voters: Voters::of(swarm),
-        pinned_ips: OnceCell::new(),
-        removed_workers: OnceCell::new(),
-        services: OnceCell::new(),
-        updated_nodes: OnceCell::new(),
-        reads_tasks: Cell::new(false),
-    };
+    );
     let mut planner = Planner::new(&input);
     if !input.is_formed() {
         planner.finish_first_manager();
@@ -257,6 +239,38 @@ fn outcome_unknown(verb: &str, left: Duration) -> Condition {
     Condition::OutcomeUnknown {
         what: verb.to_owned(),
         left,
+    }
+}
+
+impl<'a> PlanInput<'a> {
+    fn new(
+        specs: &'a Specs,
+        observed: &'a ObservedState<'a>,
+        state: &'a ClusterState,
+        reconcile_state: &'a ReconcileState,
+        policy: &'a Policy,
+        me: &'a Address,
+        now: Now,
+    ) -> Self {
+        Self {
+            specs,
+            spec: observed.spec,
+            inventory: observed.inventory,
+            swarm: observed.swarm,
+            state,
+            reconcile_state,
+            policy,
+            me,
+            now,
+            next_timer: Cell::new(None),
+            group_sizes: OnceCell::new(),
+            observed,
+            voters: Voters::of(observed.swarm),
+            removed_workers: OnceCell::new(),
+            services: OnceCell::new(),
+            updated_nodes: OnceCell::new(),
+            reads_tasks: Cell::new(false),
+        }
     }
 }
 

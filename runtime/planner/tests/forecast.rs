@@ -243,18 +243,29 @@ fn second_drain_could_swap_the_volumes_of_two_slots() {
 
 #[test]
 fn forecast_names_the_refusal_of_the_gate() {
-    let mut cluster = cluster(UPDATE);
-    cluster.swarm.nodes[2].state = kit_model::NodeState::Down;
-    let specs = cluster.specs.values().cloned().collect();
-    let forecast = kit_planner::forecast(
-        &specs,
-        &cluster.inventory,
-        &cluster.swarm,
-        &cluster.state,
-        None,
+    let waits = |lines: &str| lines_of(&cluster(&format!("{UPDATE}; {lines}")), None);
+    assert_eq!(
+        waits("node managers.m3 down"),
+        ["Waits: managers.m1: the Swarm would lose its quorum: 1 managers left, 2 needed"]
     );
     assert_eq!(
-        forecast.lines()[0],
-        "Quorum: safe (2 managers now, 2 during the update, 3 after). The update waits, because the Swarm would lose its quorum: 1 managers left, 2 needed"
+        waits("pause managers.m3"),
+        ["Waits: managers.m1: one at a time: waiting for managers.m3"]
     );
+    assert_eq!(
+        waits("node workers.2 down"),
+        ["Waits: workers.1: waiting: unavailable nodes of the group: 1, allowed: 1"]
+    );
+    assert_eq!(
+        waits("window workers closed updates"),
+        ["Waits: workers.1: its update waits for the maintenance window, which opens in 143h"]
+    );
+}
+
+#[test]
+fn forecast_names_no_wait_for_new_members_or_for_their_order() {
+    let growth = "revision B managers 5 workers 3 image new; state revision B";
+    for change in [UPDATE, growth] {
+        assert_eq!(lines_of(&cluster(change), None), [""; 0]);
+    }
 }

@@ -77,7 +77,8 @@ fn main() {
                         Duration::ZERO,
                         false,
                     );
-                    if run.violation.is_some() {
+                    if let Some(violation) = &run.violation {
+                        println!("seed {seed} breaks {}", violation.invariant);
                         broken.lock().expect("no panic").insert(seed, run);
                     }
                 }

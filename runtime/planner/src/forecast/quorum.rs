@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kit_model::{Address, Condition, SwarmView};
+use kit_model::SwarmView;
 use serde::Serialize;
 
 use crate::quorum::Voters;
@@ -22,18 +22,15 @@ pub struct QuorumForecast {
     /// `during` are then too low.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unknown: bool,
-    /// Reason for which the gate refuses to stop a manager now.
-    #[serde(skip)]
-    pub refusal: Option<Condition>,
 }
 
 impl QuorumForecast {
-    /// The change replaces or removes the `stopped` managers. Kit does that one at a time, and
+    /// If the change `stops_voter`, Kit replaces or removes one manager at a time, and
     /// keeps a majority if there is one.
-    pub(crate) fn of(swarm: &SwarmView, stopped: &[&Address], after: u32) -> Self {
+    pub(crate) fn of(swarm: &SwarmView, stops_voter: bool, after: u32) -> Self {
         let voters = Voters::of(swarm);
         let (now, needed) = (voters.healthy(), voters.majority());
-        let during = match (!stopped.is_empty(), voters.entries()) {
+        let during = match (stops_voter, voters.entries()) {
             (false, _) => now,
             // New managers join before the only one is replaced.
             (true, 0 | 1) if after > 1 => now,
@@ -44,18 +41,12 @@ impl QuorumForecast {
             .nodes
             .iter()
             .any(|node| node.manager.is_some() && node.is_unknown());
-        // Managers that join or leave change the majority first.
-        let refusal = stopped
-            .iter()
-            .filter(|_| after > 1 && after == voters.entries())
-            .find_map(|address| voters.may_stop(address).err());
         Self {
             now,
             during,
             after,
             needed,
             unknown,
-            refusal,
         }
     }
 }
@@ -68,7 +59,6 @@ impl fmt::Display for QuorumForecast {
             after,
             needed,
             unknown,
-            refusal,
         } = self;
         if *unknown {
             return write!(
@@ -86,9 +76,6 @@ impl fmt::Display for QuorumForecast {
             f,
             "Quorum: {verdict} ({now} manager{plural} now, {during} during the update, {after} after)"
         )?;
-        if let Some(refusal) = refusal {
-            write!(f, ". The update waits, because {refusal}")?;
-        }
         if *after < 3 {
             write!(f, ". Afterwards no failure is tolerated")
         } else {

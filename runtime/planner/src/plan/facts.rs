@@ -1,8 +1,7 @@
 //! Facts about one observation. The gate and the life cycle read no clock: they ask here whether a
 //! limit is over, and get the rest of it only for their conditions.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -148,7 +147,7 @@ impl<'s> PlanInput<'s> {
         member
             .observed
             .live()
-            .any(|machine| self.uses_ip_of_another(machine))
+            .any(|machine| self.observed.ip_of_another(machine).is_some())
     }
 
     /// Returns the nodes that may run on `machine`. A member that has lost its disk may have two, and
@@ -223,18 +222,6 @@ impl<'s> PlanInput<'s> {
             }),
             None => Ok(()),
         }
-    }
-
-    pub(crate) fn pinned_ips(&self) -> &Arc<BTreeSet<IpAddr>> {
-        self.pinned_ips.get_or_init(|| self.spec.pinned_ips())
-    }
-
-    /// True if a machine uses the IP address of another member.
-    pub(crate) fn uses_ip_of_another(&self, machine: &Machine) -> bool {
-        let own = self.spec.ip_of(&machine.ownership.address);
-        machine
-            .ip
-            .is_some_and(|ip| own != Some(ip) && self.pinned_ips().contains(&ip))
     }
 
     /// True if the member has been healthy for long enough to disrupt another one.

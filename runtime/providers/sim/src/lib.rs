@@ -29,4 +29,4 @@ pub use settings::{SimSettings, Span};
 
 #[cfg(feature = "file")]
 pub use file::{SimClock, SimFile, SimFileError, SimMember, SimProvider};
-pub use swarm::NodeChange;
+pub use swarm::{NodeChange, RaftView};

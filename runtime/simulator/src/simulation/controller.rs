@@ -166,7 +166,7 @@ pub(super) fn check_determinism(
     now: Now,
 ) -> Option<String> {
     let again = former.handle(event.clone(), now);
-    if format!("{again:?}") != format!("{effects:?}") {
+    if again != effects {
         return Some(
             "the same controller decided differently after the same observation".to_owned(),
         );

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use kit_model::{Address, BootInstant, Effect, Timestamp, millis};
+use kit_sim::{RaftView, SimCloud};
 
 use super::{ControllerTask, Simulation, Task};
 
@@ -24,6 +25,8 @@ pub(super) struct Polling {
     begun_at: Timestamp,
     /// Time until which nothing changes that it has seen.
     unchanged_until: Timestamp,
+    /// All that it has seen, if it has listed nothing.
+    raft: Option<RaftView>,
     /// Time until which the controller is idle, in a run that checks it.
     idle_until: Timestamp,
     /// Time between the starts of two observations, while they are skipped.
@@ -62,18 +65,21 @@ pub(super) const fn skips_observations(seed: u64) -> bool {
 impl Simulation {
     /// Records that a controller starts an observation.
     pub(super) fn begin_observation(&mut self, member: &Address, is_full: bool) {
-        // Finding the next change reads all machines, which can cost more than the observations of
-        // a standby that it saves.
-        let may_skip = is_full || !self.has_many_machines();
-        let unchanged_until = if may_skip {
-            self.next_change_at()
+        let (unchanged_until, raft) = if is_full {
+            (self.next_change_at(), None)
         } else {
-            self.at
+            let raft = self.cloud.raft_view(member);
+            (self.cloud.next_raft_change_at(member), Some(raft))
         };
-        let at = self.at;
+        // A timer of the cloud can end in the same millisecond, before controllers are woken.
+        let (at, is_new) = (self.at, self.has_untracked_changes());
         if let Some(running) = self.running_mut(member) {
+            if is_new {
+                running.polling.idle_until = Timestamp::ZERO;
+            }
             running.polling.begun_at = at;
             running.polling.unchanged_until = unchanged_until;
+            running.polling.raft = raft;
         }
     }
 
@@ -139,14 +145,29 @@ impl Simulation {
 
     /// Lets all controllers observe again, because something has changed.
     pub(super) fn wake_controllers(&mut self) {
-        self.wake_controllers_if(|_| true);
+        self.wake_controllers_if(|_, _, _| true);
+    }
+
+    /// Lets the controllers observe again after a change of the cloud. A standby sees few of them.
+    pub(super) fn wake_observers_of_cloud(&mut self) {
+        self.wake_controllers_if(|cloud, member, running| {
+            let seen = running.polling.raft.as_ref();
+            seen.is_none_or(|seen| *seen != cloud.raft_view(member))
+        });
     }
 
     /// Lets the controllers observe again that can see a change.
-    pub(super) fn wake_controllers_if(&mut self, sees: impl Fn(&super::Running) -> bool) {
+    pub(super) fn wake_controllers_if(
+        &mut self,
+        sees: impl Fn(&SimCloud, &Address, &super::Running) -> bool,
+    ) {
         let mut woken = Vec::new();
         for (member, controller) in &mut self.controllers {
-            let Some(running) = controller.running.as_mut().filter(|running| sees(running)) else {
+            let Some(running) = controller
+                .running
+                .as_mut()
+                .filter(|running| sees(&self.cloud, member, running))
+            else {
                 continue;
             };
             (running.polling.unchanged_until, running.polling.idle_until) =

@@ -297,7 +297,7 @@ impl Simulation {
         if has_changed {
             self.scheduler.listed = listed.into();
             self.history.tasks = Some(self.scheduler.tasks_by_node());
-            self.wake_controllers_if(|running| running.reads_tasks);
+            self.wake_controllers_if(|_, _, running| running.reads_tasks);
             self.note_check();
         }
         let tasks = self

@@ -116,17 +116,21 @@ impl Simulation {
         self.tracker.has_changed |= self.tracker.has_unchecked_workers;
     }
 
+    pub(super) const fn has_untracked_changes(&self) -> bool {
+        self.cloud.changes() != self.tracker.changes
+    }
+
     /// Records all changes since the last event, and checks the invariants.
     pub(super) fn track_changes(&mut self) {
-        if self.cloud.changes() != self.tracker.changes {
+        if self.has_untracked_changes() {
             self.touch();
         }
         if !std::mem::take(&mut self.tracker.has_changed) || self.violation.is_some() {
             return;
         }
         self.repeat_faults();
-        if self.cloud.changes() != self.tracker.changes {
-            self.wake_controllers();
+        if self.has_untracked_changes() {
+            self.wake_observers_of_cloud();
         }
         self.tracker.changes = self.cloud.changes();
         self.track_commits();

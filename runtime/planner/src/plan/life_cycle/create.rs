@@ -262,7 +262,7 @@ impl<'s> Planner<'s> {
         request: MachineRequest,
         why: String,
     ) -> StepResult {
-        let mut reserved_ips = Arc::clone(self.input.pinned_ips());
+        let mut reserved_ips = Arc::clone(self.input.observed.pinned_ips());
         // A removed member of a service needs its address until it has left.
         for member in self
             .input

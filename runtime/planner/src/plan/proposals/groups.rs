@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Address, Approval, Availability, Batch, BootReport, Condition, GroupSpec, Machine,
-    MachineState, Operation, OperationKind, Phase, RevisionId, Role, Spec,
+    Address, Availability, Batch, BootReport, Condition, GroupSpec, Machine, MachineState,
+    Operation, OperationKind, Phase, RevisionId, Role, Spec,
 };
 
+use crate::outdated::Outdated;
 use crate::plan::gate::data::works;
 use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::plan::proposals::maintenance::is_in_force;
 use crate::plan::proposals::node_settings::has_wanted_settings;
 use crate::plan::{MemberContext, PlanInput, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::repair::leader_request;
@@ -39,17 +41,18 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// True if the machine does not match the revision or uses the IP address of another member, or
-    /// an operator or the provider wants a new one.
-    pub(crate) fn is_outdated(&self, context: &MemberContext<'s>) -> bool {
-        let wanted = context
-            .member
-            .map_or(&context.group.content, |member| &member.content);
-        context.observed.live().any(|machine| {
-            machine.ownership.content != *wanted || self.input.uses_ip_of_another(machine)
-        }) || self.is_ordered(context)
-            || self.must_rebalance(context)
-            || self.needs_maintenance(context)
+    /// True if a machine of the member is [`Outdated`], or the provider wants a new one.
+    pub(crate) fn is_outdated(&self, member: &MemberContext<'s>) -> bool {
+        let mut machines = member.observed.live();
+        machines.any(|machine| self.why_outdated(member, machine).is_some())
+            || self.must_rebalance(member)
+    }
+
+    fn why_outdated(&self, member: &MemberContext<'s>, machine: &Machine) -> Option<Outdated> {
+        let (input, state) = (self.input, self.next_state.state());
+        input.observed.why_outdated(machine, Some(state), |order| {
+            is_in_force(order, input.window_of(member.group))
+        })
     }
 
     /// True if a spot worker reported a rebalance recommendation. Nothing confirms the report, so
@@ -68,61 +71,29 @@ impl<'s> Planner<'s> {
                 .any(|machine| machine.ownership.generation == *generation)
     }
 
-    /// True if an operator wants a new machine or another volume, and the member still has the old
-    /// one.
     pub(crate) fn is_ordered(&self, member: &MemberContext<'s>) -> bool {
-        self.next_state
-            .state()
-            .approvals
-            .iter()
-            .any(|approval| match approval {
-                Approval::Replace { address, after } if *address == member.address => member
-                    .observed
-                    .live()
-                    .any(|machine| machine.ownership.generation < *after),
-                _ => approval.restoration().is_some_and(|(source, after)| {
-                    let address = approval.address();
-                    *address.owner().as_ref().unwrap_or(address) == member.address
-                        && self
-                            .input
-                            .observed
-                            .member(address)
-                            .volume()
-                            .is_none_or(|volume| !source.is_restored(volume, after))
-                }),
-            })
+        let state = self.next_state.state();
+        self.input.observed.is_ordered(&member.address, state)
     }
 
     /// Returns why the machine of an update is replaced.
     pub(crate) fn update_reason(&self, member: &MemberContext<'s>, machine: &Machine) -> String {
-        match machine.ip {
-            Some(ip) if self.input.uses_ip_of_another(machine) => {
-                format!("its IP address {ip} now belongs to another member")
-            }
-            _ if self.is_ordered(member) => self
-                .input
-                .words(
-                    "an operator wants a new one",
-                    "an operator wants it set up again",
-                )
-                .to_owned(),
-            _ if self.must_rebalance(member) => {
+        match self.why_outdated(member, machine) {
+            None if self.must_rebalance(member) => {
                 "the provider recommends replacing this spot instance".to_owned()
             }
-            _ if self.needs_maintenance(member) => "its maintenance is due".to_owned(),
-            _ => self
-                .input
-                .words("machine is outdated", "its setup is outdated")
-                .to_owned(),
+            // A later revision may have the configuration of this machine again.
+            why => why
+                .unwrap_or(Outdated::Configuration)
+                .describe(self.input.inventory.wording()),
         }
     }
 
     /// Healthy members with an outdated machine and without an operation.
-    fn outdated_members(&self, group: &'s GroupSpec) -> Vec<MemberContext<'s>> {
+    pub(crate) fn outdated_members(&self, group: &'s GroupSpec) -> Vec<MemberContext<'s>> {
         let members = group
-            .members
-            .iter()
-            .map(|address| MemberContext::new(self.input, group, address));
+            .addresses()
+            .map(|address| MemberContext::new(self.input, group, &address));
         let is_idle = |member: &MemberContext<'s>| {
             self.operation(&member.address).is_none()
                 && self.input.observed.is_healthy(&member.address)

@@ -26,7 +26,7 @@ impl PlanInput<'_> {
 }
 
 /// True if `order` may start the maintenance of a host while the group's window is in this state.
-fn is_in_force(order: &MaintenanceOrder, window: Option<WindowState>) -> bool {
+pub(crate) fn is_in_force(order: &MaintenanceOrder, window: Option<WindowState>) -> bool {
     match (order.cause, window) {
         (MaintenanceCause::Operator(_), _) => true,
         (MaintenanceCause::Window(start), Some(WindowState::Open { since, .. })) => start == since,

@@ -3,12 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, NodeState, Timestamp, millis};
+use kit_model::{Address, NodeState, StateVersion, Timestamp, millis};
 
 use super::{Link, StaleLeader, Swarm};
 use crate::SimSettings;
 use crate::cloud::{SimCloud, Timer};
 use crate::records::{Key, SimMachine};
+
+/// Everything that a manager's Docker tells a standby: its role, the leader, and the version of the
+/// cluster state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaftView(RaftState, Option<Address>, Option<StateVersion>);
 
 /// State of a machine in the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +67,27 @@ impl SimCloud {
         let entry = self.swarm.as_ref()?.entries.get(&node)?;
         let machine = self.machines.get(&entry.machine?)?;
         (machine.engine_runs() && machine.broken.is_none()).then_some(machine.island)
+    }
+
+    /// Returns what a standby on `member` observes now.
+    #[must_use]
+    pub fn raft_view(&self, member: &Address) -> RaftView {
+        let swarm = self.swarm.as_ref();
+        RaftView(
+            self.raft_state(member),
+            swarm.and_then(|swarm| swarm.last_leader.clone()),
+            swarm.and_then(|swarm| Some(swarm.cluster_state.as_ref()?.version)),
+        )
+    }
+
+    /// Returns the first time at which [`Self::raft_view`] may differ although [`Self::changes`]
+    /// does not.
+    #[must_use]
+    pub fn next_raft_change_at(&self, member: &Address) -> Timestamp {
+        match self.raft_state(member) {
+            RaftState::StaleLeader | RaftState::StaleFollower => self.next_change_at(),
+            _ => Timestamp::MAX,
+        }
     }
 
     /// Returns the state of `member`'s machine in the Raft group.

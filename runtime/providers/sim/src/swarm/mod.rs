@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use by_hand::NodeChange;
 pub(crate) use election::RaftState;
+pub use election::RaftView;
 pub(crate) use store::TIMED_OUT;
 pub(crate) use view::refusal;
 
