@@ -57,6 +57,8 @@ pub(super) struct Scheduler {
     /// [`kit_sim::SimCloud::changes`] at the last tick, and the time until which no task changes
     /// unless that does.
     idle: (u64, Timestamp),
+    /// First time after the last tick at which the cloud changes by itself, as when a node goes down.
+    cloud_changes_at: Timestamp,
 }
 
 #[derive(Debug, Clone)]
@@ -262,9 +264,11 @@ impl Simulation {
     }
 
     /// Lists the services again after a change of the cloud. A real controller derives their
-    /// eligible nodes from the same list of nodes.
+    /// eligible nodes from the same list of nodes, and Docker moves tasks as soon as a node is down.
     pub(super) fn relist_services(&mut self) {
-        if !self.scheduler.is_empty() && self.scheduler.idle.0 != self.cloud.changes() {
+        let has_changed = self.scheduler.idle.0 != self.cloud.changes()
+            || self.at >= self.scheduler.cloud_changes_at;
+        if has_changed && !self.scheduler.is_empty() {
             self.advance_tasks();
         }
     }
@@ -308,13 +312,15 @@ impl Simulation {
         let due_at = tasks
             .filter(|task| task.state != TaskState::Unplaced && task.due_at > at)
             .map(|task| task.due_at);
+        let cloud_changes_at = self.cloud.next_change_at();
         let is_busy = has_changed || self.scheduler.disturbed_at == Some(at);
         let until = if is_busy {
             at
         } else {
-            due_at.fold(self.cloud.next_change_at(), Timestamp::min)
+            due_at.fold(cloud_changes_at, Timestamp::min)
         };
         self.scheduler.idle = (self.cloud.changes(), until);
+        self.scheduler.cloud_changes_at = cloud_changes_at;
     }
 
     /// Executes a request that changes a service. `None` for other requests.
