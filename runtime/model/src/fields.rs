@@ -9,13 +9,15 @@ use std::time::Duration;
 use kit_graph::{Properties, Script, Value, parse_duration, parse_percent};
 
 /// Result of reading a value.
-pub(crate) type Parsed<T> = Result<T, Box<dyn Error>>;
+pub(crate) type Parsed<T> = Result<T, Source>;
+
+pub(crate) type Source = Box<dyn Error + Send + Sync>;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{name}: {source}")]
-struct InvalidField {
-    name: &'static str,
-    source: Box<dyn Error>,
+pub(crate) struct InvalidField {
+    pub(crate) name: String,
+    pub(crate) source: Source,
 }
 
 /// Reads a field that may be missing or `none`.
@@ -25,10 +27,13 @@ pub(crate) fn optional<'v, T>(
     read: impl FnOnce(&'v Value) -> Parsed<T>,
 ) -> Parsed<Option<T>> {
     let value = fields.get(name).filter(|value| **value != Value::Null);
-    value
-        .map(read)
-        .transpose()
-        .map_err(|source| InvalidField { name, source }.into())
+    value.map(read).transpose().map_err(|source| {
+        InvalidField {
+            name: name.to_owned(),
+            source,
+        }
+        .into()
+    })
 }
 
 pub(crate) fn required<'v, T>(
@@ -44,7 +49,9 @@ pub(crate) fn text(value: &Value) -> Parsed<&str> {
 }
 
 /// Reads a string as any type, such as an IP address.
-pub(crate) fn from_text<T: FromStr<Err: Error + 'static>>(value: &Value) -> Parsed<T> {
+pub(crate) fn from_text<T: FromStr<Err: Error + Send + Sync + 'static>>(
+    value: &Value,
+) -> Parsed<T> {
     Ok(text(value)?.parse()?)
 }
 
@@ -56,7 +63,9 @@ pub(crate) fn percent(value: &Value) -> Parsed<u32> {
     Ok(parse_percent(text(value)?)?)
 }
 
-pub(crate) fn number<T: TryFrom<i64, Error: Error + 'static>>(value: &Value) -> Parsed<T> {
+pub(crate) fn number<T: TryFrom<i64, Error: Error + Send + Sync + 'static>>(
+    value: &Value,
+) -> Parsed<T> {
     Ok(value.as_int().ok_or("expected a number")?.try_into()?)
 }
 

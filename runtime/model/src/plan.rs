@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use derive_more::Display;
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -113,7 +114,6 @@ pub enum Condition {
         volume: VolumeId,
         machine: MachineId,
         /// True if the listing proves that the machine does not belong to the cluster.
-        #[serde(default)]
         is_unmanaged: bool,
     },
     #[serde(rename = "volume-gone")]
@@ -127,7 +127,7 @@ pub enum Condition {
     #[serde(rename = "ip-held-by-stranger")]
     #[display("IP address is in use by {what}, which is not part of this cluster")]
     IpHeldByUnmanaged { what: String },
-    #[display("{} machines are running: {}", machines.len(), joined(machines))]
+    #[display("{} machines are running: {}", machines.len(), machines.iter().format(", "))]
     TwoMachines { machines: Vec<MachineId> },
     #[display("{}: {why}", match keeps_disk {
         true => "node cannot rejoin the Swarm with its old state",
@@ -179,7 +179,7 @@ pub enum Condition {
     #[serde(rename = "phantom")]
     #[display(
         "two voting nodes have the same IP address; demoting {} first",
-        joined(nodes)
+        nodes.iter().format(", ")
     )]
     StaleVoter { nodes: Vec<NodeId> },
     #[display("one at a time: waiting for {address}")]
@@ -207,11 +207,7 @@ pub enum Condition {
         "" => String::new(),
         why => format!(": {why}; correct the file and apply it, or try the same again"),
     })]
-    UpdateStopped {
-        because: Address,
-        #[serde(default)]
-        why: String,
-    },
+    UpdateStopped { because: Address, why: String },
     #[display("the last request shows no effect yet; retry in {}", short_duration(*left))]
     NoEffectYet {
         #[serde(rename = "left_ms", with = "serde_millis")]
@@ -221,7 +217,6 @@ pub enum Condition {
     Backoff {
         why: String,
         /// The provider's code, if it has refused the request.
-        #[serde(default)]
         code: Option<String>,
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
@@ -284,7 +279,7 @@ pub enum Condition {
     ServiceDown {
         why: String,
         /// `None` while a new member starts.
-        #[serde(rename = "grace_left_ms", default, with = "serde_millis::option")]
+        #[serde(rename = "grace_left_ms", with = "serde_millis::option")]
         grace_left: Option<Duration>,
     },
     /// The service of a new member has not become healthy in the time that a machine may need to
@@ -444,12 +439,12 @@ pub enum Condition {
     #[display("its drain may end service {service} permanently: {why}")]
     ServiceWouldEnd { service: String, why: String },
     /// A voluntary change would delete the data of these services and containers, or leave it behind.
-    #[display("its change is on hold, because {} would lose data", joined(owners))]
+    #[display("its change is on hold, because {} would lose data", owners.iter().format(", "))]
     DataAtRisk { owners: Vec<String> },
     /// A failed machine is not deleted, because of the data of these services and containers.
     #[display(
         "its node is down, and Kit keeps machine {machine}, whose disk has data of {}",
-        joined(owners)
+        owners.iter().format(", ")
     )]
     DataKept {
         machine: MachineId,
@@ -663,12 +658,4 @@ pub fn short_duration(duration: Duration) -> String {
         seconds @ 120..7200 => format!("{}m", seconds.div_ceil(60)),
         seconds => format!("{}h", seconds.div_ceil(3600)),
     }
-}
-
-fn joined(items: &[impl ToString]) -> String {
-    items
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(", ")
 }

@@ -56,6 +56,12 @@ pub enum StoreError {
     TooNew { format: u64 },
 }
 
+impl From<String> for StoreError {
+    fn from(why: String) -> Self {
+        Self::Unavailable(why)
+    }
+}
+
 impl StoreError {
     /// Fails with [`Self::TooLarge`] if `content` has more than `limit` bytes.
     pub fn check_size(content: &[u8], limit: usize) -> Result<(), Self> {

@@ -9,8 +9,8 @@ use kit_graph::{Graph, Group, Instance, Population, Properties, Value};
 use super::content::{content_of, with_service};
 use super::{DRAIN_TIMEOUT, ServiceScripts, secrets_of_setup};
 use crate::fields::{
-    Parsed, duration, from_text, number, optional, percent, public_script, record, required,
-    resolved_script,
+    InvalidField, Parsed, duration, from_text, number, optional, percent, public_script, record,
+    required, resolved_script,
 };
 use crate::{
     Address, Amount, Autoscale, BackupSchedule, GroupSpec, MaintenanceWindow, MemberSpec,
@@ -25,13 +25,9 @@ const MANAGER_GRACE: Duration = Duration::from_mins(1);
 const WORKER_GRACE: Duration = Duration::from_mins(5);
 
 /// Error of a graph that this runtime cannot apply.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{address}: {why}")]
-pub struct SpecError {
-    /// Name of the group.
-    pub address: String,
-    pub why: String,
-}
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct SpecError(InvalidField);
 
 impl Spec {
     /// Converts a graph.
@@ -67,9 +63,9 @@ impl Spec {
             backup: None,
         };
         for group in &graph.groups {
-            spec.add_group(group).map_err(|error| SpecError {
-                address: group.name.clone(),
-                why: error.to_string(),
+            spec.add_group(group).map_err(|source| {
+                let name = group.name.clone();
+                SpecError(InvalidField { name, source })
             })?;
         }
         // The settings of a provider never change, but a commit can update a plugin's program.
@@ -190,8 +186,11 @@ impl Spec {
             content: group.content.clone(),
         };
         if let Some(volume) = &member.volume {
-            spec.snapshots = optional(volume, "snapshots", snapshot_policy)
-                .map_err(|error| format!("the volume of {address}: {error}"))?;
+            spec.snapshots =
+                optional(volume, "snapshots", snapshot_policy).map_err(|source| InvalidField {
+                    name: format!("the volume of {address}"),
+                    source,
+                })?;
         }
         if !member.machine.is_empty() {
             let machine = Arc::make_mut(&mut spec.machine);
