@@ -150,7 +150,7 @@ impl ClusterArgs {
             return Err(failure.with_help(format!("add --secret {parameter}=@FILE")));
         }
         let stored = match self.manager_operator(&graph.cluster).await? {
-            Some(operator) => operator.connection.swarm_key().await?,
+            Some(operator) => operator.swarm_key().await?,
             None => self.stored_key(&graph).await?,
         };
         let key = match stored {
@@ -183,7 +183,7 @@ impl ClusterArgs {
         if key.is_none()
             && let Some(connection) = self.clusters().of_graph(graph)?
         {
-            return Ok(connection.swarm_key().await?);
+            return Ok(Operator::new(connection).swarm_key().await?);
         }
         Ok(key)
     }
@@ -194,9 +194,9 @@ impl ClusterArgs {
         match key_of(operator.cluster(), self.state_directory())? {
             Some(key)
                 if operator.connection.manager().is_none()
-                    || operator.connection.swarm_key().await?.is_none() =>
+                    || operator.swarm_key().await?.is_none() =>
             {
-                operator.connection.store_swarm_key(&key).await
+                operator.store_swarm_key(&key).await
             }
             _ => Ok(()),
         }
@@ -209,7 +209,7 @@ impl ClusterArgs {
             return Ok(());
         };
         match self.manager_operator(&graph.cluster).await? {
-            Some(operator) => operator.connection.store_swarm_key(key).await?,
+            Some(operator) => operator.store_swarm_key(key).await?,
             None => kit_operator::store_key(&graph.cluster.name, self.state_directory(), key)?,
         }
         Ok(())

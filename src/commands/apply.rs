@@ -1,7 +1,7 @@
 //! `kitc apply`: creates or changes a cluster and waits until it is up to date. With `--watch` it
 //! also runs controllers.
 
-mod monitoring;
+mod manager_tasks;
 mod watch_exit;
 
 use std::io::Write as _;
@@ -306,30 +306,11 @@ impl Apply {
         let join_service = connection
             .prepare_controller(Arc::clone(&spec), events(self.format))
             .await?;
-        let monitor = Arc::clone(&join_service.monitor);
-        let join_service = tokio::spawn(join_service.run());
         let operator = Operator::new(connection);
-        let credentials = tokio::spawn(Arc::clone(&operator.connection).follow_credentials(graph));
-        let _monitoring =
-            monitoring::start(&operator, &member, monitor, &spec, &events(self.format))?;
-        let pruning = tokio::spawn(
-            operator
-                .clone()
-                .prune_hosts_while_leading(member.clone(), events(self.format)),
-        );
-        let guard = tokio::spawn(operator.clone().guard_configs_while_leading(member.clone()));
-        let backups = operator.clone();
-        let backups =
-            tokio::spawn(backups.back_up_while_leading(member.clone(), events(self.format)));
-        let ended = self
-            .run_one_controller(&operator, member, &spec, listener)
-            .await;
-        join_service.abort();
-        credentials.abort();
-        pruning.abort();
-        guard.abort();
-        backups.abort();
-        ended
+        let _tasks =
+            manager_tasks::start(&operator, &member, join_service, graph, events(self.format))?;
+        self.run_one_controller(&operator, member, &spec, listener)
+            .await
     }
 
     /// Runs the controller of `member` until it is stopped or the cluster is destroyed.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use kit_agent::{BootPaths, SERVICES_SOCKET, Supervision};
+use kit_provider::KitcError;
 use kit_system::event_log::{EventLog, EventRecord, EventSink};
 use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
 
@@ -91,8 +92,23 @@ pub(crate) struct Boot {
 }
 
 impl Boot {
-    /// Boots the machine.
+    /// Boots the machine, or answers an operator's computer, which reads an error as JSON.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let answers_operator = self.state || self.force_new_cluster || self.backup || self.restore;
+        match (self.format, self.run_mode(console).await) {
+            (Format::Json, Err(Failure::Coded(failure))) if answers_operator => {
+                let error = KitcError {
+                    code: failure.code.to_string(),
+                    message: failure.message,
+                };
+                writeln!(console.err(), "{}", serde_json::json!(error))?;
+                Ok(failure.exit)
+            }
+            (_, result) => result,
+        }
+    }
+
+    async fn run_mode(self, console: &mut Console) -> Result<Exit, Failure> {
         self.log.start(console.color_err());
         let paths = paths(self.document.clone())?;
         let directory = self.document.parent().unwrap_or(Path::new("."));

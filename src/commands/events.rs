@@ -5,9 +5,9 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
-use kit_operator::{CopiedFiles, Route};
+use kit_operator::Route;
 use kit_system::event_log::{EventReader, EventRecord};
-use kit_system::{ResultExt as _, codes};
+use kit_system::{ResultExt as _, codes, private_directory};
 
 use crate::cluster::AnyCluster;
 use crate::output::event_text;
@@ -53,12 +53,15 @@ impl Events {
             return Err(Failure::new(codes::NOT_REACHABLE, why)
                 .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
         }
-        let brought = elsewhere.then(CopiedFiles::create).transpose().context(
-            codes::STATE_UNREADABLE,
-            "cannot create a directory for the events",
-        )?;
+        let brought = elsewhere
+            .then(private_directory::temporary)
+            .transpose()
+            .context(
+                codes::STATE_UNREADABLE,
+                "cannot create a directory for the events",
+            )?;
         let mut reader = match &brought {
-            Some(brought) => EventReader::of(brought.members()),
+            Some(brought) => EventReader::of(brought.path()),
             None => EventReader::new(connection.directory()),
         };
         let mut others = reader.of_copies();
@@ -66,10 +69,10 @@ impl Events {
         let mut printed = BTreeSet::new();
         let mut new_events = async || -> Result<Vec<EventRecord>, Failure> {
             if let Some(brought) = &brought {
-                let outcome = interrupt::or_fail(operator.copy_events(brought)).await?;
+                let outcome = interrupt::or_fail(operator.copy_events(brought.path())).await?;
                 // Events that were copied before are shown while a manager does not answer.
                 if let Err(why) = outcome
-                    && brought.is_empty()
+                    && brought.path().read_dir().into_iter().flatten().count() == 0
                 {
                     return Err(Failure::new(codes::NOT_REACHABLE, why));
                 }

@@ -65,7 +65,7 @@ impl Rollback {
             console.out(),
             "committed revision {} again (was {})",
             changed.now.value.revision.short(),
-            changed.before.revision.short()
+            base.short()
         )?;
         self.change
             .finish(

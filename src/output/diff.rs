@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use itertools::Itertools as _;
-use kit_operator::{ChangedValue, PlannedChange, Refusal};
+use kit_operator::{ChangedValue, PlannedChange};
 use kit_planner::Move;
+use kit_system::OperatorError;
 use serde::Serialize;
 
 use crate::output::plan::{
@@ -41,7 +42,7 @@ pub(crate) struct ClusterDiff {
     /// Declarations that would keep what is deleted and created under another address.
     pub(crate) missing_moves: Vec<Move>,
     pub(crate) changes: Vec<Qualified<PlannedChange>>,
-    pub(crate) refused: Option<Qualified<Refusal>>,
+    pub(crate) refused: Option<Qualified<OperatorError>>,
     pub(crate) assumptions: Vec<Assumption>,
 }
 
@@ -117,7 +118,7 @@ impl ClusterDiff {
             writeln!(
                 out,
                 "{title}: {} [{}]",
-                printable_line(&item.why),
+                printable_line(&item.message),
                 item.code
             )?;
             if let Some(help) = &item.help {

@@ -9,7 +9,6 @@ use kit_planner::Move;
 use similar::{ChangeTag, TextDiff};
 
 use crate::cluster::committed::{ParameterSource, ValueFrom};
-use crate::failure::CodedFailure;
 use crate::output::formats::json_line;
 use crate::output::printable::printable_line;
 use crate::{Console, Failure};
@@ -35,7 +34,7 @@ pub(crate) fn write(
         writeln!(
             out,
             "Refused: {} [{}]",
-            printable_line(&refused.why),
+            printable_line(&refused.message),
             refused.code
         )?;
         if let Some(help) = &refused.help {
@@ -249,14 +248,9 @@ pub(crate) fn counts<'c>(changes: impl Iterator<Item = &'c PlannedChange> + Clon
 
 /// Fails if the planned change would be refused.
 pub(crate) fn check_allowed(plan: &DryRun) -> Result<(), Failure> {
-    if let Some(refused) = &plan.refused {
-        return Err(Failure::Coded(CodedFailure {
-            help: refused.help.clone(),
-            ..CodedFailure::new(refused.code, &refused.why)
-        }));
-    }
-
-    Ok(())
+    plan.refused
+        .clone()
+        .map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 /// The most characters of a parameter's value that are written.

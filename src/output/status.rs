@@ -75,7 +75,7 @@ pub(crate) fn write(
             line(&format!("  and the same for {more} more"))?;
         }
     }
-    for cause in report.connection_errors() {
+    for cause in &report.connection_errors {
         line(&format!("  {cause}"))?;
     }
     for group in &report.autoscaling {

@@ -51,7 +51,7 @@ struct State<'a> {
     controller: Option<String>,
     quorum: Option<String>,
     causes: Vec<ConditionGroup>,
-    unreachable_causes: Vec<&'a str>,
+    unreachable_causes: &'a [String],
     warnings: &'a [String],
     rows: Vec<Row>,
     /// The table of facts, with its header. Empty if no node has reported.
@@ -106,7 +106,7 @@ impl<'a> State<'a> {
             controller: report.controller_line(),
             quorum: report.quorum.map(|quorum| quorum.to_string()),
             causes: report.causes(),
-            unreachable_causes: report.connection_errors().collect(),
+            unreachable_causes: &report.connection_errors,
             warnings: &report.warnings,
             rows,
             left_out,

@@ -2,8 +2,7 @@
 
 pub(crate) mod clusters;
 pub(crate) mod commands;
-pub(crate) mod committed;
-mod credentials;
+pub(crate) mod credentials;
 pub(crate) mod logins;
 pub(crate) mod manager;
 pub(crate) mod reach;
@@ -21,7 +20,6 @@ use std::time::Duration;
 use kit_controller::{Context, StateDirectory};
 use kit_model::{Address, MachineId, Now, Policy, Provider};
 use kit_provider::{AccessError, Bootstrap, MachineAccess, Registry, Revision, Shell};
-use kit_swarm::ManagerEngine;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::{SshLogin, SshTunnel};
 use kit_system::{OperatorError, ResultExt as _, codes};
@@ -182,7 +180,7 @@ impl Connection {
     /// Returns the time. Its wall clock is that of the managers, because the times in their files
     /// are.
     #[must_use]
-    pub fn clock_now(&self) -> Now {
+    pub(crate) fn clock_now(&self) -> Now {
         let ahead_ms = match &self.endpoints {
             Endpoints::Simulated(cloud) => return cloud.file.now(),
             Endpoints::ThroughManager(_, tunnel) => tunnel.ahead_ms(),
@@ -285,11 +283,14 @@ impl Connection {
         }
     }
 
-    /// Returns the Docker Engine of this machine, if it is a manager.
-    pub(crate) fn local_engine(&self) -> Option<&ManagerEngine> {
+    /// Returns this machine, which must be a manager.
+    pub(crate) fn this_manager(&self) -> Result<&Manager> {
         match &self.endpoints {
-            Endpoints::OnManager(manager) => Some(&manager.engine),
-            _ => None,
+            Endpoints::OnManager(manager) => Ok(manager),
+            _ => Err(OperatorError::new(
+                codes::NOT_A_MANAGER,
+                "this machine is not a manager",
+            )),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Controllers of this process: one on a manager, or one for each simulated manager.
 
 mod alerts;
-mod config_guard;
 mod notifier;
+pub(crate) mod this_manager;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use kit_controller::{Controller, ControllerExit, Hooks, IfRunning};
 use kit_model::Address;
-use kit_system::event_log::{EventLog, EventRecord, EventSink};
+use kit_system::event_log::EventSink;
 use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::{Connection, Operator, Result};
+use crate::{Connection, Result};
 
 /// Controllers that run in this process.
 pub struct ControllerSet {
@@ -106,19 +106,5 @@ impl ControllerSet {
         // The channel is closed if all have ended.
         let _ = self.stop.send(true);
         while self.tasks.join_next().await.is_some() {}
-    }
-}
-
-impl Operator {
-    /// Writes an event of a task next to the controller of `manager` to its log, and to `events`.
-    pub(crate) fn log_event(
-        &self,
-        manager: &Address,
-        events: &dyn EventSink,
-        report: kit_model::Report,
-    ) {
-        let record = EventRecord::new(self.now().wall, Some(manager.clone()), report);
-        EventLog::in_directory(&self.connection.member_directory(manager)).event(&record);
-        events.event(&record);
     }
 }

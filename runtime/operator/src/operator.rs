@@ -7,8 +7,7 @@ use kit_controller::PacedListing;
 use kit_model::{
     ClusterClaim, ClusterUid, Hosts, Inventory, Now, Provider, ProviderError, Spec, Wording,
 };
-use kit_provider::AccessError;
-use kit_system::{AnyError, OperatorError, codes};
+use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
 
 use crate::{Connection, Result, Route};
@@ -94,10 +93,10 @@ impl Operator {
     }
 
     /// Returns the answer of a manager, or an error after [`Self::time_limit`].
-    pub(crate) async fn in_time<T>(
+    pub(crate) async fn in_time<T, E: From<String>>(
         &self,
-        request: impl Future<Output = Result<T, impl Into<AnyError>>>,
-    ) -> Result<T, AccessError> {
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
         within(self.time_limit(), request).await
     }
 
@@ -211,12 +210,11 @@ impl Operator {
 }
 
 /// Returns the answer of a machine, or an error after `time_limit`.
-pub(crate) async fn within<T>(
+pub(crate) async fn within<T, E: From<String>>(
     time_limit: Duration,
-    request: impl Future<Output = Result<T, impl Into<AnyError>>>,
-) -> Result<T, AccessError> {
-    let answer = timeout(time_limit, request)
+    request: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    timeout(time_limit, request)
         .await
-        .map_err(|_| format!("no answer within {} s", time_limit.as_secs()))?;
-    answer.map_err(|error| AccessError::Other(error.into()))
+        .map_err(|_| format!("no answer within {} s", time_limit.as_secs()))?
 }

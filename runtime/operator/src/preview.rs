@@ -69,7 +69,7 @@ pub struct DryRun {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Why the commit would be refused.
-    pub refused: Option<Refusal>,
+    pub refused: Option<OperatorError>,
 }
 
 /// Monthly cost before and after a commit.
@@ -87,27 +87,6 @@ pub struct PlannedStep {
     pub address: Address,
     pub action: String,
     pub why: String,
-}
-
-/// Why a commit of the planned revision would be refused.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Refusal {
-    /// Error code (`kitc explain`).
-    pub code: &'static str,
-    pub why: String,
-    /// The suggested fix.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub help: Option<String>,
-}
-
-impl From<OperatorError> for Refusal {
-    fn from(error: OperatorError) -> Self {
-        Self {
-            code: error.code,
-            why: error.message,
-            help: error.help,
-        }
-    }
 }
 
 impl DryRun {
@@ -155,7 +134,7 @@ impl DryRun {
         if !self.missing_moves.is_empty() {
             error = error.with_help("add the `moved` lines above to the file");
         }
-        self.refused = Some(error.into());
+        self.refused = Some(error);
     }
 
     /// Plans the creation of a cluster, before any request was sent.
@@ -194,7 +173,7 @@ impl DryRun {
         }
         self.review.forecast.use_current_addresses(moves);
         use_current_addresses(&mut self.conditions, moves);
-        let refusal = self.refused.iter_mut().map(|refusal| &mut refusal.why);
+        let refusal = self.refused.iter_mut().map(|refusal| &mut refusal.message);
         for text in self.warnings.iter_mut().chain(refusal) {
             *text = moves.in_text(text);
         }
@@ -246,7 +225,7 @@ impl Operator {
         if plan.refused.is_none()
             && let Err(error) = self.check_swarm_settings(&view, &new.spec).await
         {
-            plan.refused = Some(error.into());
+            plan.refused = Some(error);
         }
         let after = new.spec.scaled(state);
         let of_network = self.network_warnings(&view, committed, &new.spec).await;
@@ -283,7 +262,7 @@ impl Operator {
             };
             match checks.await {
                 Ok(warnings) => plan.warnings.extend(warnings),
-                Err(error) => plan.refused = Some(error.into()),
+                Err(error) => plan.refused = Some(error),
             }
         }
         plan.at_current_addresses()
@@ -338,9 +317,7 @@ impl Operator {
         // If this machine has the last revision, it can check the commit that follows the restart.
         if let Some((mut last, committed)) = self.cached(&uid).await {
             last.value.destroying = false;
-            plan.refused = state_after_commit(&last.value, &committed, spec)
-                .err()
-                .map(Refusal::from);
+            plan.refused = state_after_commit(&last.value, &committed, spec).err();
         }
         Ok(self.finish_plan(plan, spec).await)
     }

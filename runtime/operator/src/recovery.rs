@@ -212,7 +212,7 @@ impl<'a> RecoveryRun<'a> {
         ));
         let started = self.managers.run_boot(member, "--force-new-cluster").await;
         started.map(drop).map_err(|error| {
-            OperatorError::caused_by(codes::NOT_IN_SWARM, member, error.of_kitc())
+            OperatorError::caused_by(codes::NOT_IN_SWARM, member, error)
                 .with_help("run the same command again to continue")
         })
     }

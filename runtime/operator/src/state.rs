@@ -34,8 +34,6 @@ type Change<'a> = dyn Fn(&ClusterState) -> Result<ClusterState> + Send + Sync + 
 /// Result of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Changed {
-    /// The cluster state before.
-    pub before: ClusterState,
     /// The cluster state now, and its version.
     pub now: Versioned<ClusterState>,
     /// True if there was nothing to change.
@@ -58,7 +56,6 @@ impl Operator {
     ) -> Result<Changed> {
         let mut unstored = revision;
         let mut lost = None;
-        let mut first = None;
         for _ in 0..MAX_TRIES {
             let reached = match self.reach_for(spec).await {
                 Ok(reached) => reached,
@@ -72,11 +69,9 @@ impl Operator {
             };
             let base = self.state_at(&reached).await?.clone();
             let next = change(&base.value)?;
-            let before = first.get_or_insert_with(|| base.value.clone()).clone();
             if next == base.value {
                 let unchanged = lost.is_none();
                 return Ok(Changed {
-                    before,
                     now: base,
                     unchanged,
                 });
@@ -107,7 +102,6 @@ impl Operator {
                         .await;
                     self.record_command_at(&reached).await;
                     return Ok(Changed {
-                        before,
                         now,
                         unchanged: false,
                     });

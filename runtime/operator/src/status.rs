@@ -25,6 +25,7 @@ use kit_planner::{Next, drift};
 use kit_system::codes;
 use serde::{Serialize, Serializer};
 
+use crate::connection::reach::connection_errors;
 use crate::lifecycle::kept_volumes::kept_volumes;
 use crate::recovery::managers::Managers;
 use crate::{
@@ -61,6 +62,9 @@ pub struct Report {
     pub unreachable: Option<String>,
     /// The error of each manager that was asked.
     pub unreachable_causes: Vec<String>,
+    /// The same without the answers that the Swarm has no leader: the headline says that.
+    #[serde(skip)]
+    pub connection_errors: Vec<String>,
     /// Why no controller changes and repairs the cluster: `is not running`.
     pub controller_down: Option<String>,
     /// True while an update moves the Swarm's leadership to another manager, so that the former
@@ -170,6 +174,7 @@ impl Report {
         chain!(
             &mut self.warnings,
             &mut self.unreachable_causes,
+            &mut self.connection_errors,
             &mut self.unreachable,
             &mut self.controller_down,
             &mut self.notify_failure
@@ -330,6 +335,7 @@ impl Operator {
         if let Err(error) = &view.via {
             report.unreachable = Some(error.message.clone());
             report.unreachable_causes = error.causes.clone();
+            report.connection_errors = connection_errors(error);
             report.leader_moves = self.state_changed_within(LEADER_MOVES_WITHIN)
                 && spec.is_some_and(|spec| is_rolling(spec, listing));
         }

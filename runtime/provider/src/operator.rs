@@ -12,7 +12,9 @@ use kit_model::{
 };
 use kit_system::OperatorError;
 use kit_system::machine_program::{Architecture, ProgramError};
-use kit_system::ssh::SshLogin;
+use kit_system::process::ProcessError;
+use kit_system::ssh::{SshError, SshLogin};
+use serde::{Deserialize, Serialize};
 
 use crate::user_data::UserDataError;
 use crate::{CloudError, Revision};
@@ -107,33 +109,41 @@ pub enum AccessError {
     Io(#[from] std::io::Error),
     /// ssh or its command has failed.
     #[error(transparent)]
-    Ssh(#[from] kit_system::ssh::SshError),
+    Ssh(#[from] SshError),
     /// This computer has no `kitc` for the machine.
     #[error(transparent)]
     Program(#[from] ProgramError),
     /// `kitc` has run on the machine, and has failed.
-    #[error("{message}")]
-    Kitc { code: String, message: String },
+    #[error(transparent)]
+    Kitc(KitcError),
+    /// Docker has answered that the Swarm has no leader.
+    #[error("{0}")]
+    NoLeader(String),
     /// Any other error.
     #[error(transparent)]
     Other(Box<dyn std::error::Error + Send + Sync>),
 }
 
+/// Error of `kitc boot --format json` in a mode that operators run: one line of its error output.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct KitcError {
+    /// The code for `kitc explain`.
+    pub code: String,
+    pub message: String,
+}
+
 impl AccessError {
-    /// Decodes the failure of a command that runs `kitc`. Each version of it reports an error as
-    /// the line `error[CODE]: MESSAGE`. Other errors stay as they are.
+    /// Decodes the [`KitcError`] of a failed command. Other errors stay as they are, also the text
+    /// that an older `kitc` prints.
     #[must_use]
     pub fn of_kitc(self) -> Self {
-        let line = self.to_string();
-        match line
-            .split_once("error[")
-            .and_then(|(_, rest)| rest.split_once("]: "))
-        {
-            Some((code, message)) => Self::Kitc {
-                code: code.into(),
-                message: message.into(),
-            },
-            None => self,
+        match &self {
+            Self::Ssh(SshError::Process(ProcessError::Failed(line)))
+            | Self::Cloud(CloudError::CommandFailed(line)) => {
+                serde_json::from_str(line).map_or(self, Self::Kitc)
+            }
+            _ => self,
         }
     }
 
@@ -221,11 +231,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_error_of_kitc_loses_its_prefix() {
-        let error = AccessError::from("error[KIT8057]: no state").of_kitc();
-        assert!(matches!(&error, AccessError::Kitc { code, .. } if code == "KIT8057"));
-        assert_eq!(error.to_string(), "no state");
-        let line = "cannot connect to [fd00::1]: refused";
-        assert_eq!(AccessError::from(line).of_kitc().to_string(), line);
+    fn error_of_kitc_is_decoded_on_each_route() {
+        let line = r#"{"code":"KIT8057","message":"no state"}"#;
+        let over_ssh = SshError::from(ProcessError::Failed(line.to_owned()));
+        let in_cloud = CloudError::command_failed(line.as_bytes());
+        for error in [over_ssh.into(), in_cloud.into()].map(AccessError::of_kitc) {
+            assert!(matches!(&error, AccessError::Kitc(error) if error.code == "KIT8057"));
+            assert_eq!(error.to_string(), "no state");
+        }
+    }
+
+    #[test]
+    fn text_of_an_older_kitc_stays() {
+        let line = "error[KIT8057]: no state";
+        let error = AccessError::from(CloudError::command_failed(line.as_bytes()));
+        assert_eq!(error.of_kitc().to_string(), line);
     }
 }

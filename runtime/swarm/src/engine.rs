@@ -38,6 +38,8 @@ const CLIENT_TIMEOUT_S: u64 = 60;
 #[derive(Debug, Clone)]
 pub struct Engine {
     socket: PathBuf,
+    /// Where it runs, for messages.
+    place: String,
     /// The negotiated version of its API, until it refuses that.
     api_version: Arc<Mutex<Option<DockerApiVersion>>>,
     /// Time that each request may need in addition, to connect.
@@ -194,11 +196,19 @@ impl Engine {
     /// Returns a client for this socket. Sends nothing.
     #[must_use]
     pub fn at(socket: impl Into<PathBuf>) -> Self {
+        let socket = socket.into();
         Self {
-            socket: socket.into(),
+            place: socket.display().to_string(),
+            socket,
             api_version: Arc::default(),
             connect_time: Duration::ZERO,
         }
+    }
+
+    /// Names the engine's machine in messages, for a socket that is the end of a tunnel.
+    #[must_use]
+    pub fn with_place(self, place: String) -> Self {
+        Self { place, ..self }
     }
 
     /// Extends the limit of each request, for a socket that starts a program for each connection.
@@ -291,9 +301,9 @@ impl Engine {
         }
     }
 
-    /// Returns the error of a request without an answer. `what` follows "Docker at SOCKET".
+    /// Returns the error of a request without an answer. `what` follows "Docker at PLACE".
     fn silent(&self, what: impl Display) -> EngineError {
-        EngineError::Silent(format!("Docker at {} {what}", self.socket.display()))
+        EngineError::Silent(format!("Docker at {} {what}", self.place))
     }
 
     async fn negotiate_version(

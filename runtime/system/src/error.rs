@@ -7,6 +7,7 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use serde::Serialize;
 use thiserror::Error;
 
 use crate::codes;
@@ -30,18 +31,22 @@ impl PathError {
 }
 
 /// Error with a stable code, which `kitc explain` describes.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Error, Serialize)]
 #[error("{message}")]
 pub struct OperatorError {
     /// The stable code.
     pub code: &'static str,
     /// The complete text for the operator, including that of the source.
+    #[serde(rename = "why")]
     pub message: String,
     /// Underlying errors, such as one of each manager.
+    #[serde(skip)]
     pub causes: Vec<String>,
     /// The suggested fix.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
     #[source]
+    #[serde(skip)]
     source: Option<Source>,
 }
 

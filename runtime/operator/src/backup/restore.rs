@@ -12,6 +12,7 @@ use kit_system::machine::RESTORED_BACKUP;
 use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::TRANSFER_TIMEOUT;
+use crate::connection::commands::boot_arguments;
 use crate::driver::Driver;
 use crate::hosts::host_refused;
 use crate::operator::within;
@@ -100,7 +101,7 @@ impl Operator {
             if is_checked_later {
                 continue;
             }
-            let why = match Managers::new(self, spec, None).read_state(member).await {
+            let refusal = match Managers::new(self, spec, None).read_state(member).await {
                 Ok(Some(state)) if state.has_leader => {
                     let reached = self.reach_for(Some(spec)).await;
                     if reached.is_ok_and(|reached| reached.cluster_state.is_none()) {
@@ -110,12 +111,17 @@ impl Operator {
                     return Err(OperatorError::new(codes::MANAGERS_RUN, why));
                 }
                 Ok(Some(state)) if state.committed > Some(0) => {
-                    format!("{member} still has a Swarm state, which a restore would discard")
+                    let why =
+                        format!("{member} still has a Swarm state, which a restore would discard");
+                    OperatorError::new(codes::RESTORE_REFUSED, why)
                 }
                 Ok(_) => continue,
-                Err(error) => format!("{member} may still have a Swarm state: {error}"),
+                Err(error) => {
+                    let what = format!("{member} may still have a Swarm state");
+                    OperatorError::caused_by(codes::RESTORE_REFUSED, what, error)
+                }
             };
-            return Err(OperatorError::new(codes::RESTORE_REFUSED, why).with_help(
+            return Err(refusal.with_help(
                 "`kitc recover` without a backup uses that state; `kitc explain KIT8057` says how to give it up",
             ));
         }
@@ -318,14 +324,12 @@ impl RestoreRun<'_> {
     /// Sends the backup to the running machine, and waits for its Swarm.
     async fn start_swarm(&mut self, inventory: &Inventory) -> Result<Option<String>> {
         let (operator, member) = (self.driver.operator, self.member);
+        let managers = Managers::new(operator, self.driver.spec, None);
         if let Some(archive) = &self.archive {
-            let sent = operator
-                .connection
-                .pipe_kitc(member, &["boot", "--restore"], archive);
+            let arguments = boot_arguments("--restore");
+            let sent = operator.connection.pipe_kitc(member, &arguments, archive);
             if let Err(error) = within(TRANSFER_TIMEOUT, sent).await {
-                if let Ok(Some(state)) = Managers::new(operator, self.driver.spec, None)
-                    .read_state(member)
-                    .await
+                if let Ok(Some(state)) = managers.read_state(member).await
                     && state.committed > Some(0)
                 {
                     let why = format!(
@@ -360,7 +364,7 @@ impl RestoreRun<'_> {
         let mut waits_for = format!("{member} to start the Swarm");
         // In a cloud, `watch_boots` reads the console.
         if operator.route() != Route::ProviderOnly
-            && let Ok(Some(why)) = operator.last_boot_error(member).await
+            && let Ok(Some(why)) = managers.last_boot_error(member).await
         {
             waits_for += &format!(": {why}");
         }

@@ -1,20 +1,16 @@
 //! Scheduled backups. The Swarm leader takes them, and the Swarm records the last upload, so a new
 //! leader keeps the interval.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, BackupSchedule, Leadership, Level, Spec};
+use kit_model::{Address, BackupSchedule, Level, RevisionId, Spec, StateStore as _, Versioned};
 use kit_planner::RESTORE_PAUSE;
-use kit_swarm::ManagerEngine;
-use kit_system::event_log::{EventSink, report};
 use kit_system::process::run_script_with_secrets;
 use kit_system::{ResultExt as _, atomic_file, codes, private_directory};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::TRANSFER_TIMEOUT;
-use crate::connection::committed::committed_revision;
-use crate::{Operator, Result, backup_file_name};
+use crate::{Operator, Result, ThisManager, backup_file_name};
 
 /// Interval at which the leader checks the schedule.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -25,77 +21,68 @@ const RETRY_AFTER: Duration = Duration::from_mins(5);
 /// File of the controller with the error of its last scheduled backup, if that failed.
 const FAILURE: &str = "backup-failure";
 
-impl Operator {
-    /// Takes and uploads due backups while `manager`, which is this machine, is the Swarm leader.
-    /// Never returns.
-    pub async fn back_up_while_leading(self, manager: Address, events: Arc<dyn EventSink>) {
-        let Some(engine) = self.connection.local_engine() else {
-            return;
-        };
-        let failure = self.connection.member_directory(&manager).join(FAILURE);
-        let (mut spec, mut retry_at) = (None, Instant::now());
+impl ThisManager {
+    /// Takes and uploads due backups while it is the Swarm leader.
+    pub(crate) async fn back_up_while_leading(self) {
+        let failure = self.file(FAILURE);
+        // The revision whose backup has failed, and the time of the next attempt.
+        let mut retry: Option<(RevisionId, Instant)> = None;
         loop {
             sleep(POLL_INTERVAL).await;
-            if self.leadership_at(&manager).await != Leadership::Leader {
+            if !self.leads().await {
                 let _ = atomic_file::remove(&failure);
                 continue;
             }
-            let former = spec.take();
-            // Backups during a restore or a destruction could displace good ones.
-            if let Some((state, committed)) = committed_revision(engine, former.as_ref()).await
-                && !state.destroying
-                && state.paused.as_deref() != Some(RESTORE_PAUSE)
-            {
-                spec = Some(committed);
-            }
-            let Some((spec, schedule)) =
-                spec.as_ref().and_then(|it| Some((it, it.backup.as_ref()?)))
-            else {
+            let spec = self.committed();
+            retry.take_if(|(revision, at)| *revision != spec.revision || Instant::now() >= *at);
+            let (Some(schedule), None) = (&spec.backup, &retry) else {
                 continue;
             };
-            let now = self.now().wall;
-            let is_new_revision = former.is_none_or(|former| former.revision != spec.revision);
-            let is_due = (is_new_revision || Instant::now() >= retry_at)
-                && (engine.last_upload().await).is_ok_and(|last| schedule.is_due(last, now));
-            if !is_due {
+            if !self.is_backup_due(&spec, schedule).await {
                 continue;
             }
             // The status only lacks a warning if its file cannot be written.
-            let report = match self.upload_backup(engine, spec, schedule).await {
+            match self.upload_backup(&spec, schedule).await {
                 Ok(name) => {
                     let _ = atomic_file::remove(&failure);
-                    report(Level::Info, "backup", format!("uploaded the backup {name}"))
+                    self.emit(Level::Info, "backup", format!("uploaded the backup {name}"));
                 }
                 Err(error) => {
                     let pause = RETRY_AFTER.min(schedule.every);
-                    retry_at = Instant::now() + pause;
+                    retry = Some((spec.revision.clone(), Instant::now() + pause));
                     let message = format!(
                         "the scheduled backup failed, and is repeated every {}: {error}",
                         kit_model::short_duration(pause)
                     );
                     let _ = atomic_file::replace(&failure, message.as_bytes());
-                    report(Level::Error, "backup-failed", message)
+                    self.emit(Level::Error, "backup-failed", message);
                 }
-            };
-            self.log_event(&manager, &*events, report);
+            }
         }
     }
 
+    async fn is_backup_due(&self, spec: &Spec, schedule: &BackupSchedule) -> bool {
+        let Ok(Some(Versioned { value: state, .. })) = self.engine.cluster_state().await else {
+            return false;
+        };
+        let now = self.operator.now().wall;
+        // Backups during a restore or a destruction could displace good ones.
+        !state.destroying
+            && state.paused.as_deref() != Some(RESTORE_PAUSE)
+            && state.revision == spec.revision
+            && (self.engine.last_upload().await).is_ok_and(|last| schedule.is_due(last, now))
+    }
+
     /// Takes a backup, and runs the script `upload`. Returns the name of its file.
-    async fn upload_backup(
-        &self,
-        engine: &ManagerEngine,
-        spec: &Spec,
-        schedule: &BackupSchedule,
-    ) -> Result<String> {
-        let code = codes::BACKUP_FAILED;
-        let backup = self.take_backup(&schedule.recipients).await?;
+    async fn upload_backup(&self, spec: &Spec, schedule: &BackupSchedule) -> Result<String> {
+        let (engine, code) = (&self.engine, codes::BACKUP_FAILED);
+        let backup = self.operator.take_backup(&schedule.recipients).await?;
         let name = backup_file_name(&spec.cluster, backup.origin.taken_at);
         let directory = private_directory::temporary().with_code(code)?;
         let path = directory.path().join(&name);
         tokio::fs::write(&path, backup.bytes).await.at_path(&path)?;
         let secrets = engine
-            .secrets_by_name(spec, schedule.upload.secrets())
+            .secrets_by_name(&spec.fingerprints, schedule.upload.secrets())
             .await;
         let secrets = secrets.with_code(code)?;
         let variables = [
@@ -116,7 +103,9 @@ impl Operator {
         )?;
         Ok(name)
     }
+}
 
+impl Operator {
     /// Returns the error of the last scheduled backup on `leader`, if it failed.
     pub(crate) async fn backup_failure(&self, leader: &Address) -> Option<String> {
         String::from_utf8(self.controller_file(leader, FAILURE).await?).ok()

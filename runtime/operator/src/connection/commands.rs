@@ -12,7 +12,12 @@ use super::Endpoints;
 use super::search::{NOT_CONNECTED, inventory_of};
 use crate::{Connection, Result};
 
-const TAKE_BACKUP: [&str; 2] = ["boot", "--backup"];
+const TAKE_BACKUP: [&str; 4] = boot_arguments("--backup");
+
+/// Returns the arguments for a mode of `kitc boot`. [`AccessError::of_kitc`] decodes its error.
+pub(crate) const fn boot_arguments(mode: &str) -> [&str; 4] {
+    ["boot", mode, "--format", "json"]
+}
 
 impl Connection {
     /// Returns the archive of a new backup from the manager `member`. It is not encrypted.

@@ -17,23 +17,23 @@ use kit_swarm::{Engine, EngineService, ManagerEngine};
 use kit_system::event_log::EventSink;
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
-use kit_system::{OperatorError, ResultExt as _, codes, file_name};
+use kit_system::{AnyError, OperatorError, ResultExt as _, codes, file_name};
 
 use super::Endpoints;
 use super::clusters::operator_provider;
 use super::credentials::{from_copy, from_swarm};
 use super::unavailable::UnavailableProvider;
 use crate::state::cache::{latest_state, open_cache};
-use crate::state::revisions::read_stored;
+use crate::state::revisions::unreadable;
 use crate::{Connection, Result};
 
 /// Timeout of the first request to Docker.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The manager that a connection was opened to.
-pub(super) struct Manager {
-    pub(super) member: Address,
-    pub(super) engine: Arc<ManagerEngine>,
+pub(crate) struct Manager {
+    pub(crate) member: Address,
+    pub(crate) engine: Arc<ManagerEngine>,
     /// This machine, which counts only if it is the manager.
     pub(super) machine: ThisMachine,
     /// Those of the provider, if this machine is the manager.
@@ -74,7 +74,10 @@ impl Connection {
     ) -> Result<Self> {
         let (engine, tunnel) = match through {
             EngineLocation::Local(engine) => (engine, None),
-            EngineLocation::Remote(tunnel) => (Engine::at(tunnel.socket()), Some(tunnel)),
+            EngineLocation::Remote(tunnel) => {
+                let engine = Engine::at(tunnel.socket()).with_place(tunnel.to().to_owned());
+                (engine, Some(tunnel))
+            }
         };
         let (manager, graph) = open_manager(engine, tunnel.as_deref()).await?;
         let mut bootstrap = None;
@@ -183,18 +186,12 @@ impl Connection {
         spec: Arc<Spec>,
         events: Arc<dyn EventSink>,
     ) -> Result<JoinService> {
-        let Endpoints::OnManager(Manager {
+        let Manager {
             member,
             engine,
             machine,
             ..
-        }) = &self.endpoints
-        else {
-            return Err(OperatorError::new(
-                codes::NOT_A_MANAGER,
-                "this machine is not a manager",
-            ));
-        };
+        } = self.this_manager()?;
         let boot = machine.read_boot_document()?;
         if let Some(first) = machine.boot_revision(&boot.revision).filter(|_| boot.seed) {
             self.cache_first_revision(member, &Revision::of(&first)?)
@@ -236,22 +233,18 @@ impl Connection {
 /// Checks that `engine` is a manager of a cluster. Returns it, and the committed graph.
 async fn open_manager(engine: Engine, tunnel: Option<&SshTunnel>) -> Result<(Manager, Graph)> {
     let at = tunnel.map_or("this machine", SshTunnel::to);
-    let silent = |why: String| match tunnel {
-        // The error names the local end of the tunnel, which means nothing to the operator.
-        Some(tunnel) => {
-            let why = why.replace(&tunnel.socket().display().to_string(), at);
-            OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(format!(
-                    "`docker info` on {at} must show a Swarm with a leader, and your user there needs sudo or the group \
-                     docker. Without a leader, use `kitc status FILE` without --via"
-                ))
-        }
-        None => OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
-            .with_help("`docker info` must show a Swarm with a leader"),
+    let check_docker = match tunnel {
+        Some(_) => &format!(
+            "`docker info` on {at} must show a Swarm with a leader, and your user there needs sudo or the group \
+             docker. Without a leader, use `kitc status FILE` without --via"
+        ),
+        None => "`docker info` must show a Swarm with a leader",
     };
-    let identity = engine
-        .identity(DOCKER_TIMEOUT)
-        .await
-        .map_err(|error| silent(error.to_string()))?;
+    let silent = |error: AnyError| {
+        OperatorError::from_source(codes::NO_MANAGER_ANSWERS, error).with_help(check_docker)
+    };
+    let identity = engine.identity(DOCKER_TIMEOUT).await;
+    let identity = identity.map_err(|error| silent(error.into()))?;
     let no_manager = |why: &str| {
         OperatorError::new(codes::NOT_A_MANAGER, format!("{at} {why}"))
             .with_help("choose a manager of the cluster with `--via ssh://USER@MANAGER`")
@@ -262,16 +255,17 @@ async fn open_manager(engine: Engine, tunnel: Option<&SshTunnel>) -> Result<(Man
     let known = engine
         .clusters()
         .await
-        .map_err(|error| silent(error.to_string()))?;
+        .map_err(|error| silent(error.into()))?;
     let uid = identity
         .uid
         .filter(|uid| known.contains(uid))
         .or_else(|| known.first().filter(|_| known.len() == 1).cloned())
         .ok_or_else(|| no_manager("is a manager of a Swarm that Kit did not create"))?;
-    let manager = ManagerEngine::without_service(engine, uid)
-        .map_err(|error| no_manager(&format!("has an invalid cluster state: {error}")))?;
+    let manager = ManagerEngine::without_service(engine, uid).map_err(|error| {
+        no_manager(&format!("has an invalid cluster state: {error}")).with_source(error)
+    })?;
     let graph = committed(&manager).await.map_err(|error| match error.code {
-            codes::NO_MANAGER_ANSWERS => silent(error.message),
+            codes::NO_MANAGER_ANSWERS => error.with_help(check_docker),
             _ => error.with_help(
                 "on a manager, `sudo kitc apply FILE` stores it again, if you give it the same file and parameters",
             ),
@@ -310,6 +304,7 @@ async fn committed(manager: &ManagerEngine) -> Result<Graph> {
         .with_code(codes::NO_MANAGER_ANSWERS)?
         .value
         .revision;
-    let bytes = read_stored(manager, &revision).await?;
+    let bytes = manager.revision(&revision).await;
+    let bytes = bytes.map_err(|error| unreadable(&revision, error))?;
     Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, error))
 }

@@ -1,5 +1,6 @@
 //! Search for a manager through which the cluster state can be read.
 
+use std::error::Error as _;
 use std::sync::Arc;
 
 use kit_model::{
@@ -7,7 +8,7 @@ use kit_model::{
     StateStore, StoreError, SwarmControl, Versioned,
 };
 use kit_provider::AccessError;
-use kit_swarm::{Engine, ManagerEngine};
+use kit_swarm::{Engine, ManagerEngine, is_no_leader_error};
 use kit_system::{OperatorError, codes};
 
 use super::Endpoints;
@@ -29,6 +30,35 @@ pub(crate) struct Reached {
 pub(crate) trait ManagerApi: LeaderDetector + SwarmControl + StateStore {}
 
 impl<T: LeaderDetector + SwarmControl + StateStore> ManagerApi for T {}
+
+/// The error of each manager that was asked.
+#[derive(Debug, thiserror::Error)]
+#[error("no manager answers")]
+struct ManagerErrors(Vec<(Address, AccessError)>);
+
+/// Returns the causes of an error of [`Operator::reach`], except those of managers that have
+/// answered that the Swarm has no leader.
+pub(crate) fn connection_errors(error: &OperatorError) -> Vec<String> {
+    let source = error.source().and_then(|source| source.downcast_ref());
+    source
+        .into_iter()
+        .flat_map(|ManagerErrors(errors)| errors)
+        .filter(|(_, error)| !matches!(error, AccessError::NoLeader(_)))
+        .map(describe)
+        .collect()
+}
+
+fn describe((manager, error): &(Address, AccessError)) -> String {
+    format!("{manager}: {error}")
+}
+
+/// Classifies an error that quotes Docker.
+fn docker_error(message: String) -> AccessError {
+    match is_no_leader_error(&message) {
+        true => AccessError::NoLeader(message),
+        false => AccessError::Unavailable(message),
+    }
+}
 
 impl Connection {
     /// Connects to the Docker Engine of `member`.
@@ -64,8 +94,8 @@ impl Connection {
             Endpoints::ProviderOnly { errors, .. } => Err(errors
                 .lock()
                 .get(member)
-                .map_or(NOT_CONNECTED, String::as_str)
-                .into()),
+                .cloned()
+                .map_or(NOT_CONNECTED.into(), docker_error)),
             _ => Err("not reachable from this machine".into()),
         }
     }
@@ -116,7 +146,7 @@ impl Operator {
                 Ok(reached) => {
                     following.get_or_insert(reached);
                 }
-                Err(why) => errors.push(format!("{via}: {why}")),
+                Err(error) => errors.push((via.clone(), error)),
             }
         }
         following.ok_or_else(|| {
@@ -125,9 +155,11 @@ impl Operator {
             } else {
                 format!("no manager of {} answers", self.cluster())
             };
-            OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(errors).with_help(
-                "`kitc status` shows which machines run; if the Swarm just lost its leader, try again in 20 s",
-            )
+            let help = "`kitc status` shows which machines run; if the Swarm just lost its leader, try again in 20 s";
+            OperatorError::new(codes::NO_MANAGER_ANSWERS, message)
+                .with_causes(errors.iter().map(describe).collect())
+                .with_source(ManagerErrors(errors))
+                .with_help(help)
         })
     }
 
@@ -156,10 +188,11 @@ impl Operator {
         let leader = match engine.observe().await {
             Leadership::Leader => Some(via.clone()),
             Leadership::Follower(leader) => leader,
+            Leadership::NoLeader(why) => return Err(AccessError::NoLeader(why)),
             other => return Err(other.why_no_leader().unwrap_or_default().into()),
         };
         let cluster_state = engine.cluster_state().await.map_err(|error| match error {
-            StoreError::Unavailable(why) => AccessError::Unavailable(why),
+            StoreError::Unavailable(why) => docker_error(why),
             other => AccessError::other(other),
         })?;
         Ok(Reached {
@@ -171,7 +204,7 @@ impl Operator {
     }
 
     /// Returns the leadership that the Docker Engine of `member` reports.
-    pub async fn leadership_at(&self, member: &Address) -> Leadership {
+    pub(crate) async fn leadership_at(&self, member: &Address) -> Leadership {
         let answer =
             async { Ok::<_, AccessError>(self.connection.api_of(member).await?.observe().await) };
         self.in_time(answer)

@@ -11,49 +11,14 @@ use kit_controller::{CACHED_STATE, StateDirectory};
 use kit_model::Address;
 use kit_provider::AccessError;
 use kit_system::event_log::{EVENTS, FORMER_EVENTS, PEERS};
+use kit_system::{atomic_file, private_directory};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
-use tokio::time::timeout;
 
 use super::Endpoints;
 use super::reach::candidates;
 use crate::state::cache::open_cache;
 use crate::{Operator, Result, Route};
-
-/// Temporary directory with copied files, in a subdirectory for each member.
-pub struct CopiedFiles {
-    directory: TempDir,
-}
-
-impl CopiedFiles {
-    /// Creates the directory.
-    ///
-    /// # Errors
-    /// If it cannot be created.
-    pub fn create() -> std::io::Result<Self> {
-        Ok(Self {
-            directory: tempfile::Builder::new().prefix("kit-").tempdir()?,
-        })
-    }
-
-    /// Returns the path of the directory.
-    #[must_use]
-    pub fn members(&self) -> &Path {
-        self.directory.path()
-    }
-
-    /// True if nothing was copied yet.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        entries_of(self.members()).next().is_none()
-    }
-
-    /// Returns the directory of a member.
-    #[must_use]
-    pub fn of(&self, member: &Address) -> PathBuf {
-        self.directory.path().join(member.as_str())
-    }
-}
 
 /// Returns the paths in a directory. Empty if it cannot be read.
 pub(crate) fn entries_of(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -81,29 +46,29 @@ impl Operator {
         serde_json::from_slice(&self.controller_file(manager, name).await?).ok()
     }
 
-    /// Copies a file of the controller of `member`. After an error, the last copy stays.
+    /// Copies a file of the controller of `member` into its subdirectory of `copies`. After an error,
+    /// the last copy stays.
     async fn copy_file(
         &self,
-        copies: &CopiedFiles,
+        copies: &Path,
         member: &Address,
         name: &str,
     ) -> Result<(), AccessError> {
-        let answer = timeout(self.time_limit(), self.connection.remote_file(member, name)).await;
-        if let Some(bytes) = answer.map_err(|_| format!("{member} did not answer in time"))?? {
-            let path = copies.of(member).join(name);
+        let answer = self.in_time(self.connection.remote_file(member, name));
+        if let Some(bytes) = answer.await? {
+            let path = copies.join(member.as_str()).join(name);
             // A file that cannot be written is not shown.
-            let _ = kit_system::atomic_file::create_parent(&path)
-                .and_then(|()| fs::write(&path, bytes));
+            let _ = atomic_file::create_parent(&path).and_then(|()| fs::write(&path, bytes));
         }
         Ok(())
     }
 
-    /// Copies the event logs of all managers. Through one manager, they are its own log and its
-    /// copies of the others.
+    /// Copies the event logs of all managers into the directory `copies`. Through one manager, they
+    /// are its own log and its copies of the others.
     ///
     /// # Errors
     /// The last error of a copy.
-    pub async fn copy_events(&self, copies: &CopiedFiles) -> Result<(), AccessError> {
+    pub async fn copy_events(&self, copies: &Path) -> Result<(), AccessError> {
         let members = match self.connection.manager() {
             Some(only) => vec![only.clone()],
             None => candidates(None, self.try_list(None).await.as_ref()),
@@ -129,21 +94,22 @@ impl Operator {
 
     /// Copies the cluster state and its revisions that the controllers on hosts have cached. That
     /// needs no quorum. None for other clusters.
-    pub(crate) async fn copy_caches_of_hosts(&self) -> Option<CopiedFiles> {
+    pub(crate) async fn copy_caches_of_hosts(&self) -> Option<TempDir> {
         let managers = self.direct_hosts()?.managers();
-        let copies = CopiedFiles::create().ok()?;
+        let directory = private_directory::temporary().ok()?;
+        let copies = directory.path();
         let copy = async |manager: &Address| {
-            self.copy_file(&copies, manager, CACHED_STATE).await.ok()?;
-            let state = open_cache(copies.of(manager))?.cached_state()?;
+            self.copy_file(copies, manager, CACHED_STATE).await.ok()?;
+            let state = open_cache(copies.join(manager.as_str()))?.cached_state()?;
             for revision in BTreeSet::from_iter(state.value.revisions()) {
                 let _ = self
-                    .copy_file(&copies, manager, &StateDirectory::revision_file(revision))
+                    .copy_file(copies, manager, &StateDirectory::revision_file(revision))
                     .await;
             }
             Some(())
         };
         // Managers that do not answer are left out.
         join_all(managers.iter().map(copy)).await;
-        Some(copies)
+        Some(directory)
     }
 }

@@ -18,7 +18,6 @@ use serde::Serialize;
 use crate::services::NO_NODE;
 use crate::status::conditions::about_address;
 use crate::status::facts::DISK_FULL;
-use crate::status::members::MEMBER_PAUSED;
 use crate::status::network::{PORT_CLOSED, unheard_warning};
 use crate::{ConditionReport, MemberReport, MemberState, MtuCheck, Report};
 
@@ -34,15 +33,10 @@ const NO_CONTROLLER: &str = "no-controller";
 const NOT_OBSERVED: &str = "not-observed";
 const NEW_SCRIPT: &str = "new-script";
 
-/// Codes of the conditions of a restart. The planner opens no operation for one.
-const RESTARTS: [&str; 2] = ["KIT7028", "KIT7063"];
-
 /// Time for which a failure must last. Docker restarts in less.
 const FAILURE_DELAY: Duration = Duration::from_secs(25);
 
-/// Code of a host with a script or a package manager, for which Kit waits without a limit, and the
-/// time after which that is an alert.
-const BUSY: &str = "KIT7082";
+/// The same for a host with a script or a package manager, for which Kit waits without a limit.
 const BUSY_DELAY: Duration = Duration::from_hours(1);
 
 /// The same for a missing leader. An election takes up to half a minute.
@@ -256,13 +250,17 @@ fn alerts_of_report(report: &Report) -> Vec<AlertChange> {
         let mut add = |kind, finding| add(kind, Some(address), finding);
         let explain = |why: Option<&String>| why.map(|why| format!(": {why}")).unwrap_or_default();
         // A person works on a paused member.
-        if member.state == MemberState::NotReady && member.condition(MEMBER_PAUSED).is_none() {
+        if member.state == MemberState::NotReady && !member.is_paused() {
             let why = explain(member.drift.as_ref());
             add(NOT_READY, format!("{address} is NotReady{why}").into());
         }
-        let restart = conditions
-            .iter()
-            .find(|condition| RESTARTS.contains(&condition.code));
+        // The planner opens no operation for a restart.
+        let restart = member.condition(|reason| {
+            matches!(
+                reason,
+                Condition::Rebooting { .. } | Condition::HostRestarts { .. }
+            )
+        });
         if restart.is_some() || member.operation == Some(OperationKind::Repair) {
             let step = explain(
                 restart
@@ -271,7 +269,13 @@ fn alerts_of_report(report: &Report) -> Vec<AlertChange> {
             );
             add(REPAIR, format!("Kit repairs {address}{step}").into());
         }
-        if let Some(busy) = member.condition(BUSY) {
+        let busy = member.condition(|reason| {
+            matches!(
+                reason,
+                Condition::HostBusy { .. } | Condition::PlannedReboot { .. }
+            )
+        });
+        if let Some(busy) = busy {
             add(
                 HOST_BUSY,
                 format!("{address} is busy for an hour: {}", busy.message).into(),
@@ -292,7 +296,7 @@ fn alert_of_condition(condition: &ConditionReport) -> AlertChange {
     );
     let step = match &condition.command {
         // A manager does not know the path of the operator's file.
-        _ if code == Condition::NeedsOutage.code() => {
+        _ if condition.reason == Some(Condition::NeedsOutage) => {
             "Apply the cluster's file again with --allow-outage".to_owned()
         }
         Some(command) => format!("Run: {command}"),

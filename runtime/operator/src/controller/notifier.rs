@@ -6,26 +6,21 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_controller::Monitor;
 use kit_graph::{Script, Secrets};
-use kit_model::{
-    Address, ContentHash, Leadership, Level, NotifierRank, NotifierState, SentAlerts, Spec,
-};
+use kit_model::{ContentHash, Leadership, Level, NotifierRank, NotifierState, SentAlerts, Spec};
 use kit_system::atomic_file;
-use kit_system::event_log::{EventRecord, EventSink, report};
 use kit_system::process::{ScriptError, run_script_with_secrets};
 use serde_json::json;
 use thiserror::Error;
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::alerts::{AlertChange, AlertTimers, Observation};
-use crate::{Operator, Result};
+use crate::{Result, ThisManager};
 
 /// Pause between two rounds. The leader lists the machines in each.
 const ROUND_EVERY: Duration = Duration::from_secs(10);
@@ -44,6 +39,9 @@ const SECRETS: &str = "notify-secrets.json";
 /// Maximum size of each copy, in bytes.
 const MAX_COPY_BYTES: usize = 4 << 20;
 
+/// Kind of its events.
+const EVENT: &str = "notify";
+
 /// Name of the script in messages.
 const NAME: &str = "the script `notify`";
 
@@ -56,11 +54,8 @@ enum NotifyError {
 }
 
 struct Notifier {
-    operator: Operator,
-    manager: Address,
+    manager: ThisManager,
     monitor: Arc<Monitor>,
-    directory: PathBuf,
-    events: Arc<dyn EventSink>,
     timers: AlertTimers,
     /// Secrets of the script, by fingerprint.
     secrets: Secrets,
@@ -68,37 +63,26 @@ struct Notifier {
     saved: SentAlerts,
 }
 
-impl Operator {
-    /// Takes part in sending notifications as `manager`, which is this machine. Never returns.
-    pub async fn notify(
-        self,
-        manager: Address,
-        monitor: Arc<Monitor>,
-        committed: watch::Receiver<Arc<Spec>>,
-        events: Arc<dyn EventSink>,
-    ) {
-        let directory = self.connection.member_directory(&manager);
-        let secrets = atomic_file::read_limited(&directory.join(SECRETS), MAX_COPY_BYTES);
+impl ThisManager {
+    /// Takes part in sending notifications.
+    pub(super) async fn notify(self, monitor: Arc<Monitor>) {
+        let secrets = atomic_file::read_limited(&self.file(SECRETS), MAX_COPY_BYTES);
         let secrets = secrets
             .ok()
             .and_then(|bytes| Secrets::from_json(&bytes?).ok());
-        let saved = atomic_file::read_json(&directory.join(SENT), MAX_COPY_BYTES);
+        let saved = atomic_file::read_json(&self.file(SENT), MAX_COPY_BYTES);
         let saved: SentAlerts = saved.ok().flatten().unwrap_or_default();
-        let now = self.now().wall;
+        let now = self.operator.now().wall;
         monitor.notifier().sent.merge(saved.clone(), now);
         let mut notifier = Notifier {
-            operator: self,
-            manager,
+            manager: self,
             monitor,
-            events,
-            directory,
             timers: AlertTimers::default(),
             secrets: secrets.unwrap_or_default(),
             saved,
         };
         loop {
-            let spec = Arc::clone(&committed.borrow());
-            notifier.round(&spec).await;
+            notifier.round(&notifier.manager.committed()).await;
             notifier.save();
             sleep(ROUND_EVERY).await;
         }
@@ -109,12 +93,17 @@ impl Notifier {
     async fn round(&mut self, spec: &Spec) {
         let secrets = self.secrets_of(spec).await;
         let script = spec.monitoring.notify.as_deref();
-        let (Some(script), Some(own)) = (script, spec.ip_of(&self.manager)) else {
+        let (Some(script), Some(own)) = (script, spec.ip_of(&self.manager.member)) else {
             // A script that is added later gets its test, and all present problems.
             *self.monitor.notifier() = NotifierState::default();
             return;
         };
-        let rank = match self.operator.leadership_at(&self.manager).await {
+        let rank = match self
+            .manager
+            .operator
+            .leadership_at(&self.manager.member)
+            .await
+        {
             _ if secrets.is_none() => NotifierRank::Unable,
             Leadership::Leader => NotifierRank::Leader,
             Leadership::Follower(_) => NotifierRank::Follower,
@@ -135,13 +124,17 @@ impl Notifier {
             change.message = spec.moves.in_text(&change.message);
         }
         let failure = self.send(spec, script, &secrets, &changes).await.err();
-        let failure = failure.map(|error| format!("{}: {error}", self.manager));
+        let failure = failure.map(|error| format!("{}: {error}", self.manager.member));
         let former = std::mem::replace(&mut self.monitor.notifier().failure, failure.clone());
         if let Some(why) = failure.as_ref().filter(|_| failure != former) {
-            self.emit(Level::Warn, format!("cannot send a notification: {why}"));
+            self.manager.emit(
+                Level::Warn,
+                EVENT,
+                format!("cannot send a notification: {why}"),
+            );
         }
         if failure.is_none() && !changes.is_empty() {
-            let now = self.operator.now().wall;
+            let now = self.manager.operator.now().wall;
             for change in changes {
                 self.monitor
                     .notifier()
@@ -161,7 +154,7 @@ impl Notifier {
         answering: usize,
     ) -> Vec<AlertChange> {
         let report = match rank {
-            NotifierRank::Leader => Some(self.operator.report(Some(spec)).await),
+            NotifierRank::Leader => Some(self.manager.operator.report(Some(spec)).await),
             _ => None,
         };
         let observation = match &report {
@@ -186,10 +179,14 @@ impl Notifier {
         let secrets = script.secrets().into_iter();
         let fingerprints = Vec::from_iter(secrets.map(|name| spec.fingerprints.get(name)));
         let hash = ContentHash::of(&[json!([script, fingerprints]).to_string().as_bytes()]);
-        let now = self.operator.now();
+        let now = self.manager.operator.now();
         let sent = self.monitor.notifier().sent.clone();
-        self.timers
-            .changes((&self.manager, hash.as_str()), observation, &sent, now)
+        self.timers.changes(
+            (&self.manager.member, hash.as_str()),
+            observation,
+            &sent,
+            now,
+        )
     }
 
     /// Runs the script once for all changes that have a line.
@@ -211,7 +208,11 @@ impl Notifier {
         let run = run_script_with_secrets(script, NAME, &variables, secrets);
         let result = timeout(SCRIPT_TIMEOUT, run).await;
         result.map_err(|_| NotifyError::Timeout)??;
-        self.emit(Level::Info, format!("sent: {}", text.lines().join(" | ")));
+        self.manager.emit(
+            Level::Info,
+            EVENT,
+            format!("sent: {}", text.lines().join(" | ")),
+        );
         Ok(())
     }
 
@@ -228,7 +229,7 @@ impl Notifier {
             let fingerprint = spec.fingerprints.get(name)?;
             let secret = match self.secrets.get(fingerprint) {
                 Some(secret) => secret.clone(),
-                None => self.operator.connection.own_secret(fingerprint).await?,
+                None => self.manager.engine.secret(fingerprint).await.ok()??,
             };
             by_name.push((name.to_owned(), secret.clone()));
             by_fingerprint.push((fingerprint.clone(), secret));
@@ -236,7 +237,7 @@ impl Notifier {
         let secrets = Secrets::from_iter(by_fingerprint);
         if secrets != self.secrets {
             // With a full disk, they are only in memory.
-            let _ = atomic_file::replace_private(&self.directory.join(SECRETS), &secrets.to_json());
+            let _ = atomic_file::replace_private(&self.manager.file(SECRETS), &secrets.to_json());
             self.secrets = secrets;
         }
         Some(by_name.into_iter().collect())
@@ -245,19 +246,12 @@ impl Notifier {
     /// Writes the record of sent notifications. After an error, the next round tries again.
     fn save(&mut self) {
         let sent = self.monitor.notifier().sent.clone();
-        let path = self.directory.join(SENT);
+        let path = self.manager.file(SENT);
         if sent != self.saved
             && atomic_file::replace_private(&path, json!(sent).to_string().as_bytes()).is_ok()
         {
             self.saved = sent;
         }
-    }
-
-    fn emit(&self, level: Level, message: String) {
-        let now = self.operator.now().wall;
-        let report = report(level, "notify", message);
-        let record = EventRecord::new(now, Some(self.manager.clone()), report);
-        self.events.event(&record);
     }
 }
 

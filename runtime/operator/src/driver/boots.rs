@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::Driver;
 use super::launches::SeenTerminations;
-use crate::{Operator, Result};
+use crate::Result;
 
 /// Time for which a problem must last before the command ends. A machine repeats a failed boot
 /// after 15 s, so one failure of a package mirror ends nothing.
@@ -52,7 +52,7 @@ impl Driver<'_> {
     /// it. Returns the problem of one.
     ///
     /// # Errors
-    /// If a problem has lasted for [`PATIENCE`], and those of [`Operator::check_launches`].
+    /// If a problem has lasted for [`PATIENCE`], and those of [`crate::Operator::check_launches`].
     pub(crate) async fn watch_boots(&mut self, inventory: &Inventory) -> Result<Option<String>> {
         self.operator
             .check_launches(inventory, &mut self.boots.terminations, self.progress)?;
@@ -241,16 +241,5 @@ impl Driver<'_> {
         bootstrap
             .supply_managers(self.spec, inventory, &|line| self.progress.step(line))
             .await
-    }
-}
-
-impl Operator {
-    /// Asks the machine of `member` for the error of its last boot.
-    pub(crate) async fn last_boot_error(
-        &self,
-        member: &Address,
-    ) -> Result<Option<String>, AccessError> {
-        let answer = self.connection.run_kitc(member, &["boot", "--last-error"]);
-        serde_json::from_slice(&self.in_time(answer).await?).map_err(AccessError::other)
     }
 }

@@ -75,20 +75,21 @@ impl Operator {
     pub(super) fn check_action_required(&self, state: &ClusterState, spec: &Spec) -> Result<()> {
         let fail = |why: String, help: &str| Err(not_converged(why).with_help(help));
         if state.destroying {
-            return Err(not_converged("the cluster is being destroyed"));
+            return Err(not_converged(Condition::Destroying));
         }
-        if let Some(why) = &state.paused {
+        if let Some(why) = state.paused.clone() {
             return fail(
-                format!("the cluster is paused: {why}"),
+                Condition::Paused { why }.to_string(),
                 "`kitc resume` continues with the committed revision",
             );
         }
         for (address, failures) in &state.failures {
             if failures.count >= self.connection.policy().max_failures {
-                let why = format!(
-                    "{address}: replacement failed {} times and is on hold; last error: {}",
-                    failures.count, failures.last
-                );
+                let on_hold = Condition::PausedAfterFailures {
+                    failures: failures.count,
+                    last: failures.last.clone(),
+                };
+                let why = format!("{address}: {on_hold}");
                 return fail(why, &format!("`kitc resume {address}` tries again"));
             }
         }

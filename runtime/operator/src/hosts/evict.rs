@@ -64,7 +64,8 @@ impl Operator {
             .evict_host(address, &nodes, &|line| progress.step(line))
             .await;
         evicted.map_err(|error| {
-            cannot_evict(address, error.message)
+            cannot_evict(address, &*error.message)
+                .with_source(error)
                 .with_help("the revision is committed; `kitc status` shows the nodes")
         })
     }

@@ -4,15 +4,13 @@
 //! host once the committed revision does not have its member and its node is gone, so the
 //! operator's process may end at any time. `kitc apply` runs the same function before it returns.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, ClusterState, Leadership, Level, Spec, StepLog, SwarmView};
-use kit_system::event_log::{EventSink, report};
+use kit_model::{Address, ClusterState, Level, Spec, StepLog, SwarmView};
 use tokio::time::sleep;
 
 use super::host_refused;
-use crate::{Operator, Result};
+use crate::{Operator, Result, ThisManager};
 
 /// Interval at which a manager looks for marked hosts. Without one, it sends no request.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -46,25 +44,23 @@ impl Operator {
             .await
             .map_err(host_refused)
     }
+}
 
-    /// Runs [`Self::prune_hosts`] whenever `manager`, which is this machine, is the Swarm leader.
-    /// Never returns.
-    pub async fn prune_hosts_while_leading(self, manager: Address, events: Arc<dyn EventSink>) {
-        let emit = |level, message: &str| {
-            self.log_event(&manager, &*events, report(level, "removed-host", message))
+impl ThisManager {
+    /// Runs [`Operator::prune_hosts`] whenever it is the Swarm leader.
+    pub(crate) async fn prune_hosts_while_leading(self) {
+        let Some(hosts) = self.operator.provider().hosts() else {
+            return;
         };
+        let emit = |level, message: &str| self.emit(level, "removed-host", message);
         let mut last_error = None;
         loop {
             sleep(POLL_INTERVAL).await;
-            if self
-                .provider()
-                .hosts()
-                .is_none_or(|hosts| hosts.removed_hosts().is_empty())
-                || self.leadership_at(&manager).await != Leadership::Leader
-            {
+            if hosts.removed_hosts().is_empty() || !self.leads().await {
                 continue;
             }
             let error = self
+                .operator
                 .prune_hosts(&|line| emit(Level::Info, line))
                 .await
                 .err();

@@ -73,7 +73,6 @@ impl Operator {
                 .filter_map(|name| spec.fingerprints.get(*name).cloned()),
         );
         let missing = self
-            .connection
             .ask_a_manager(async |manager| manager.store_secrets(secrets, &known).await)
             .await?
             .unwrap_or_default();

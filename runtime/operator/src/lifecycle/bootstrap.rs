@@ -21,6 +21,7 @@ use crate::driver::boots::LOGIN_HELP;
 use crate::follow::targets_of;
 use crate::hosts::describe_host_problem;
 use crate::operator::within;
+use crate::recovery::managers::Managers;
 use crate::{Operator, Progress, Result, Route};
 
 /// Interval at which the first manager is asked for the error of its boot.
@@ -220,7 +221,8 @@ impl Operator {
             .iter()
             .find(|blocked| matches!(blocked.reason, Condition::Joining { .. }))?;
         let address = joining.address.as_ref()?;
-        match within(BOOT_CHECK_EVERY, self.last_boot_error(address))
+        let managers = Managers::new(self, spec, None);
+        match within(BOOT_CHECK_EVERY, managers.last_boot_error(address))
             .await
             .ok()?
         {

@@ -64,7 +64,7 @@ impl Operator {
     }
 
     /// Returns the error of a command that needs a running cluster, if this one was destroyed.
-    pub async fn if_destroyed(&self, spec: Option<&Spec>) -> Option<OperatorError> {
+    pub(crate) async fn if_destroyed(&self, spec: Option<&Spec>) -> Option<OperatorError> {
         let DestroyOutcome::Kept(volumes) =
             self.over(&self.existing_uid().await.ok()?, spec).await?
         else {

@@ -106,17 +106,20 @@ impl<'a> Managers<'a> {
                 .await
                 .err()
         };
-        let why = match tokio::join!(doubt, self.with_leader(self.answering(inventory))) {
-            (Some(error), _) => error.message,
+        let refusal = match tokio::join!(doubt, self.with_leader(self.answering(inventory))) {
+            (Some(error), _) => {
+                OperatorError::new(codes::MANAGERS_RUN, &error.message).with_source(error)
+            }
             (None, Some(member)) => {
-                format!(
+                let why = format!(
                     "the Swarm of {member} has a leader, but this computer cannot reach its Docker"
-                )
+                );
+                OperatorError::new(codes::MANAGERS_RUN, why)
             }
             (None, None) => return Ok(()),
         };
         let help = "nothing was restarted; you need a login to each running manager, and its sshd must allow forwarding";
-        Err(OperatorError::new(codes::MANAGERS_RUN, why).with_help(help))
+        Err(refusal.with_help(help))
     }
 }
 

@@ -7,8 +7,10 @@ use itertools::Itertools as _;
 use kit_model::{Address, Inventory, MachineState, ManagerState, Spec, Volume};
 use kit_provider::AccessError;
 use kit_system::ssh::SshTunnel;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
+use crate::connection::commands::boot_arguments;
 use crate::{Operator, Result, Route};
 
 /// Timeout for a manager to report a leader, with the login. Without one, Docker answers after 20
@@ -42,11 +44,30 @@ impl<'a> Managers<'a> {
         member: &Address,
         option: &str,
     ) -> Result<Vec<u8>, AccessError> {
-        let arguments = &["boot", option];
+        let arguments = &boot_arguments(option);
         match (self.tunnel, self.spec.ip_of(member)) {
-            (Some(tunnel), Some(ip)) => Ok(tunnel.run_kitc(ip, arguments).await?),
+            (Some(tunnel), Some(ip)) => tunnel.run_kitc(ip, arguments).await.map_err(Into::into),
             _ => self.operator.connection.run_kitc(member, arguments).await,
         }
+        .map_err(AccessError::of_kitc)
+    }
+
+    /// Like [`Self::run_boot`], for an option that answers with JSON.
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        member: &Address,
+        option: &str,
+    ) -> Result<T, AccessError> {
+        let answer = self.operator.in_time(self.run_boot(member, option));
+        serde_json::from_slice(&answer.await?).map_err(AccessError::other)
+    }
+
+    /// Returns the error of the last boot of `member`.
+    pub(crate) async fn last_boot_error(
+        &self,
+        member: &Address,
+    ) -> Result<Option<String>, AccessError> {
+        self.ask(member, "--last-error").await
     }
 
     /// Returns the Swarm state on the volume of `member`.
@@ -62,8 +83,7 @@ impl<'a> Managers<'a> {
         &self,
         member: &Address,
     ) -> Result<Option<ManagerState>, AccessError> {
-        let answer = self.operator.in_time(self.run_boot(member, "--state"));
-        serde_json::from_slice(&answer.await?).map_err(AccessError::other)
+        self.ask(member, "--state").await
     }
 
     /// Returns one of `members` whose Docker reports a leader.

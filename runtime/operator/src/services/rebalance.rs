@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kit_model::{Availability, DrainHazard, ServiceChange, SwarmService, SwarmView, Workload};
 use kit_planner::{UnevenService, uneven_services};
-use kit_system::{OperatorError, codes};
+use kit_system::{AnyError, OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
 use super::{has_unknown_tasks, health_of_services};
@@ -75,19 +75,19 @@ impl Operator {
     /// Returns the Swarm with its tasks, unless Kit is changing nodes.
     async fn settled_swarm(&self) -> Result<SwarmView> {
         let mut poller = self.poller(SETTLES_WITHIN);
-        let why = loop {
+        let why: AnyError = loop {
             let view = self.view_with_contents(None).await?;
             let state = self.require_state(&view)?;
             let member = state.operations.keys().next().map(ToString::to_string);
             let changing = member.or_else(|| Some(state.batches.first()?.group.clone()));
             break match (changing, view.swarm) {
                 (Some(_), _) if poller.wait().await => continue,
-                (Some(name), _) => format!("Kit is creating, updating or repairing {name}"),
-                (_, Err(error)) => error.to_string(),
+                (Some(name), _) => format!("Kit is creating, updating or repairing {name}").into(),
+                (_, Err(error)) => error.into(),
                 (_, Ok(swarm)) => match swarm.workload {
-                    Workload::Unreadable(why) => why,
+                    Workload::Unreadable(why) => why.into(),
                     _ if has_unknown_tasks(&swarm) => {
-                        "the Swarm does not know the state of all nodes".to_owned()
+                        "the Swarm does not know the state of all nodes".into()
                     }
                     _ => return Ok(swarm),
                 },

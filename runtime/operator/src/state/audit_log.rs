@@ -6,7 +6,6 @@ use itertools::Itertools as _;
 use kit_model::AuditEntry;
 use kit_system::process::is_plain;
 use kit_system::{ResultExt as _, codes};
-use tokio::time::timeout;
 
 use super::author::author;
 use crate::connection::reach::Reached;
@@ -55,7 +54,7 @@ impl Operator {
             at: self.now().wall,
             command: command_line(arguments.map(|it| it.to_string_lossy().into_owned())),
         };
-        let _ = timeout(self.time_limit(), reached.engine.add_to_audit_log(&entry)).await;
+        let _ = self.in_time(reached.engine.add_to_audit_log(&entry)).await;
     }
 
     /// Returns the last commands of operators, the newest first.

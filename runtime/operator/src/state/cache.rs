@@ -7,9 +7,10 @@ use std::time::Duration;
 use kit_controller::{CACHED_STATE, StateDirectory, spec_of};
 use kit_model::{Address, ClusterState, ClusterUid, Spec, Versioned};
 use kit_planner::Specs;
+use tempfile::TempDir;
 
+use crate::Operator;
 use crate::connection::remote_files::entries_of;
-use crate::{CopiedFiles, Operator};
 
 impl Operator {
     /// True if the cached cluster state changed within `time`.
@@ -49,12 +50,12 @@ impl Operator {
     }
 
     /// Returns the caches of controllers and operators on this machine, and those in `copies`.
-    fn caches(&self, copies: Option<&CopiedFiles>) -> Vec<StateDirectory> {
+    fn caches(&self, copies: Option<&TempDir>) -> Vec<StateDirectory> {
         self.cache_directories()
             .chain(
                 copies
                     .into_iter()
-                    .flat_map(|copies| entries_of(copies.members())),
+                    .flat_map(|copies| entries_of(copies.path())),
             )
             .filter_map(open_cache)
             .collect()

@@ -6,8 +6,7 @@ use kit_controller::spec_of;
 use kit_graph::Graph;
 use kit_model::{ClusterState, RevisionId, Spec, StateStore, StoreError};
 use kit_provider::{Revision, damaged};
-use kit_system::{AnyError, OperatorError, ResultExt as _, codes};
-use tokio::time::timeout;
+use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::commit::refused;
 use crate::connection::reach::Reached;
@@ -103,16 +102,15 @@ impl Operator {
     }
 
     pub(crate) async fn put(&self, reached: &Reached, revision: &Revision) -> Result<()> {
-        let (id, time_limit) = (&revision.spec.revision, self.time_limit());
+        let id = &revision.spec.revision;
         // The ID is the hash of the configuration. The origin of its values is not part of the
         // hash, and may differ in the stored revision.
         if self.revision_at(&*reached.engine, id).await.is_ok() {
             return Ok(());
         }
-        let stored = timeout(time_limit, reached.engine.put_revision(id, &revision.bytes))
-            .await
-            .map_err(|_| format!("the Swarm did not answer within {} s", time_limit.as_secs()))
-            .with_code(codes::NO_MANAGER_ANSWERS)?;
+        let stored = self
+            .in_time(reached.engine.put_revision(id, &revision.bytes))
+            .await;
         match stored {
             Err(StoreError::TooLarge { .. }) => stored.with_code(codes::CHANGE_REFUSED),
             _ => stored.with_code(codes::NO_MANAGER_ANSWERS),
@@ -134,9 +132,8 @@ impl Operator {
         store: &dyn StateStore,
         revision: &RevisionId,
     ) -> Result<Revision> {
-        let bytes = timeout(self.time_limit(), read_stored(store, revision))
-            .await
-            .map_err(|_| unreadable(revision, "the Swarm did not answer in time"))??;
+        let bytes = self.in_time(store.revision(revision)).await;
+        let bytes = bytes.map_err(|error| unreadable(revision, error))?;
         let spec = spec_of(&bytes, revision).map_err(|error| damaged(revision, error))?;
         Ok(Revision {
             spec: Arc::new(spec),
@@ -145,22 +142,14 @@ impl Operator {
     }
 }
 
-/// Reads the bytes of a revision that the cluster state refers to.
-pub(crate) async fn read_stored(
-    store: &dyn StateStore,
-    revision: &RevisionId,
-) -> Result<Arc<[u8]>> {
-    store.revision(revision).await.map_err(|error| match error {
+/// Returns the error of a revision that the cluster state refers to, and the store does not return.
+pub(crate) fn unreadable(revision: &RevisionId, error: StoreError) -> OperatorError {
+    match error {
         StoreError::Corrupt(why) => damaged(revision, why),
         StoreError::NoRevision(_) => damaged(revision, "the Swarm no longer has it"),
-        error => unreadable(revision, error),
-    })
-}
-
-fn unreadable(revision: &RevisionId, source: impl Into<AnyError>) -> OperatorError {
-    OperatorError::caused_by(
-        codes::NO_MANAGER_ANSWERS,
-        format!("cannot read revision {}", revision.short()),
-        source,
-    )
+        error => {
+            let what = format!("cannot read revision {}", revision.short());
+            OperatorError::caused_by(codes::NO_MANAGER_ANSWERS, what, error)
+        }
+    }
 }

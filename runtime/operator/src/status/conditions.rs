@@ -13,7 +13,6 @@ use kit_planner::Outlook;
 use serde::Serialize;
 use serde_json::json;
 
-use super::members::MEMBER_PAUSED;
 use crate::ClusterView;
 
 /// A reason why something is pending, or why it needs a person.
@@ -35,6 +34,9 @@ pub struct ConditionReport {
     /// Equal for the conditions of one code that are shown as one.
     #[serde(skip)]
     pub(crate) cause: serde_json::Value,
+    /// None for a problem that only an operator's process knows.
+    #[serde(skip)]
+    pub(crate) reason: Option<Condition>,
 }
 
 fn as_text<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<S::Ok, S::Error> {
@@ -64,6 +66,7 @@ impl ConditionReport {
             action_required: reason.needs_action(),
             command: reason.command(address),
             cause: cause_of(reason),
+            reason: Some(reason.clone()),
         }
     }
 
@@ -76,13 +79,28 @@ impl ConditionReport {
             message: message.into(),
             action_required: true,
             command,
+            reason: None,
         }
     }
 
     /// True if it still holds in a converged cluster. There, the conditions of groups and resources
     /// are outdated, except the error of a hook.
     pub(super) fn outlasts_convergence(&self) -> bool {
-        self.address.is_none() || self.code == Condition::HookFailed { why: String::new() }.code()
+        self.address.is_none() || matches!(self.reason, Some(Condition::HookFailed { .. }))
+    }
+
+    /// True if it says why a host does not answer.
+    fn explains_silent_host(&self) -> bool {
+        matches!(
+            self.reason,
+            Some(
+                Condition::HostRestarts { .. }
+                    | Condition::HostUnreachable { .. }
+                    | Condition::HostBusy { .. }
+                    | Condition::PlannedReboot { .. }
+                    | Condition::MemberPaused { .. }
+            )
+        )
     }
 }
 
@@ -175,9 +193,6 @@ pub(crate) fn about_address(address: Option<impl Display>, message: &impl Displa
     )
 }
 
-/// Codes of the conditions of a host that does not answer.
-const HOST_DOES_NOT_ANSWER: [&str; 4] = ["KIT7063", "KIT7064", "KIT7082", MEMBER_PAUSED];
-
 pub(super) type Conditions = BTreeMap<Option<Address>, Vec<ConditionReport>>;
 
 impl ClusterView {
@@ -239,7 +254,7 @@ impl ClusterView {
             let reported = conditions.entry(own.address.clone()).or_default();
             if !reported
                 .iter()
-                .any(|other| other.code == own.code || HOST_DOES_NOT_ANSWER.contains(&other.code))
+                .any(|other| other.code == own.code || other.explains_silent_host())
             {
                 reported.insert(0, own);
             }

@@ -1,7 +1,7 @@
 //! Health of a cluster and its members, in the words of `kitc status`, the web page and the
 //! metrics.
 
-use kit_model::{OperationKind, ServiceShortage, short_duration};
+use kit_model::{Condition, OperationKind, ServiceShortage, short_duration};
 use kit_planner::Next;
 use serde::Serialize;
 use strum::IntoStaticStr;
@@ -58,12 +58,15 @@ impl Health {
     }
 }
 
-/// Codes of conditions that the headline or the table shows: paused, no Swarm leader, nodes of a
-/// new group.
-const SHOWN_ELSEWHERE: [&str; 3] = ["KIT7001", "KIT7044", "KIT7050"];
-
-/// Code of the condition that the leader cannot list machines.
-const LISTING_FAILED: &str = "KIT7009";
+/// True if the headline or the table shows the condition.
+fn is_shown_elsewhere(condition: &ConditionReport) -> bool {
+    matches!(
+        condition.reason,
+        Some(
+            Condition::Paused { .. } | Condition::NoQuorum { .. } | Condition::CreatingNodes { .. }
+        )
+    )
+}
 
 impl Report {
     pub(crate) fn health_of(&self) -> Health {
@@ -92,9 +95,9 @@ impl Report {
             () if self.members.is_empty() || any(MemberState::Unknown) || !self.listed => {
                 Health::Unknown
             }
-            () if self
-                .all_conditions()
-                .any(|condition| condition.code == LISTING_FAILED) =>
+            () if self.all_conditions().any(|condition| {
+                matches!(condition.reason, Some(Condition::ListingFailed { .. }))
+            }) =>
             {
                 Health::Degraded
             }
@@ -136,7 +139,7 @@ impl Report {
 
     /// Returns the number of managers that answer that the Swarm has no leader.
     pub(super) fn electing_managers(&self) -> usize {
-        self.unreachable_causes.len() - self.connection_errors().count()
+        self.unreachable_causes.len() - self.connection_errors.len()
     }
 
     /// Services of the Swarm that lack tasks.
@@ -306,8 +309,6 @@ impl Report {
             _ if self.needs_recovery => {}
             _ => causes.extend(self.controller_cause()),
         }
-        // The headline says that the Swarm has no leader.
-        let is_new = |condition: &&ConditionReport| !SHOWN_ELSEWHERE.contains(&condition.code);
         if let Some(why) = &self.paused {
             let text = "changes and repairs are on hold until the pause ends";
             // A worse state takes the headline.
@@ -316,7 +317,10 @@ impl Report {
                 _ => note(&format!("paused: {why}; {text}"), "kitc resume"),
             });
         }
-        causes.extend(grouped(self.all_conditions().filter(is_new)));
+        causes.extend(grouped(
+            self.all_conditions()
+                .filter(|condition| !is_shown_elsewhere(condition)),
+        ));
         causes.extend(self.leader_cause());
         for resource in self.resources.iter().filter(|resource| !resource.ready) {
             let address = &resource.address;
@@ -374,12 +378,6 @@ impl Report {
             &format!("the reasons are known on {leader}, the Swarm leader"),
             &format!("kitc status --via ssh://USER@{ip}"),
         ))
-    }
-
-    /// Errors of managers that did not answer. "No leader" is left out: the headline says it.
-    pub fn connection_errors(&self) -> impl Iterator<Item = &str> {
-        let causes = self.unreachable_causes.iter().map(String::as_str);
-        causes.filter(|cause| !kit_swarm::is_no_leader_error(cause))
     }
 
     /// Returns what Kit does next, unless the cluster needs nothing, or another line says who must

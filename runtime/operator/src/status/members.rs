@@ -1,6 +1,7 @@
 //! Reports of members and slots, with their machines, volumes and nodes.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::net::IpAddr;
 
 use itertools::Itertools as _;
@@ -14,11 +15,6 @@ use strum::IntoStaticStr;
 
 use super::conditions::Conditions;
 use crate::{ClusterView, ConditionReport};
-
-/// Codes of conditions that last while their member is ready.
-const OUTSIDE_WINDOW: &str = "KIT7083";
-const WAITS_FOR_SERVICE: &str = "KIT7091";
-pub(crate) const MEMBER_PAUSED: &str = "KIT7084";
 
 /// State of a member or slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, IntoStaticStr)]
@@ -109,20 +105,29 @@ impl MemberReport {
         self.state == MemberState::Ready
     }
 
-    /// Returns its first condition with this code.
-    pub(crate) fn condition(&self, code: &str) -> Option<&ConditionReport> {
+    /// Returns its first condition whose reason `is_wanted`.
+    pub(crate) fn condition(
+        &self,
+        is_wanted: impl Fn(&Condition) -> bool,
+    ) -> Option<&ConditionReport> {
         self.conditions
             .iter()
-            .find(|condition| condition.code == code)
+            .find(|condition| condition.reason.iter().any(&is_wanted))
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.condition(|reason| matches!(reason, Condition::MemberPaused { .. }))
+            .is_some()
     }
 
     /// True if a condition of the last plan still applies. A member that is ready without an
     /// operation only waits for its turn. Of an unknown one nothing is known now.
     fn is_affected_by(&self, condition: &ConditionReport) -> bool {
         let differs = self.drift.is_some();
-        match (condition.code, self.state) {
-            (MEMBER_PAUSED, _) => true,
-            (OUTSIDE_WINDOW | WAITS_FOR_SERVICE, _) if differs => true,
+        match (&condition.reason, self.state) {
+            (Some(Condition::MemberPaused { .. }), _) => true,
+            (Some(Condition::OutsideWindow { .. }), _) if differs => true,
+            (Some(reason), _) if differs && waits_for_service(reason) => true,
             (_, MemberState::Unknown) => condition.action_required,
             (_, MemberState::Ready) => {
                 self.operation.is_some() || (condition.action_required && differs)
@@ -276,7 +281,10 @@ impl ClusterView {
                 .filter(|(actual, wanted)| actual != wanted)
                 .map(|(actual, wanted)| Condition::WrongIp { actual, wanted });
             for reason in promoted.chain(wrong_ip) {
-                if member.condition(reason.code()).is_none() {
+                if member
+                    .condition(|other| discriminant(other) == discriminant(&reason))
+                    .is_none()
+                {
                     member.conditions.push(ConditionReport::new(
                         Some(&member.address),
                         &reason,
@@ -343,6 +351,18 @@ impl NodeReport {
             leader: node.manager.is_some_and(|status| status.leader),
         }
     }
+}
+
+const fn waits_for_service(reason: &Condition) -> bool {
+    matches!(
+        reason,
+        Condition::TasksUnknown { .. }
+            | Condition::ServiceBudget { .. }
+            | Condition::WaitingForTasks { .. }
+            | Condition::MovingTasks { .. }
+            | Condition::PinningService { .. }
+            | Condition::RestoringService { .. }
+    )
 }
 
 /// True if the member was ready before, as far as its remains show.

@@ -8,7 +8,6 @@ use kit_model::{
 };
 use serde::Serialize;
 
-use super::members::MEMBER_PAUSED;
 use crate::{MemberReport, MemberState, NodeReport, Report};
 
 /// One row of the table of nodes. A cell without a value is `-`.
@@ -182,7 +181,7 @@ impl MemberReport {
         if self.is_ready() && self.outdated {
             words.push("outdated");
         }
-        if self.condition(MEMBER_PAUSED).is_some() {
+        if self.is_paused() {
             words.push("paused");
         }
         for node in &self.nodes {

@@ -11,7 +11,6 @@ use kit_model::{
 };
 use kit_planner::{ReconcileState, Specs, Status, identify_nodes};
 use kit_system::{OperatorError, ResultExt as _, codes};
-use tokio::time::timeout;
 
 use crate::connection::reach::{ManagerApi, Reached};
 use crate::{ControllerReport, Operator, Result, Route};
@@ -216,9 +215,7 @@ impl Operator {
             }
             view.specs = view.specs.scaled(&state.value);
         }
-        view.swarm = timeout(self.time_limit(), reached.engine.nodes_with_tasks())
-            .await
-            .unwrap_or_else(|_| Err(EffectError::new("the Swarm did not answer in time")));
+        view.swarm = self.in_time(reached.engine.nodes_with_tasks()).await;
         view.overlay_pools = self
             .in_time(reached.engine.overlay_pools())
             .await

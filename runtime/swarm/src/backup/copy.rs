@@ -4,7 +4,7 @@
 //! as committed only with the next one. And it may be torn, because Docker appends to the log and
 //! replaces snapshots during the copy.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -122,22 +122,23 @@ impl ManagerEngine {
                 "{member} is being removed; try again when another manager leads"
             )));
         }
-        self.secrets_by_name(&spec, spec.secrets_of(member)).await
+        self.secrets_by_name(&spec.fingerprints, spec.secrets_of(member))
+            .await
     }
 
-    /// Returns secrets of the revision `spec`, by name.
+    /// Returns secrets by name. `fingerprints` are those of a revision.
     ///
     /// # Errors
     /// If the Swarm does not answer, or lacks one.
     pub async fn secrets_by_name(
         &self,
-        spec: &Spec,
+        fingerprints: &BTreeMap<String, String>,
         names: BTreeSet<&str>,
     ) -> Result<Secrets, StoreError> {
         let mut secrets = Vec::new();
         for name in names {
             let missing = || corrupt(format!("secret {name} is missing"));
-            let fingerprint = spec.fingerprints.get(name).ok_or_else(missing)?;
+            let fingerprint = fingerprints.get(name).ok_or_else(missing)?;
             let secret = self.secret(fingerprint).await?.ok_or_else(missing)?;
             secrets.push((name.to_owned(), secret));
         }

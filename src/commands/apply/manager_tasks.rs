@@ -1,14 +1,14 @@
-//! Tasks next to a manager's controller: its own facts, notifications, and metrics for other
-//! machines.
+//! Tasks next to a manager's controller.
 
 use std::sync::Arc;
 
-use kit_controller::Monitor;
-use kit_model::{Address, Spec};
-use kit_operator::Operator;
+use kit_controller::JoinService;
+use kit_graph::Graph;
+use kit_model::Address;
+use kit_operator::{Operator, ThisManager};
+use kit_provider::Revision;
 use kit_system::event_log::{EventLog, EventRecord, EventSink};
 use kit_system::machine::BOOT_DOCUMENT;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::Failure;
@@ -16,37 +16,29 @@ use crate::commands::boot;
 use crate::status_server::serve_metrics;
 
 /// Starts the tasks of `manager`, which is this machine. They end when the result is dropped.
-/// `spec` counts until the committed revision is read.
+/// `graph` counts until the committed revision is read.
 pub(super) fn start(
     operator: &Operator,
     manager: &Address,
-    monitor: Arc<Monitor>,
-    spec: &Arc<Spec>,
-    events: &Arc<dyn EventSink>,
+    join_service: JoinService,
+    graph: Graph,
+    events: Arc<dyn EventSink>,
 ) -> Result<JoinSet<()>, Failure> {
     let events: Arc<dyn EventSink> = Arc::new(LoggedEvents {
         manager: manager.clone(),
         log: EventLog::in_directory(&operator.connection.member_directory(manager)),
-        shown: Arc::clone(events),
+        shown: events,
     });
-    let (sender, committed) = watch::channel(Arc::clone(spec));
-    let connection = Arc::clone(&operator.connection);
+    let manager = ThisManager::new(operator, Revision::of(&graph)?.spec, Arc::clone(&events))?;
     let paths = boot::paths(BOOT_DOCUMENT.into())?;
     // After an error, the next boot records it.
     let _ = kit_agent::keep_host_name(&paths);
-    let facts = kit_agent::report_facts(paths, Arc::clone(&events));
-    let mut tasks = JoinSet::new();
-    tasks.spawn(async move { connection.follow_revision(sender).await });
+    let facts = kit_agent::report_facts(paths, events);
+    let mut tasks = manager.start_tasks(graph, Arc::clone(&join_service.monitor));
+    tasks.spawn(join_service.run());
     // It fails only without a boot document, which this process has read.
     tasks.spawn(async { drop(facts.await) });
-    tasks.spawn(serve_metrics(
-        operator.clone(),
-        manager.clone(),
-        committed.clone(),
-        Arc::clone(&events),
-    ));
-    let notifier = operator.clone();
-    tasks.spawn(notifier.notify(manager.clone(), monitor, committed, events));
+    tasks.spawn(serve_metrics(manager));
     Ok(tasks)
 }
 
