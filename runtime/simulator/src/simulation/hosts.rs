@@ -249,11 +249,13 @@ impl Simulation {
         }
         let is_formed = kit_planner::is_formed(&inventory);
         let spec = &self.wanted;
-        for member in spec
-            .members
-            .values()
-            .filter(|member| !self.host_answers(from, &member.address))
-        {
+        // An operator lists a host before the commit, whose answer may be lost.
+        let committed = self.history.spec().into_iter();
+        let added = committed
+            .flat_map(|committed| committed.members.values())
+            .filter(|member| !spec.contains(&member.address));
+        let listed = spec.members.values().chain(added);
+        for member in listed.filter(|member| !self.host_answers(from, &member.address)) {
             let is_manager = spec.leader.as_ref() == Some(&member.group);
             // The Swarm may have been initialized there.
             inventory.complete &= is_formed || !is_manager;

@@ -107,13 +107,16 @@ impl<'s> Planner<'s> {
         let others = earlier
             .map(|(address, _)| address.clone())
             .chain(other_waves.flat_map(Batch::addresses));
-        // Both machines of a removed slot are terminated together.
-        let nodes = others
-            .filter(|address| *address != member.address)
-            .flat_map(|address| input.observed.member(&address).nodes.iter().copied());
-        let drained = Vec::from_iter(nodes.filter(|node| {
+        let is_drained = |node: &&Node| {
             node.state == NodeState::Ready && node.availability == Availability::Drain
-        }));
+        };
+        // Both machines of a removed slot are terminated together. Two slots that have drained one
+        // node each would wait for each other.
+        let has_begun = member.observed.nodes.iter().any(is_drained);
+        let nodes = others
+            .filter(|address| *address != member.address && !has_begun)
+            .flat_map(|address| input.observed.member(&address).nodes.iter().copied());
+        let drained = Vec::from_iter(nodes.filter(is_drained));
         let baseline = self.baseline(member.group, services);
         for health in services.iter().filter(|health| health.is_guarded()) {
             // A task that is about to run is never excused: its sibling may be the last one that serves.
