@@ -37,7 +37,8 @@ pub(crate) struct History {
     pub(crate) voter_down_since: BTreeMap<NodeId, Timestamp>,
     /// Last time when the voter of a member answered again.
     pub(crate) voter_back_at: BTreeMap<Address, Timestamp>,
-    pub(crate) worker_down_since: BTreeMap<Address, Timestamp>,
+    /// One that answers, but is drained or has a second machine, has no time.
+    pub(crate) worker_down_since: BTreeMap<Address, Option<Timestamp>>,
     /// The last time with too few running managers for a quorum.
     pub(crate) no_quorum: Option<Span>,
     /// The last time with too few managers that answer, whether or not their machines run.

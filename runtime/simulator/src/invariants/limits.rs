@@ -242,7 +242,7 @@ fn check_budget(
         };
         let down = down_since
             .iter()
-            .filter(|(_, since)| planned_at - **since > MAX_UNNOTICED);
+            .filter(|(_, since)| since.is_some_and(|since| planned_at - since > MAX_UNNOTICED));
         let down = down.map(|(address, _)| address).filter(of_group);
         // An outdated worker is available.
         let down = down.filter(|it| !is_ready(it));

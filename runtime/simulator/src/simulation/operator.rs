@@ -329,7 +329,9 @@ impl Simulation {
         let committed = self.history.specs.get(&state.revision).cloned()?;
         match change {
             Change::Commit(edition) => {
-                let new = self.cluster.edition(*edition).with_slots_of(state);
+                // A former leader shows old slots, and the checks need the committed ones.
+                let latest = self.history.state.as_deref().unwrap_or(state);
+                let new = self.cluster.edition(*edition).with_slots_of(latest);
                 if state.revision == new.revision {
                     // It was committed, but the answer was lost.
                     self.wanted = new;

@@ -263,7 +263,7 @@ impl Simulation {
 
     /// True if a member or slot has a running machine, and its node or service answers. It may be
     /// drained.
-    fn is_ready(&self, address: &Address) -> bool {
+    pub(super) fn is_ready(&self, address: &Address) -> bool {
         let Some(group) = self.wanted.group_of(address) else {
             return true;
         };

@@ -420,10 +420,11 @@ impl Simulation {
                 }
             }
         }
-        let since = &mut self.history.worker_down_since;
-        since.retain(|address, _| down.contains(address));
+        let before = std::mem::take(&mut self.history.worker_down_since);
         for address in down {
-            since.entry(address).or_insert(self.at);
+            let since = before.get(&address).copied().flatten().unwrap_or(self.at);
+            let since = (!self.is_ready(&address)).then_some(since);
+            self.history.worker_down_since.insert(address, since);
         }
     }
 

@@ -185,10 +185,11 @@ impl<'s> Planner<'s> {
     /// of a node that can return.
     pub(crate) fn give_up(&mut self, address: &Address) {
         let member = self.input.member(address);
+        let is_gone = self.input.inventory.complete
+            && !member.has_volume()
+            && member.observed.newest().is_none();
         for node in member.observed.nodes.iter() {
-            if self.has_step(address)
-                || (!member.has_volume() && member.observed.newest().is_none())
-            {
+            if is_gone || self.has_step(address) {
                 break;
             }
             if let Err(condition) = self.restore_availability(address, node) {

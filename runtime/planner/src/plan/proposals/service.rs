@@ -225,6 +225,9 @@ impl<'s> Planner<'s> {
     fn record_members(&mut self, group: &GroupSpec) {
         let input = self.input;
         let Some(members) = self.members_of(group) else {
+            if !input.inventory.complete {
+                return;
+            }
             // If the group existed before, its volumes have the data of the service, and members
             // without one join it.
             let has_data = |address: &&Address| input.observed.member(address).volume().is_some();
@@ -425,6 +428,8 @@ impl<'s> Planner<'s> {
     /// Creates the machine of a new member, if all others are healthy and none of them is being
     /// replaced.
     fn start_joining(&mut self, member: &MemberContext<'s>) -> StepResult {
+        // It may have a volume and a machine from before its removal.
+        self.input.check_listing()?;
         let is_approved = self.is_approved(&Approval::ReplaceVolume(member.address.clone()));
         if let Some(volume) = member.observed.volume().filter(|_| {
             !is_approved
