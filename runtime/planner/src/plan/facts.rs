@@ -66,6 +66,10 @@ impl<'s> PlanInput<'s> {
     /// open until then, because nothing else would take it back.
     pub(crate) fn check_settled(&self, member: &MemberContext<'_>) -> StepResult {
         self.check_reboot_settled(&member.address)?;
+        if member.address.slot().is_some() {
+            // The paused node of a second machine has no proven slot while a listing lacks it.
+            self.check_listing()?;
+        }
         for node in member.observed.nodes.iter() {
             if let Some(elapsed) = self.reconcile_state.node_request_for(&node.id, self.now) {
                 return Err(Condition::LateRequest {
