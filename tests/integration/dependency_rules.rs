@@ -256,12 +256,12 @@ fn read_packages() -> BTreeMap<String, Package> {
         .lines()
         .find_map(|line| line.strip_prefix("host: "))
         .expect("the host");
-    // Only crates for this platform were downloaded.
+    // On a fresh machine, this downloads the crates of the AWS provider, which no default build needs.
     let arguments = [
         "metadata",
         "--format-version",
         "1",
-        "--offline",
+        "--locked",
         "--filter-platform",
         host,
     ];
