@@ -38,7 +38,7 @@ const CLIENT_TIMEOUT_S: u64 = 60;
 #[derive(Debug, Clone)]
 pub struct Engine {
     socket: PathBuf,
-    /// Where it runs, for messages.
+    /// Name of its socket or machine, for messages.
     place: String,
     /// The negotiated version of its API, until it refuses that.
     api_version: Arc<Mutex<Option<DockerApiVersion>>>,
