@@ -80,8 +80,8 @@ pub(crate) struct Simulate {
     #[arg(long, value_name = "N", default_value_t = 1, requires = "runs")]
     from: u64,
 
-    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs and
-    /// --search, otherwise none]
+    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs, --dense
+    /// and --search, otherwise none]
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = choice)]
     faults: Vec<Choice>,
 
@@ -145,13 +145,17 @@ impl Args for ScheduleFlags {
                     Shape::Everywhere => "TIME+TIME",
                     Shape::Operator => "TIME",
                 };
+                let default = match info.usual_duration.as_secs() {
+                    0 => String::new(),
+                    seconds => format!(" [default: +{seconds}s]"),
+                };
                 command.arg(
                     Arg::new(info.name)
                         .long(info.name)
                         .value_name(value)
                         .action(ArgAction::Append)
                         .value_parser(move |text: &str| Fault::parse(info.kind, text))
-                        .help(capitalised(info.about)),
+                        .help(capitalised(info.about) + &default),
                 )
             })
     }
@@ -375,12 +379,19 @@ impl Simulate {
             let may_exist_later =
                 scales && address.slot().is_some() && spec.group_of(address).is_some();
             if !spec.contains(address) && !may_exist_later {
-                let mut members = spec.members.keys().take(MAX_SHOWN);
+                let first_slots = spec
+                    .groups
+                    .values()
+                    .filter_map(|group| group.addresses().next());
+                let first_slots = first_slots.filter(|address| address.slot().is_some());
+                let members = spec.members.keys().take(MAX_SHOWN).cloned();
+                let examples = members.chain(first_slots).join(", ");
                 let text = format!("the cluster has no machine {address}");
-                return Err(Failure::wrong_usage(codes::NOT_SIMULATED, text).with_help(format!(
-                    "use `leader`, `follower`, a numbered machine such as workers.1, or a member: {}",
-                    members.join(", ")
-                )));
+                return Err(
+                    Failure::wrong_usage(codes::NOT_SIMULATED, text).with_help(format!(
+                        "use `leader`, `follower`, or an address: {examples}"
+                    )),
+                );
             }
         }
         Ok(())

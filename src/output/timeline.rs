@@ -168,7 +168,7 @@ impl<'a> Page<'a> {
                     let machine = if recovery.other_machine {
                         "a new machine"
                     } else {
-                        "its old machine"
+                        "the same machine"
                     };
                     let with = if options.is_empty() {
                         String::new()
@@ -285,9 +285,9 @@ impl<'a> Page<'a> {
                 };
                 writeln!(
                     out,
-                    "{}: {} machines, {}, epoch {}; {} machines were created. No invariant was violated.",
+                    "{}: {}, {}, epoch {}; {} created in all. No invariant was violated.",
                     self.paint("1;32", &after),
-                    census.machines,
+                    counted(census.machines, "machine"),
                     counted(census.voters, "voter"),
                     census.epoch,
                     census.created

@@ -183,6 +183,19 @@ fn search_counts_one_crash_for_each_step_and_limits_the_pairs() {
 }
 
 #[test]
+fn search_without_any_case_fails() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/swarm-sim.kit");
+    let output = Command::new(env!("CARGO_BIN_EXE_kitc"))
+        .arg("simulate")
+        .arg(file)
+        .args(["--search", "--faults", "reboot"])
+        .output()
+        .expect("kitc runs");
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("nothing to search"));
+}
+
+#[test]
 fn search_prints_a_command_that_repeats_its_violation() {
     let search = format!("kitc simulate examples/swarm-sim.kit --search {FATAL_FAULTS}");
     reproduce(Path::new(env!("CARGO_MANIFEST_DIR")), &search);

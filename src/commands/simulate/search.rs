@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::{Finding, Results, Simulate, Source, check_placement, print_findings, redraw};
 use crate::output::formats::Format;
-use crate::{Console, Exit, Failure};
+use crate::{Console, Exit, Failure, codes};
 
 /// Number of cases between two updates of the progress line.
 const PROGRESS_STEP: usize = 20;
@@ -27,11 +27,22 @@ struct Coverage {
     possible_pairs: usize,
 }
 
+/// Operation under search.
+struct Operation {
+    coverage: Coverage,
+    /// Its schedules with one fault.
+    singles: Vec<Vec<Fault>>,
+    /// Their nodes, once they have run.
+    nodes: Vec<SearchNode>,
+}
+
 struct Search {
     simulator: Simulator,
     kinds: BTreeSet<FaultKind>,
     shows_progress: bool,
     runs: usize,
+    /// Number of runs at the end, if it is known yet.
+    expected: Option<usize>,
     results: Mutex<Results>,
 }
 
@@ -50,40 +61,48 @@ impl Simulate {
             kinds: self.kinds(),
             shows_progress: is_human && console.is_interactive(),
             runs: 0,
+            expected: None,
             results: Mutex::default(),
         };
         let scenarios = match &self.schedule.0[..] {
             [] => cluster.search_scenarios(),
             events => vec![("events", events.to_vec())],
         };
-        let (mut covered, mut pairs_left) = (Vec::new(), self.pairs);
-        for (index, (operation, events)) in scenarios.iter().enumerate() {
-            let coverage = search.cover(
-                operation,
-                events,
-                pairs_left.div_ceil(scenarios.len() - index),
-            );
+        let mut operations = Vec::from_iter(
+            scenarios
+                .into_iter()
+                .map(|(name, events)| search.prepare(name, events)),
+        );
+        let singles = operations.iter().map(|operation| operation.singles.len());
+        let singles: usize = singles.sum();
+        if singles == 0 && search.results.lock().broken.is_empty() {
+            let why =
+                "nothing to search: none of these kinds of faults can hit a commit or request";
+            return Err(Failure::wrong_usage(codes::NOT_SIMULATED, why).with_help(
+                "leave out --faults, or end the events with one that Kit acts on, such as --update 10s",
+            ));
+        }
+        search.expected = Some(search.runs + singles + self.pairs);
+        for operation in &mut operations {
+            search.run_single_faults(operation);
             let Coverage {
+                operation,
                 steps,
                 single_faults,
-                pairs,
-                possible_pairs,
                 ..
-            } = coverage;
-            pairs_left -= pairs;
-            if is_human && steps == 0 {
-                writeln!(
-                    console.out(),
-                    "{operation:9} has no step of a controller to search"
-                )?;
-            } else if is_human {
-                writeln!(
-                    console.out(),
-                    "{operation:9} {steps:3} steps: all {single_faults} single faults, {pairs} of {possible_pairs} pairs"
-                )?;
+            } = operation.coverage;
+            if is_human {
+                let cases = match steps {
+                    0 => "has no step of a controller to search".to_owned(),
+                    _ => format!("{steps:3} steps: all {single_faults} single faults"),
+                };
+                writeln!(console.out(), "{operation:9} {cases}")?;
                 console.out().flush()?;
             }
-            covered.push(coverage);
+        }
+        let (pairs, possible) = search.run_pairs(&mut operations, self.pairs);
+        if is_human {
+            writeln!(console.out(), "{:9} {pairs} of {possible}", "pairs")?;
         }
         let (runs, results) = (search.runs as u64, search.results.into_inner());
         let findings = self.findings(
@@ -95,6 +114,7 @@ impl Simulate {
             print_findings(&findings, &results, runs, begun.elapsed(), console)?;
         } else {
             let findings = Vec::from_iter(findings.iter().map(Finding::to_json));
+            let covered = Vec::from_iter(operations.iter().map(|operation| &operation.coverage));
             let all = serde_json::json!({
                 "runs": runs, "broken": results.broken.len(),
                 "coverage": covered, "findings": findings,
@@ -106,25 +126,48 @@ impl Simulate {
 }
 
 impl Search {
-    /// Runs all single faults during `events`, and at most `max_pairs` pairs at equal distances.
-    fn cover(&mut self, operation: &'static str, events: &[Fault], max_pairs: usize) -> Coverage {
-        let roots = self.run_all(operation, &[events.to_vec()]);
+    /// Runs `events` without a further fault, which gives the steps to search.
+    fn prepare(&mut self, name: &'static str, events: Vec<Fault>) -> Operation {
+        let roots = self.run_all(name, &[events]);
         let singles = Vec::from_iter(self.cases(&roots).map(|(node, fault)| node.with(fault)));
-        let nodes = self.run_all(&format!("{operation}, single faults"), &singles);
-        let possible_pairs = self.cases(&nodes).count();
-        let chosen = self
-            .cases(&nodes)
-            .step_by((possible_pairs / max_pairs.max(1)).max(1))
-            .take(max_pairs);
-        let pairs = Vec::from_iter(chosen.map(|(node, fault)| node.with(fault)));
-        self.run_all(&format!("{operation}, pairs"), &pairs);
-        Coverage {
-            operation,
-            steps: roots.iter().map(SearchNode::moments).sum(),
-            single_faults: singles.len(),
-            pairs: pairs.len(),
-            possible_pairs,
+        Operation {
+            coverage: Coverage {
+                operation: name,
+                steps: roots.iter().map(SearchNode::moments).sum(),
+                single_faults: singles.len(),
+                pairs: 0,
+                possible_pairs: 0,
+            },
+            singles,
+            nodes: Vec::new(),
         }
+    }
+
+    fn run_single_faults(&mut self, operation: &mut Operation) {
+        operation.nodes = self.run_all(operation.coverage.operation, &operation.singles);
+        operation.coverage.possible_pairs = self.cases(&operation.nodes).count();
+    }
+
+    /// Runs `wanted` pairs at equal distances. Returns how many have run, and how many exist.
+    fn run_pairs(&mut self, operations: &mut [Operation], wanted: usize) -> (usize, usize) {
+        let all = operations.iter().map(|operation| &operation.coverage);
+        let possible: usize = all.map(|coverage| coverage.possible_pairs).sum();
+        let wanted = wanted.min(possible);
+        self.expected = Some(self.runs + wanted);
+        let (mut wanted_left, mut possible_left) = (wanted, possible);
+        for Operation {
+            coverage, nodes, ..
+        } in operations
+        {
+            coverage.pairs = wanted_left * coverage.possible_pairs / possible_left.max(1);
+            wanted_left -= coverage.pairs;
+            possible_left -= coverage.possible_pairs;
+            let distance = (coverage.possible_pairs / coverage.pairs.max(1)).max(1);
+            let chosen = self.cases(nodes).step_by(distance).take(coverage.pairs);
+            let pairs = Vec::from_iter(chosen.map(|(node, fault)| node.with(fault)));
+            self.run_all("pairs", &pairs);
+        }
+        (wanted, possible)
     }
 
     fn cases<'a>(
@@ -148,11 +191,13 @@ impl Search {
                 nodes.lock()[index] = Some(node);
                 let mut results = self.results.lock();
                 results.add((self.runs + index) as u64, run);
-                if self.shows_progress && index.is_multiple_of(PROGRESS_STEP) {
+                if let Some(expected) = self.expected
+                    && self.shows_progress
+                    && index.is_multiple_of(PROGRESS_STEP)
+                {
+                    let (done, failed) = (self.runs + index, results.broken.len());
                     redraw(&format!(
-                        "{title}: {index} of {}, {} failed",
-                        schedules.len(),
-                        results.broken.len()
+                        "{title}: case {done} of {expected}, {failed} failed"
                     ));
                 }
             }
