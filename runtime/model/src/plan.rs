@@ -282,13 +282,13 @@ pub enum Condition {
         #[serde(rename = "grace_left_ms", with = "serde_millis::option")]
         grace_left: Option<Duration>,
     },
-    /// The service of a new member has not become healthy in the time that a machine may need to
+    /// The service on a new machine has not become healthy in the time that a machine may need to
     /// join.
-    #[display("service of this new member does not become healthy: {why}")]
+    #[display("service on this new machine does not become healthy: {why}")]
     ServiceNotStarted { why: String },
     #[display("{}", match by {
         Some(by) => format!("leaving the service: {by} removes it"),
-        None => "leaves the service once all members that stay are healthy".to_owned(),
+        None => "leaves the service once all members that stay are healthy and not paused".to_owned(),
     })]
     LeavingService {
         /// Member that removes it, once all members that stay are healthy.

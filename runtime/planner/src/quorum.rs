@@ -5,10 +5,11 @@ use std::net::IpAddr;
 
 use kit_model::{
     Address, ClusterState, Condition, GroupSpec, Inventory, Node, NodeId, NodeState, Phase, Role,
-    Spec, SwarmView,
+    ServiceStage, Spec, SwarmView,
 };
 
 use crate::budget::saturating_count;
+use crate::observed::{NodeHealth, ObservedState};
 
 /// Identity of a voter. Two entries with the same one are one manager.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -144,11 +145,57 @@ fn stale_among(nodes: &[&Node]) -> Vec<NodeId> {
 
 /// The quorum rule of the managers and of stateful groups: `healthy` of `entries` members must be a
 /// majority.
-pub(crate) fn check_majority(role: Role, healthy: u32, entries: u32) -> Result<(), Condition> {
+fn check_majority(role: Role, healthy: u32, entries: u32) -> Result<(), Condition> {
     match majority(entries) {
         needed if healthy >= needed => Ok(()),
         needed if role == Role::Stateful => Err(Condition::ServiceQuorum { healthy, needed }),
         needed => Err(Condition::WouldLoseQuorum { healthy, needed }),
+    }
+}
+
+/// The other members of a member's stateful service, without those that have yet to join.
+pub(crate) struct ServicePeers {
+    /// Size of the service, with the member itself.
+    pub(crate) entries: u32,
+    healthy: u32,
+    /// Those whose machine may run, and has reported the state of its service.
+    started: u32,
+}
+
+impl ServicePeers {
+    pub(crate) fn of(own: &Address, state: &ClusterState, observed: &ObservedState<'_>) -> Self {
+        let mut peers = Self {
+            entries: 1,
+            healthy: 0,
+            started: 0,
+        };
+        let name = own.group();
+        let Some((group, members)) = observed.spec.groups.get(name).zip(state.services.get(name))
+        else {
+            return peers;
+        };
+        for (id, member) in members {
+            if member.stage == ServiceStage::Joining || own.within_group() == Some(id) {
+                continue;
+            }
+            peers.entries += 1;
+            if let Some(health) = observed.health_of(&service_address(group, id)) {
+                peers.healthy += u32::from(health.is_healthy());
+                peers.started += u32::from(health.may_run() && health.node != NodeHealth::Missing);
+            }
+        }
+        peers
+    }
+
+    /// Checks that the service keeps its quorum without the member.
+    pub(crate) fn may_stop(&self) -> Result<(), Condition> {
+        check_majority(Role::Stateful, self.healthy, self.entries)
+    }
+
+    /// Checks that a majority has started, with the member. Until then, the failure of its service
+    /// says nothing about its machine.
+    pub(crate) fn check_started(&self) -> Result<(), Condition> {
+        check_majority(Role::Stateful, self.started + 1, self.entries)
     }
 }
 

@@ -12,8 +12,8 @@ use kit_model::{
 use serde::{Deserialize, Serialize};
 
 use crate::budget::service_health;
-use crate::observed::{NodeHealth, ObservedMember, ObservedState};
-use crate::quorum::leaving_service_members;
+use crate::observed::{NodeHealth, ObservedState};
+use crate::quorum::{ServicePeers, leaving_service_members};
 use crate::retries::RetryTracker;
 use crate::timers::{Timer, Timers};
 
@@ -236,7 +236,7 @@ impl ReconcileState {
                     &address,
                     group.role,
                     spec.has_volume(&address),
-                    observed.member(&address),
+                    observed,
                 );
                 if group.role == Role::Manager {
                     self.observe_health(&seen, &address, observed);
@@ -281,7 +281,7 @@ impl ReconcileState {
                 } else {
                     Role::Plain
                 };
-                self.observe_member(&seen, address, role, is_leaving, observed.member(address));
+                self.observe_member(&seen, address, role, is_leaving, observed);
             }
         }
         for (address, operation) in &state.operations {
@@ -526,9 +526,9 @@ impl ReconcileState {
         address: &Address,
         role: Role,
         has_volume: bool,
-        member: &ObservedMember<'_>,
+        observed: &ObservedState<'_>,
     ) {
-        let now = seen.now;
+        let (member, now) = (observed.member(address), seen.now);
         if has_volume && member.volumes.is_empty() {
             seen.note_absence(&mut self.absent_volumes, &seen.absent_volumes, address);
         }
@@ -556,7 +556,10 @@ impl ReconcileState {
             || (machine.state == MachineState::ShuttingDown
                 && member.live().any(runs_with_down_node))
         {
-            self.timers.confirm(Timer::Down, address.as_str(), 0, now);
+            let peers = ServicePeers::of(address, seen.state, observed);
+            let level = peers.check_started().is_ok().into();
+            self.timers
+                .confirm(Timer::Down, address.as_str(), level, now);
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();
         if is_new && (is_running || machine.state == MachineState::Pending) {

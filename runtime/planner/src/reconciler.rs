@@ -217,6 +217,15 @@ impl Reconciler {
         Some(&self.specs.get(&self.cluster_state()?.value.revision)?.moves)
     }
 
+    /// True if this controller has read a revision of its cluster state. A quorum recovery needs one.
+    #[must_use]
+    pub fn has_revision(&self) -> bool {
+        self.cluster_state().is_some_and(|state| {
+            let mut revisions = state.value.revisions();
+            revisions.any(|revision| self.specs.get(revision).is_some())
+        })
+    }
+
     /// The last cluster state, for the cache on the state volume.
     #[must_use]
     pub fn cluster_state(&self) -> Option<&Versioned<Arc<ClusterState>>> {

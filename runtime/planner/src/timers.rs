@@ -14,7 +14,8 @@ pub(crate) enum Timer {
     /// A manager, or a member with an operation or failures, is healthy. Level 1 with Kit's engine
     /// labels: before a boot has set them, the Swarm may report the state of the former machine.
     Healthy,
-    /// The node or service of a member is down, although its machine runs.
+    /// The node or service of a member is down, although its machine runs. Level 0 while the
+    /// service lacks a majority of started members, so that the grace period begins with that.
     Down,
     /// The host of a member does not answer. Level 1 once its node is down.
     Unreachable,

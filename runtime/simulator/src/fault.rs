@@ -94,7 +94,7 @@ faults! {
     Pin "pin" Operator 0 "commits a member at the IP address of a worker without a name";
     Rename "rename" Operator 0 "commits other names for the groups with a count, or the former ones again";
     Resize "resize" Operator 0 "commits fewer managers, or the former number again";
-    Rollback "rollback" Operator 0 "commits the previous revision again";
+    Rollback "rollback" Operator 0 "commits the previous revision again, if there is one";
     Replace "replace" At 0 "orders a new machine for the member, with `kitc replace`";
     Restore "restore" At 0 "restores the member's volume from a snapshot of this moment, with `kitc restore`";
     Pause "pause" Everywhere 60 "pauses the cluster, then resumes it";

@@ -1,20 +1,26 @@
 //! The gate: all rules about harm. [`Planner::admit`] gives a [`Permit`] or the reason to wait, and
 //! only `gate/permit.rs` builds the requests that need one.
 //!
-//! Kit may terminate a manager if each row of the table passes that has `Terminate` and its cause:
+//! Kit may terminate a manager if each row of the table passes that has `Terminate` and its [`Cause`]:
 //!
-//! - Always: the other managers keep a majority of all voters, and no other address has a *stale
-//!   voter*, a second entry in the Swarm. The provider reports the state of the machine. It is not
-//!   paused, its host runs no script, and no data is lost without consent.
-//! - If it may answer: no other voter has an operation, is paused, or was down in the last 30 s.
-//!   Otherwise: no other manager under repair has the turn.
-//! - For an update or a removal: its tasks have left, or their time is over.
-//! - Because its node is down: the last election is a minute old, and at most one node or 40 % of
-//!   the group is down, unless an operator has ordered it.
-//! - Except for a removal: it has failed fewer than three times in a row.
-//! - If it has no node yet: a join that the quorum would depend on has had time to end.
+//! - Always: the other managers keep a majority of all voters. The provider reports that the machine
+//!   is running, starting or stopped. It is not paused, and its host runs no script.
+//! - If it may answer, because it is healthy or its state is unknown: no other voter has an operation
+//!   or is paused, and each other manager has been healthy for 30 s. No address has a *stale voter*,
+//!   a second entry in the Swarm.
+//! - If it is down: only its own address may have a stale voter, and the repair of no other manager
+//!   has begun before its own.
 //! - It is not the leader, which hands over first. The operator's process terminates the only
 //!   manager, after `--allow-outage`.
+//! - `Update`, `Removal`: its tasks have left, or their time is over.
+//! - `Down`: the last election is a minute old, and at most one node or 40 % of the group is down,
+//!   unless an operator has ordered it.
+//! - `Update`, `Down`, `Broken`: it has failed fewer than three times in a row.
+//! - `Removal`, if it has no node: a join that the quorum would depend on has had time to end.
+//! - No data is lost without consent.
+//!
+//! A permit commits the termination. Each request for it asks again, with the cause `Decided`: the
+//! rules about voters, tasks and joins apply once more, and those about data and failures do not.
 //!
 //! This file has the table and the rules about voters. `gate/` has those about groups, services
 //! and data. No rule changes anything.
@@ -31,11 +37,10 @@ use kit_model::{
     ServiceStage,
 };
 
-use crate::budget::saturating_count;
-use crate::observed::{MemberHealth, NodeHealth};
+use crate::observed::NodeHealth;
 use crate::plan::facts::{is_being_demoted, wait_until};
 use crate::plan::{MemberContext, Planner, StepResult};
-use crate::quorum::{check_majority, majority};
+use crate::quorum::{ServicePeers, majority};
 use crate::repair::check_running;
 
 /// Kind of a disruption.
@@ -259,28 +264,15 @@ impl<'s> Planner<'s> {
         if !self.votes_in_service(disruption) {
             return Ok(());
         }
-        let peers = || {
-            self.service_peers(member)
-                .filter(|(_, peer)| peer.stage != ServiceStage::Joining)
-        };
-        let entries = saturating_count(peers().count()) + 1;
-        let count = |holds: fn(&MemberHealth) -> bool| {
-            saturating_count(
-                peers()
-                    .filter_map(|(address, _)| input.observed.health_of(&address))
-                    .filter(holds)
-                    .count(),
-            )
-        };
+        let peers = ServicePeers::of(&member.address, self.next_state.state(), input.observed);
         if member.node_health() == NodeHealth::Down {
-            // Without a majority of machines, its failure says nothing about its own one.
-            return check_majority(Role::Stateful, count(MemberHealth::may_run) + 1, entries);
+            return peers.check_started();
         }
         // A service that the file makes this small stops with each replacement.
-        if entries <= 2 && entries == member.group.count {
+        if peers.entries <= 2 && peers.entries == member.group.count {
             return Ok(());
         }
-        check_majority(Role::Stateful, count(MemberHealth::is_healthy), entries)
+        peers.may_stop()
     }
 
     /// False for a member that has yet to join its service, or is known not to serve again.

@@ -1,6 +1,7 @@
 //! The life cycle of a member or slot: its stored phase and one observation give its next step.
 //!
 //! ```text
+//! creation                                 Create ─► Join ─► end
 //! update    Surge ─► Drain ─► Terminate ─► Create ─► Join ─► end
 //! removal  Demote ─► Drain ─► Terminate ─► end
 //! repair   Reboot ─► Rebooted ─► Terminate ─► Create ─► Join ─► end
@@ -9,7 +10,7 @@
 //! ```
 //!
 //! A plan has at most one step for a member, and the next plan starts from a new observation.
-//! `life_cycle/` has a file for each phase. No step checks a rule about harm: it asks the gate.
+//! `life_cycle/` has the steps. None checks a rule about harm: it asks the gate.
 
 pub(crate) mod create;
 pub(crate) mod data_volume;

@@ -37,6 +37,7 @@ pub(super) fn i15(input: &CheckInput<'_>) -> CheckResult {
             };
             check_budget(input, spec, old, new)?;
             check_surge(input, spec, old, new)?;
+            check_lost_successors(input, spec, old, new)?;
             check_successors(input, spec, old, new)
         }
         _ => Ok(()),
@@ -118,6 +119,44 @@ fn check_surge(
         if additional > allowed {
             return Err(format!(
                 "an update gives {} {additional} additional machines; the maximum is {allowed}",
+                group.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a wave stays within `max_unavailable` if successors have ended during its drain.
+fn check_lost_successors(
+    input: &CheckInput<'_>,
+    spec: &Spec,
+    old: Option<&ClusterState>,
+    new: &ClusterState,
+) -> CheckResult {
+    let gives_up =
+        |wave: &&Batch| wave.phase == Phase::Terminate && phase_in(old, wave) == Some(Phase::Drain);
+    for wave in new.waves().filter(gives_up) {
+        let Some((group, write)) = spec
+            .groups
+            .get(&wave.group)
+            .zip(input.history.write_of(new))
+        else {
+            continue;
+        };
+        // The leader cannot know of a successor that has ended since its listing.
+        let listed = write.view.machines().filter(|machine| {
+            machine.ownership.generation == wave.generation && !machine.state.is_terminal()
+        });
+        let covered = BTreeSet::from_iter(listed.map(|machine| &machine.ownership.address));
+        let serves = |address: &Address| input.nodes_at(address).any(|node| node.healthy);
+        let lost = wave
+            .addresses()
+            .filter(|address| !covered.contains(address) && serves(address))
+            .count();
+        let allowed = group.max_unavailable.of(group.count).max(1) as usize;
+        if lost > allowed {
+            return Err(format!(
+                "an update gives up {lost} of {} without successors; the maximum is {allowed}",
                 group.name
             ));
         }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId, Node,
-    NodeRole, Operation,
+    Action, Address, Approval, BlockedCondition, ClusterState, Condition, MAX_STATE_BYTES,
+    MachineId, Node, NodeRole, Operation,
 };
 use kit_sim::SimNode;
 
@@ -342,7 +342,40 @@ pub(super) fn i27(input: &CheckInput<'_>) -> CheckResult {
     }
 }
 
+/// Checks that no member is ordered out of a service while one that stays is paused.
+fn check_removal_orders(
+    input: &CheckInput<'_>,
+    old: &ClusterState,
+    new: &ClusterState,
+) -> CheckResult {
+    let is_leaving = |state: &ClusterState, group: &str, id: Option<&str>| {
+        let member = id.and_then(|id| state.services.get(group)?.get(id));
+        member.is_none_or(|member| member.removed_by.is_some())
+    };
+    for paused in new.paused_members.keys() {
+        let group = paused.group();
+        let mut members = new.services.get(group).into_iter().flatten();
+        if let Some((id, _)) = members
+            .find(|(id, member)| member.removed_by.is_some() && !is_leaving(old, group, Some(id)))
+            && !is_leaving(new, group, paused.within_group())
+            && input.cloud.service_of(paused).is_some()
+        {
+            return Err(format!(
+                "{group}.{id} has to leave its service while {paused} is paused"
+            ));
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn i31(input: &CheckInput<'_>) -> CheckResult {
+    if let Event::Committed {
+        old: Some(old),
+        new,
+    } = input.event
+    {
+        return check_removal_orders(input, old, new);
+    }
     let Some((sent, Action::TerminateMachine { machine } | Action::RebootMachine { machine })) =
         input.request()
     else {

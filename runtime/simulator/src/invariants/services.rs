@@ -36,7 +36,9 @@ pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
     let Some((members, others)) = input.cloud.service_of(address) else {
         return Ok(());
     };
-    if members == 1 || others > members / 2 {
+    let group = input.planned_spec().and_then(|spec| spec.group_of(address));
+    let is_pair = members == 2 && group.is_some_and(|group| group.count == 2);
+    if members == 1 || is_pair || others > members / 2 {
         return Ok(());
     }
     let Some(swarm) = input

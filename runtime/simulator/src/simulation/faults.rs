@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kit_model::{Action, Address, Level, Now, SnapshotId, Timestamp, millis};
+use kit_model::{Action, Address, Level, Now, Role, SnapshotId, Timestamp, millis};
 use kit_sim::{CloudFault, Engine, NodeChange};
 
 use super::operator::{Change, ResumeOptions};
@@ -34,9 +34,13 @@ impl Simulation {
             return;
         };
         if !self.cluster.can_have(fault.kind) {
-            return self.log(TimelineActor::Fault, "missed", None, || {
-                format!("{fault}: it cannot happen on hosts")
-            });
+            return self.log_missed(
+                &fault,
+                match self.hosts {
+                    Some(_) => "it cannot happen on hosts",
+                    None => "it can happen only on hosts",
+                },
+            );
         }
         if fault.kind.blinds_controllers() {
             self.watch.note_disturbance(self.at + fault.duration);
@@ -54,17 +58,18 @@ impl Simulation {
             }
         };
         let Some(target) = target else {
-            return self.log(TimelineActor::Fault, "missed", None, || {
-                format!("{fault}: no such member runs")
-            });
+            return self.log_missed(&fault, "no such member runs");
         };
+        if let Some(why) = self.why_immune(fault.kind, &target) {
+            return self.log_missed(&fault, why);
+        }
         let before = self.identity(&target);
         self.tracker.note_fault(index, &target, self.at, before);
         if self.keeps_majority(fault.kind, &target) {
             self.start_member_fault(&fault, &target);
         } else {
-            self.log(TimelineActor::Fault, "spared", None, || {
-                format!("{target} keeps its state, because too few others have theirs")
+            return self.log(TimelineActor::Fault, "spared", None, || {
+                format!("{fault}: skipped, because the Swarm could lose its quorum for good")
             });
         }
         self.log(
@@ -82,6 +87,24 @@ impl Simulation {
         );
     }
 
+    fn log_missed(&mut self, fault: &Fault, why: &str) {
+        self.log(TimelineActor::Fault, "missed", None, || {
+            format!("{fault}: {why}")
+        });
+    }
+
+    /// Returns why a fault can never hit a machine of this group.
+    fn why_immune(&self, kind: FaultKind, target: &Address) -> Option<&'static str> {
+        let group = self.cluster.spec().group_of(target)?;
+        let may_vote = group.role == Role::Manager || self.history.promoted.contains(target);
+        match kind {
+            FaultKind::LoseVolume if group.members.is_empty() => Some("it has no volume"),
+            FaultKind::Promote if group.role != Role::Worker => Some("it is no worker"),
+            FaultKind::Demote if !may_vote => Some("it is no manager"),
+            _ => None,
+        }
+    }
+
     /// Starts a fault of the whole cluster or cloud, or a change by the operator.
     fn start_general_fault(&mut self, fault: &Fault) {
         match fault.kind {
@@ -90,9 +113,10 @@ impl Simulation {
             FaultKind::Lag => self.inject(&CloudFault::Lag(fault.duration)),
             FaultKind::PartialListing => self.has_partial_listings = true,
             FaultKind::Update => self.operator.change(|edition| edition.image += 1),
-            FaultKind::Scale if self.cluster.can_scale() => {
-                self.operator.change(|edition| edition.scale += 1)
+            FaultKind::Scale | FaultKind::Rename if !self.cluster.can_scale() => {
+                return self.log_missed(fault, "no group has a count");
             }
+            FaultKind::Scale => self.operator.change(|edition| edition.scale += 1),
             FaultKind::Pin => {
                 let mut slots = self
                     .cluster
@@ -104,10 +128,11 @@ impl Simulation {
                         .live_machines_at(&slot)
                         .find_map(|machine| machine.ip)
                 });
-                if let Some(ip) = ip {
-                    self.operator
-                        .change(|edition| _ = edition.pinned.get_or_insert(ip));
-                }
+                let Some(ip) = ip else {
+                    return self.log_missed(fault, "no numbered machine runs");
+                };
+                self.operator
+                    .change(|edition| _ = edition.pinned.get_or_insert(ip));
             }
             FaultKind::FailWorkers => {
                 for worker in self.cluster.workers() {
@@ -116,19 +141,18 @@ impl Simulation {
                 }
             }
             FaultKind::SlowStart => self.change_boot_time(millis(fault.duration).cast_signed()),
-            FaultKind::Rename if self.cluster.can_scale() => {
-                self.operator.change(|edition| edition.is_renamed ^= true)
-            }
+            FaultKind::Rename => self.operator.change(|edition| edition.is_renamed ^= true),
             FaultKind::Move => self.operator.change(|edition| edition.moves += 1),
             FaultKind::Resize => self.operator.change(|edition| edition.resize += 1),
             FaultKind::Rollback => self.operator.changes.push_back(Change::Rollback),
             FaultKind::Pause => self.operator.changes.push_back(Change::Pause),
-            FaultKind::Reboot if self.hosts.is_some() => {
-                self.operator.changes.push_back(Change::Reboot)
-            }
+            FaultKind::Reboot => self.operator.changes.push_back(Change::Reboot),
             FaultKind::DeployData => self.deploy(&stack_with_data()),
             FaultKind::Deploy => self.deploy(&sample_stack(self.cluster.managers())),
             FaultKind::RotateCa if self.may_rotate_ca() => self.inject(&CloudFault::RotateCa),
+            FaultKind::RotateCa => {
+                return self.log_missed(fault, "the Swarm could lose its quorum for good");
+            }
             _ => {}
         }
         if !self.operator.changes.is_empty() {

@@ -103,8 +103,9 @@ impl Simulation {
                 .blocked()
                 .iter()
                 .any(|blocked| matches!(blocked.reason, Condition::RecoveryFailed { .. }));
-            // A manager that has never seen a leader has no cluster state.
+            // Docker returns the cluster state and the revisions only while the Swarm has a leader.
             !has_given_up
+                && reconciler.has_revision()
                 && reconciler
                     .cluster_state()
                     .is_some_and(|state| state.value.paused.is_none())

@@ -730,9 +730,12 @@ impl Simulation {
             now,
         }
         .recover(&absent);
+        // The command also creates managers that never joined, which does not restore the quorum.
+        let voters = self.cloud.voters();
         if let Some(step) = plan
             .steps
-            .first()
+            .iter()
+            .find(|step| voters.iter().any(|voter| voter.address == step.address))
             .filter(|_| !self.operator.has_reason_to_recover)
         {
             let what = format!(

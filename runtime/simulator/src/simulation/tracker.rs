@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Call, ClusterState, ControllerIdentity, Event, MachineId, MachineState,
-    NodeId, Outcome, Phase, Role, Timestamp, VolumeId,
+    Action, Address, Approval, Call, ClusterState, ControllerIdentity, Event, MachineId,
+    MachineState, NodeId, Outcome, Phase, Role, Timestamp, VolumeId,
 };
 use kit_planner::Reconciler;
 use kit_sim::{SimMachine, SimNode};
@@ -641,6 +641,10 @@ impl Simulation {
         }
         if let Some(address) = state.operations.keys().next() {
             return Some(format!("{address} has an open operation"));
+        }
+        let mut orders = state.approvals.iter();
+        if let Some(order) = orders.find(|order| matches!(order, Approval::Replace { .. })) {
+            return Some(format!("{} waits for its new machine", order.address()));
         }
         if let Some(service) = self.scheduler.starting_service() {
             return Some(format!("a task of service {service} is starting"));

@@ -199,7 +199,15 @@ impl<'s> Planner<'s> {
     }
 
     fn give_up_machine(&mut self, machine: &Machine) -> StepResult {
-        let operation = self.next_state.operation(&machine.ownership.address)?;
+        let address = &machine.ownership.address;
+        let open = self.next_state.operation(address)?;
+        if open.generation <= machine.ownership.generation {
+            // The token of this generation is used. That must be known after the provider has
+            // forgotten the machine, as when a removal is taken back.
+            let (kind, revision) = (open.kind, open.revision.clone());
+            self.next_state.start(address, kind, &revision, 0)?;
+        }
+        let operation = self.next_state.operation(address)?;
         operation.phase = Phase::Terminate;
         operation.pending_termination.insert(machine.id.clone());
         Ok(())

@@ -73,7 +73,8 @@ impl<'s> Planner<'s> {
             }
             Some(_) if !self.has_failed_lastingly(member) => return Err(starts()),
             Some(_) => {
-                return self.replace(member, Cause::Down, operation.kind, "machine is outdated");
+                let why = self.update_reason(member, machine);
+                return self.replace(member, Cause::Down, operation.kind, &why);
             }
         };
         self.count_failure(member, operation, &why)
@@ -116,8 +117,10 @@ impl<'s> Planner<'s> {
         // machine, which is not reported as down yet.
         let may_be_former =
             operation.request_hash.is_some() && node.is_some_and(|node| !node.claims(address));
+        // A promoted worker may have come back before its demotion took effect.
+        let votes = member.is_manager() || member.observed.may_vote();
         let must_stabilize = operation.kind == OperationKind::Update
-            || (member.is_manager() && operation.kind != OperationKind::Create)
+            || (votes && operation.kind != OperationKind::Create)
             || may_be_former;
         if must_stabilize {
             input.check_stable(address)?;

@@ -65,6 +65,9 @@ impl<'s> Planner<'s> {
                     member.address
                 )
             }
+            None if member.observed.node_of(machine).is_some() => {
+                self.start_timed_out(member, "not ready")
+            }
             None => self.start_timed_out(member, "not joined"),
         }
     }

@@ -257,7 +257,15 @@ impl<'s> Planner<'s> {
         let is_odd = |slot: &WaveSlot<'s>| {
             !input.spec.contains(&slot.member.address) || slot.member.observed.may_vote()
         };
-        creates.is_none_or(|creates| creates.content != group.content)
+        // A successor may end, and be forgotten, between two plans.
+        let uncovered = slots
+            .iter()
+            .filter(|slot| slot.former.is_some() && slot.successor.is_none());
+        let exceeds_budget = wave.phase == Phase::Drain
+            && input.inventory.complete
+            && saturating_count(uncovered.count()) > group.max_unavailable.of(group.count).max(1);
+        exceeds_budget
+            || creates.is_none_or(|creates| creates.content != group.content)
             || (group.role == Role::Worker && input.state.guard.stopped.is_some())
             || self.stopped_update(group).is_some()
             || slots.iter().any(is_odd)

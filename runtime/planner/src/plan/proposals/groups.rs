@@ -119,6 +119,8 @@ impl<'s> Planner<'s> {
                 false
             }
         });
+        // An order does not wait behind an update that the gate holds up.
+        outdated.sort_by_key(|member| !self.is_ordered(member));
         let next = outdated
             .iter()
             .find(|member| member.address != *self.input.me)

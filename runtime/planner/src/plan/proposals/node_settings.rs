@@ -45,7 +45,8 @@ impl<'s> Planner<'s> {
     /// True if the settings of the file may stop tasks on `node`.
     pub(crate) fn evicts_tasks(&self, member: &MemberContext<'s>, node: &Node) -> bool {
         let address = &member.address;
-        let is_new = !node.is_recorded_as(address)
+        // The step that records a new node also marks it, and its drain follows.
+        let is_new = (!node.is_recorded_as(address) || node.labels.contains_key(NO_TASKS))
             && self
                 .input
                 .state

@@ -127,10 +127,11 @@ fn next_removal(
             .get(address)
             .is_some_and(|operation| !operation.pending_termination.is_empty())
     };
-    if !joined
-        .iter()
-        .all(|address| is_healthy(address) && !is_ending(address))
-    {
+    // An operator may stop a paused member at any time (I31).
+    let is_reliable = |address: &&Address| {
+        is_healthy(address) && !is_ending(address) && !state.paused_members.contains_key(*address)
+    };
+    if !joined.iter().all(is_reliable) {
         return None;
     }
     // A first member that has not started yet needs the same list of members as those that have.
