@@ -340,10 +340,16 @@ impl<'s> Planner<'s> {
             .transpose()?;
         // Without space for the next attempt, the same failure would be counted in each plan.
         self.next_state.operation(address)?;
+        // A node that registers just as its former session expires stays down until Docker starts
+        // again (20.10.24; SwarmKit's `Dispatcher.register`). So the first such failure stops no update.
+        let is_repeated = operation.kind == OperationKind::Update
+            && has_former_node(member, operation)
+            && !self.next_state.state().failures.contains_key(address);
         self.next_state.fail(address, why);
         let last_good = input.state.last_good.get(&member.group.name);
         let last_good = last_good.filter(|last_good| {
             operation.kind == OperationKind::Update
+                && !is_repeated
                 && operation.revision == input.state.revision
                 && **last_good != input.state.revision
         });
@@ -356,8 +362,11 @@ impl<'s> Planner<'s> {
         } else {
             operation.kind
         };
-        let revision =
-            last_good.unwrap_or_else(|| self.repair_revision(member.group, address, None));
+        let revision = match last_good {
+            Some(last_good) => last_good,
+            None if is_repeated => self.wanted_revision(member, operation, None),
+            None => self.repair_revision(member.group, address, None),
+        };
         self.restart(address, kind, revision)?;
         permit.map_or(Ok(()), |permit| self.terminate(permit, why))
     }
