@@ -47,8 +47,9 @@ start_client() {
   client+=($!)
 }
 
-# Prints the rounds of the client in which a service other than the database had no answer.
-failed_rounds() { grep -E '"(web|proxy|agent)": \[\]' rounds; }
+# Prints the rounds of the client in which a service other than the database had no answer. The file `excused` may have a line FIRST,LAST
+# with the numbers of rounds in which the proxy may be down.
+failed_rounds() { sed "$([ ! -e excused ] || echo "$(<excused) s/\"proxy\"/\"excused\"/")" rounds | grep -E '"(web|proxy|agent)": \[\]'; }
 
 # note TEXT : records an event for the picture.
 note() { printf '{"time": %s, "note": "%s"}\n' "$(date +%s.%3N)" "$1" >>notes; }
