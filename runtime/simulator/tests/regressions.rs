@@ -171,6 +171,15 @@ fn retry_of_a_refused_request_is_not_reported_as_resolved() {
     assert!(times.iter().any(|at| *at >= 600), "{times:?}");
 }
 
+#[test]
+fn harmless_fault_does_not_end_the_run_before_another_at_the_same_time() {
+    let cluster = SimulatedCluster::of_size(3, 1).expect("a cluster");
+    let fault = |kind| Fault::parse(kind, "leader@10s").expect("a fault");
+    let faults = [fault(FaultKind::Promote), fault(FaultKind::Kill)];
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
+    assert!(run.lines.iter().any(|line| line.kind == "kill"));
+}
+
 /// Runs three managers and two workers on hosts with one schedule, and returns the timeline.
 fn on_hosts(faults: &[(FaultKind, &str)]) -> Vec<String> {
     let simulator = Simulator::new(

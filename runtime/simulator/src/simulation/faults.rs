@@ -30,6 +30,7 @@ impl Simulation {
     }
 
     pub(super) fn start_fault(&mut self, index: usize) {
+        self.started_faults += 1;
         let Some(fault) = self.faults.get(index).cloned() else {
             return;
         };

@@ -142,6 +142,8 @@ pub(crate) struct Simulation {
     wanted: Arc<Spec>,
     faults: Vec<Fault>,
     faults_over_at: Timestamp,
+    /// Number of `faults` that have started. Several can have the same time.
+    started_faults: usize,
     ready_at: Option<Timestamp>,
     history: History,
     tracker: Tracker,
@@ -209,6 +211,7 @@ impl Simulation {
             wanted: spec,
             faults: Vec::new(),
             faults_over_at: Timestamp::ZERO,
+            started_faults: 0,
             ready_at: None,
             history,
             tracker: Tracker::default(),
@@ -410,8 +413,9 @@ impl Simulation {
                 self.execute(task);
             }
             self.track_changes();
-            if self.at >= self.faults_over_at && self.requests_in_flight == 0 && self.is_converged()
-            {
+            let is_over =
+                self.at >= self.faults_over_at && self.started_faults == self.faults.len();
+            if is_over && self.requests_in_flight == 0 && self.is_converged() {
                 return;
             }
         }
