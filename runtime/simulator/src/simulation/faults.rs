@@ -70,7 +70,7 @@ impl Simulation {
             self.start_member_fault(&fault, &target);
         } else {
             return self.log(TimelineActor::Fault, "spared", None, || {
-                format!("{fault}: skipped, because the Swarm could lose its quorum for good")
+                format!("{fault}: skipped, because the Swarm could lose its quorum permanently")
             });
         }
         self.log(
@@ -152,7 +152,7 @@ impl Simulation {
             FaultKind::Deploy => self.deploy(&sample_stack(self.cluster.managers())),
             FaultKind::RotateCa if self.may_rotate_ca() => self.inject(&CloudFault::RotateCa),
             FaultKind::RotateCa => {
-                return self.log_missed(fault, "the Swarm could lose its quorum for good");
+                return self.log_missed(fault, "the Swarm could lose its quorum permanently");
             }
             _ => {}
         }
