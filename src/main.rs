@@ -31,6 +31,7 @@ fn main() -> ExitCode {
             Ok(arguments) => arguments,
             Err(exit) => return exit,
         };
+        kit_system::slow::show_with(output::progress::note_slow_answer);
         let mut console = Console::new(arguments.color);
         match commands::run(arguments.command, &mut console)
             .and_then(|exit| console.flush().map(|()| exit))

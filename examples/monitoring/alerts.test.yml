@@ -64,6 +64,7 @@ tests:
       - { series: 'kit_conditions{job="kit", instance="m1", code="KIT7092"}', values: _x5 1x5 }
       - { series: 'kit_conditions{job="kit", instance="m1", code="KIT7100"}', values: _x5 1x5 }
       - { series: 'kit_conditions{job="kit", instance="m1", code="KIT7101"}', values: _x5 1x5 }
+      - { series: 'kit_conditions{job="kit", instance="m1", code="KIT7102"}', values: _x5 1x5 }
     alert_rule_test:
       - { eval_time: 4m, alertname: KitUpdateStopped, exp_alerts: [] }
       - { eval_time: 4m, alertname: KitDiskFull, exp_alerts: [] }
@@ -82,6 +83,11 @@ tests:
         exp_alerts:
           - exp_labels: { job: kit, severity: critical }
             exp_annotations: { summary: "A port between the nodes of kit is closed. Run `kitc status`." }
+      - eval_time: 5m
+        alertname: KitMeshBroken
+        exp_alerts:
+          - exp_labels: { job: kit, severity: critical }
+            exp_annotations: { summary: "A node or a task of kit gets no requests. Run `kitc status`." }
 
   - name: a disk lacks space or inodes; Btrfs has no number of inodes
     interval: 1m

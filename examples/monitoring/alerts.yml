@@ -75,6 +75,12 @@ groups:
         annotations:
           summary: A port between the nodes of {{ $labels.job }} is closed. Run `kitc status`.
 
+      - alert: KitMeshBroken
+        expr: max by (job) (kit_conditions{code=~"KIT7102|KIT7103"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: A node or a task of {{ $labels.job }} gets no requests. Run `kitc status`.
+
       - alert: KitRebootRequired
         expr: max by (job, member) (kit_node_reboot_required) == 1
         for: 7d

@@ -1,7 +1,7 @@
 //! Progress of long work: one changing line on a terminal, separate lines in a log.
 
 use std::io::{IsTerminal as _, Write as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use kit_graph::Moves;
@@ -19,6 +19,17 @@ pub(crate) fn suspended<T>(write: impl FnOnce() -> T) -> T {
     match current_line {
         Some(bar) => bar.suspend(write),
         None => write(),
+    }
+}
+
+/// Says that an answer is slow, at most once a minute.
+pub(crate) fn note_slow_answer(text: &str) {
+    static SAID_AT: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut said_at = SAID_AT.lock();
+    if said_at.is_none_or(|at| at.elapsed() >= Duration::from_mins(1)) {
+        *said_at = Some(Instant::now());
+        // A closed standard error is no reason to stop.
+        let _ = suspended(|| writeln!(std::io::stderr(), "note: {}", printable_line(text)));
     }
 }
 

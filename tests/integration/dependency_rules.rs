@@ -25,8 +25,11 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("kit-planner", &["kit-graph", "kit-model"]),
     ("kit-sim", &["kit-graph", "kit-model"]),
     ("kit-conformance", &["kit-graph", "kit-model", "kit-sim"]),
-    ("kit-swarm", &["kit-graph", "kit-model", "kit-conformance"]),
     ("kit-system", &["kit-graph", "kit-model"]),
+    (
+        "kit-swarm",
+        &["kit-graph", "kit-model", "kit-system", "kit-conformance"],
+    ),
     ("kit-join", &["kit-graph", "kit-model", "kit-system"]),
     (
         "kit-provider",

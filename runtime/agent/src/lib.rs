@@ -18,6 +18,7 @@ mod boot;
 mod certificates;
 mod probe;
 mod services;
+mod traffic;
 
 pub use boot::{
     BootPaths, Booted, HOST_RECORD, INSTALL_DOCKER, Installation, InstallationError, boot_machine,

@@ -307,7 +307,15 @@ pub async fn voter_is_not_removed(world: &impl SwarmWorld) {
     .await;
     let node = node_of(world, via, &dead).await;
     assert!(matches!(
-        send(world, via, Action::RemoveNode { node: node.id }).await,
+        send(
+            world,
+            via,
+            Action::RemoveNode {
+                node: node.id,
+                force: false
+            }
+        )
+        .await,
         Outcome::Refused(_)
     ));
     assert!(node_of(world, via, &dead).await.manager.is_some());
@@ -318,7 +326,15 @@ pub async fn ready_node_is_not_removed(world: &impl SwarmWorld) {
     let via = leader(world).await;
     let node = worker(world, via).await;
     assert!(matches!(
-        send(world, via, Action::RemoveNode { node: node.id }).await,
+        send(
+            world,
+            via,
+            Action::RemoveNode {
+                node: node.id,
+                force: false
+            }
+        )
+        .await,
         Outcome::Refused(_)
     ));
 }
@@ -348,7 +364,15 @@ pub async fn demoted_manager_loses_its_vote(world: &impl SwarmWorld) {
     })
     .await;
     assert_eq!(
-        send(world, via, Action::RemoveNode { node: node.id }).await,
+        send(
+            world,
+            via,
+            Action::RemoveNode {
+                node: node.id,
+                force: false
+            }
+        )
+        .await,
         Outcome::Done
     );
     assert!(

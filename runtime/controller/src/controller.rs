@@ -263,6 +263,9 @@ impl Controller {
             reconcile.in_scope(|| debug!(effects = effects.len(), "reconciled"));
             // Before any effect starts, because this gate admits the requests.
             executor.publish(reconciler.lease_guard());
+            self.context
+                .host
+                .set_traffic_plan(reconciler.traffic_plan());
             for effect in effects {
                 match effect {
                     Effect::Report(report) => self.emit_with(&log, report, reconciler.moves()),
@@ -673,6 +676,9 @@ impl Executor {
         let mut swarm = self.answer_of("the Swarm", request).await?;
         if with_tasks {
             swarm.add_contents(self.context.host.node_contents());
+        }
+        if let Some(reports) = self.context.host.traffic_reports() {
+            swarm.traffic = reports;
         }
         Ok(Arc::new(swarm))
     }

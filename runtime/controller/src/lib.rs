@@ -30,6 +30,7 @@ mod revision_cache;
 mod state_directory;
 mod status_file;
 mod this_machine;
+mod traffic_board;
 
 pub use controller::{Context, Controller, ControllerExit, IfRunning};
 pub use hook::Hooks;

@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::traffic_board::TrafficBoard;
+
 /// Age from which the facts of a node are unknown. A node reports every 20 s.
 const FACTS_LIFETIME: Duration = Duration::from_secs(90);
 
@@ -60,6 +62,7 @@ impl ReceivedFacts {
             ip,
             data_path_ip: network.data_path_ip.unwrap_or(ip),
             ports: network.listens.clone(),
+            uses_esp: network.uses_esp,
             age,
         })
     }
@@ -124,6 +127,7 @@ pub struct Monitor {
     /// Nodes that have reported as managers.
     managers: Mutex<BTreeSet<NodeId>>,
     notifier: Mutex<NotifierState>,
+    pub(crate) traffic: TrafficBoard,
 }
 
 impl Monitor {
@@ -134,6 +138,7 @@ impl Monitor {
             contents: Mutex::default(),
             managers: Mutex::default(),
             notifier: Mutex::default(),
+            traffic: TrafficBoard::default(),
         }
     }
 
@@ -171,6 +176,10 @@ impl Monitor {
                     prune_images_above: settings.prune_images_above.get(&group).copied(),
                     probes: self.probes_of(&sender.node, now),
                 }
+            }
+            NodeRequest::Traffic { group, report } => {
+                let readiness = settings.readiness.get(&group).copied();
+                NodeAnswer::Traffic(self.traffic.exchange(sender.node, report, readiness))
             }
             // The certificate of a removed manager stays valid for up to 90 days.
             NodeRequest::Notifier(theirs) if sender.is_manager && managers.contains(&from) => {

@@ -8,18 +8,21 @@ use async_trait::async_trait;
 use kit_graph::{Graph, sha256_hex};
 use kit_model::{
     Address, BootDocument, BootId, BootReport, Host, HostState, NodeContents, NodeId, RevisionId,
+    TrafficPlan, TrafficReport,
 };
 use kit_system::OperatorError;
 use kit_system::clock::boot_id;
 use kit_system::machine::{self, boot_document_at};
 
 use crate::join_service::BootReports;
+use crate::traffic_board::TrafficBoard;
 
 #[derive(Debug, Clone)]
 pub struct ThisMachine {
     document: PathBuf,
     /// Boot errors that other machines reported to this one.
     pub(crate) findings: BootReports,
+    pub(crate) traffic: TrafficBoard,
 }
 
 impl ThisMachine {
@@ -29,6 +32,7 @@ impl ThisMachine {
         Self {
             document: document.into(),
             findings: BootReports::default(),
+            traffic: TrafficBoard::default(),
         }
     }
 
@@ -69,6 +73,14 @@ impl Host for ThisMachine {
 
     fn node_contents(&self) -> BTreeMap<NodeId, NodeContents> {
         crate::PublishedMonitor::read(machine::MONITOR_FILE.as_ref()).contents()
+    }
+
+    fn traffic_reports(&self) -> Option<BTreeMap<NodeId, TrafficReport>> {
+        Some(self.traffic.reports())
+    }
+
+    fn set_traffic_plan(&self, plan: Option<&TrafficPlan>) {
+        self.traffic.set_plan(plan);
     }
 }
 

@@ -5,7 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
-use kit_model::{CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, SwarmPin};
+use kit_model::{
+    CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, SwarmPin, TrafficOrder,
+    TrafficReport,
+};
 use kit_system::tls;
 use rustls::RootCertStore;
 use rustls::crypto::ring;
@@ -34,6 +37,11 @@ pub(crate) const MAX_WORKER_BYTES: usize = 64 << 10;
 pub enum NodeRequest {
     /// Report of its facts. `group` only selects the settings in the answer.
     Facts { group: String, facts: MachineFacts },
+    /// Report of its traffic, with `group` as above.
+    Traffic {
+        group: String,
+        report: TrafficReport,
+    },
     /// State of notifications on another manager.
     Notifier(NotifierState),
 }
@@ -50,6 +58,7 @@ pub enum NodeAnswer {
         #[serde(default)]
         probes: Option<ProbeTargets>,
     },
+    Traffic(TrafficOrder),
     /// State of notifications on this manager.
     Notifier(NotifierState),
     /// The node may not send this request.

@@ -151,6 +151,8 @@ pub enum Action {
     /// Removes a node from the Swarm. It has no vote, and its machine no longer exists.
     RemoveNode {
         node: NodeId,
+        /// True if the Swarm may still report it as ready. Docker otherwise refuses that.
+        force: bool,
     },
     /// Gives a service of the Swarm temporary settings for its placement, or takes them back.
     ChangeService {
@@ -170,6 +172,9 @@ pub enum ServiceChange {
     /// Replaces its tasks on this node. Each one stops when its successor on another node is
     /// healthy. The node must be paused: Docker stops the task at once when an active node changes.
     LeaveNode(NodeId),
+    /// Excludes these nodes instead of those that it leaves, so that Docker keeps the former tasks
+    /// and stops their successors.
+    TurnBack(std::collections::BTreeSet<NodeId>),
     /// Keeps its tasks on their nodes. No task restarts.
     Pin(Pin),
     /// Replaces all its tasks, so that the scheduler spreads them again.
@@ -340,6 +345,10 @@ impl Action {
                 change: ServiceChange::Restore,
                 ..
             } => "restore service",
+            Self::ChangeService {
+                change: ServiceChange::TurnBack(_),
+                ..
+            } => "keep former tasks",
             Self::ChangeService {
                 change: ServiceChange::Pin(_),
                 ..

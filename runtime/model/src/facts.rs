@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NetworkFacts, NodeContents};
+use crate::{MeshFacts, NetworkFacts, NodeContents};
 
 /// Share of a disk's space or inodes from which Kit warns, in percent.
 pub const DISK_WARNING_PERCENT: u32 = 80;
@@ -43,6 +43,7 @@ pub struct MachineFacts {
     /// Results of its probes. None from earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkFacts>,
+    pub mesh: MeshFacts,
     /// Its containers and volumes. None until Docker has answered, and from earlier versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<NodeContents>,
@@ -114,6 +115,7 @@ impl MachineFacts {
         }
         self.disks.dedup_by(|one, other| one.path == other.path);
         self.network = self.network.map(NetworkFacts::sanitized);
+        self.mesh = self.mesh.sanitized();
         self.contents = self.contents.map(NodeContents::sanitized);
         self
     }

@@ -47,6 +47,7 @@ mod swarm;
 mod text;
 mod ticket;
 mod time;
+mod traffic;
 mod traits;
 mod wording;
 mod workload;
@@ -121,6 +122,9 @@ pub use ticket::{
     CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey,
 };
 pub use time::{BootInstant, Now, Timestamp, millis, serde_millis};
+pub use traffic::{
+    MAX_PROBED_PORTS, MeshFacts, PublishedPort, Readiness, TrafficOrder, TrafficPlan, TrafficReport,
+};
 pub use traits::{
     Admission, AuditEntry, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore,
     SwarmControl, TRACE_TARGET,

@@ -29,6 +29,8 @@ pub struct Monitoring {
     pub(crate) metrics_ip: Option<IpAddr>,
     /// Disk usage in percent above which machines remove unused images, by group.
     pub prune_images_above: BTreeMap<String, u32>,
+    /// Readiness port of each group.
+    pub readiness: BTreeMap<String, Option<crate::Readiness>>,
 }
 
 impl Monitoring {

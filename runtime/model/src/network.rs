@@ -104,6 +104,9 @@ pub enum SwarmPort {
     GossipUdp,
     /// VXLAN packets of overlay networks.
     DataPath,
+    /// IP protocol 50, which replaces them in encrypted overlay networks. It has no port, and earlier
+    /// versions do not know it, so it is only in [`NetworkFacts::closed`].
+    Esp,
 }
 
 impl SwarmPort {
@@ -115,30 +118,35 @@ impl SwarmPort {
         Self::DataPath,
     ];
 
-    /// Returns its number in a Swarm with this port for overlay networks.
+    /// Returns its number in a Swarm with this port for overlay networks. Encrypted packets have
+    /// that port inside.
     #[must_use]
     pub const fn number(self, data_path_port: u16) -> u16 {
         match self {
             Self::Management => 2377,
             Self::Join => 24865,
             Self::GossipTcp | Self::GossipUdp => 7946,
-            Self::DataPath => data_path_port,
+            Self::DataPath | Self::Esp => data_path_port,
         }
     }
 
-    /// Returns `tcp` or `udp`.
+    /// Returns `tcp`, `udp` or `esp`.
     #[must_use]
     pub const fn protocol(self) -> &'static str {
         match self {
             Self::Management | Self::Join | Self::GossipTcp => "tcp",
             Self::GossipUdp | Self::DataPath => "udp",
+            Self::Esp => "esp",
         }
     }
 
     /// Returns it as firewalls write it: `4789/udp`.
     #[must_use]
     pub fn name(self, data_path_port: u16) -> String {
-        format!("{}/{}", self.number(data_path_port), self.protocol())
+        match self {
+            Self::Esp => self.protocol().to_owned(),
+            _ => format!("{}/{}", self.number(data_path_port), self.protocol()),
+        }
     }
 
     #[must_use]
@@ -153,6 +161,7 @@ impl SwarmPort {
             Self::Join => "machines cannot join or report through the manager",
             Self::GossipTcp | Self::GossipUdp => "nodes may not find each other's containers",
             Self::DataPath => "overlay networks lose their traffic",
+            Self::Esp => "encrypted overlay networks lose their traffic",
         }
     }
 }
@@ -171,7 +180,10 @@ pub fn describe_closed_port(
             more => format!("{named} and {more} more"),
         }
     };
-    let mut text = format!("port {} is closed", port.name(data_path_port));
+    let mut text = match port {
+        SwarmPort::Esp => "IP protocol 50 (ESP) is blocked".to_owned(),
+        _ => format!("port {} is closed", port.name(data_path_port)),
+    };
     let mut targets = BTreeSet::from_iter(paths.iter().map(|(_, to)| *to));
     if let Some(first) = targets.pop_first() {
         let sources = paths
@@ -196,6 +208,8 @@ pub fn describe_closed_port(
 pub struct NetworkFacts {
     /// Ports at which it answers probes now.
     pub listens: BTreeSet<SwarmPort>,
+    /// True if it has a task in an encrypted overlay network, and answers probes of ESP.
+    pub uses_esp: bool,
     /// Address for its overlay traffic, if Docker has a separate one.
     pub data_path_ip: Option<IpAddr>,
     /// Port of the Swarm's overlay networks. None until a manager has named it.
@@ -253,6 +267,9 @@ pub struct ProbeTarget {
     pub ip: IpAddr,
     pub data_path_ip: IpAddr,
     pub ports: BTreeSet<SwarmPort>,
+    /// See [`NetworkFacts::uses_esp`].
+    #[serde(default)]
+    pub uses_esp: bool,
     /// Time since its last report.
     pub age: Duration,
 }

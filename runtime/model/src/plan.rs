@@ -23,7 +23,8 @@ pub struct Plan {
     pub blocked: Vec<BlockedCondition>,
     /// The leader, if it stops its Docker Engine so that another manager leads and replaces it.
     pub transfer_leadership: Option<Address>,
-
+    /// Orders for the readiness ports and the probes of nodes.
+    pub traffic: crate::TrafficPlan,
     /// Time until the first timer ends that the plan depends on. Until then, the same
     /// observation leads to the same decisions.
     pub next_timer: Option<Duration>,
@@ -415,9 +416,9 @@ pub enum Condition {
     /// A node stays paused until a service has its own settings again.
     #[display("stays paused until service {service} has its own settings again")]
     RestoringService { service: String },
-    /// The group's `health` script has not passed on a new machine yet. In `left`, the update
-    /// stops.
-    #[display("{why}; the update stops if it does not pass in {}", short_duration(*left))]
+    /// The group's `health` script has not passed on a new machine yet, or a published port does not
+    /// answer there. In `left`, the update stops.
+    #[display("{why}; the update stops if that lasts {} longer", short_duration(*left))]
     HealthCheck {
         why: String,
         #[serde(rename = "left_ms", with = "serde_millis")]
@@ -456,6 +457,10 @@ pub enum Condition {
         false => format!("pinning service {service} to the nodes with its data"),
     })]
     PinningService { service: String, is_updating: bool },
+    #[display(
+        "the Swarm leader waits for the rollout of service {service}, which cannot start a task; see `docker service ps --no-trunc {service}`"
+    )]
+    RolloutStuck { service: String },
     /// An update does not start before the group's maintenance window opens, in `left`.
     #[display(
         "its update waits for the maintenance window, which opens in {}",
@@ -473,6 +478,26 @@ pub enum Condition {
     },
     #[display("paused: {why}; Kit neither repairs nor updates it")]
     MemberPaused { why: String },
+    #[display("its readiness port {port} closes first, so that load balancers stop using it")]
+    Withdrawing { port: u16 },
+    #[display("its readiness port {port} is not open yet")]
+    Announcing { port: u16 },
+    #[display("checking that the published ports answer on it")]
+    ProbingPorts,
+    /// The published ports do not answer on a node that Kit has drained, and Kit cannot return to an
+    /// earlier configuration.
+    #[display("{why}; Kit keeps the node drained until it serves")]
+    NotServing { why: String },
+    #[display("waiting for the rollout of service {service}")]
+    RolloutRunning { service: String },
+    /// The leader keeps its leadership while a task starts or a service updates.
+    #[display("the Swarm leader waits until service {service} has {}, because an election would harm it", match is_updating {
+        true => "finished its rollout",
+        false => "started its tasks",
+    })]
+    ElectionUnsafe { service: String, is_updating: bool },
+    #[display("watching the new tasks of service {service} for a moment")]
+    WatchingTasks { service: String },
 }
 
 impl Condition {
@@ -507,6 +532,7 @@ impl Condition {
                 | Self::ServiceWouldEnd { .. }
                 | Self::DataAtRisk { .. }
                 | Self::DataKept { .. }
+                | Self::NotServing { .. }
         )
     }
 
@@ -551,7 +577,10 @@ impl Condition {
             }
 
             // The consent deletes data, so it is never a line to paste.
-            Self::DataAtRisk { .. } | Self::DataKept { .. } | Self::StoreLost => {
+            Self::DataAtRisk { .. }
+            | Self::DataKept { .. }
+            | Self::StoreLost
+            | Self::NotServing { .. } => {
                 format!("kitc explain {}", self.code())
             }
             _ => return None,
@@ -635,8 +664,13 @@ impl Condition {
             | Self::WaitingForTasks { .. }
             | Self::MovingTasks { .. }
             | Self::PinningService { .. }
+            | Self::RolloutRunning { .. }
+            | Self::ElectionUnsafe { .. }
+            | Self::RolloutStuck { .. }
+            | Self::WatchingTasks { .. }
             | Self::RestoringService { .. } => "KIT7091",
-            Self::HealthCheck { .. } => "KIT7094",
+            Self::HealthCheck { .. } | Self::ProbingPorts | Self::Announcing { .. } => "KIT7094",
+            Self::NotServing { .. } => "KIT7102",
             Self::NoSurge { .. } => "KIT7095",
             Self::ServiceHarmed(_) => "KIT7092",
             Self::ServiceWouldEnd { .. } => "KIT7093",
@@ -645,7 +679,9 @@ impl Condition {
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",
             Self::HookFailed { .. } => "KIT7062",
-            Self::LeavingLoadBalancer { .. } | Self::JoiningLoadBalancer { .. } => "KIT7061",
+            Self::LeavingLoadBalancer { .. }
+            | Self::JoiningLoadBalancer { .. }
+            | Self::Withdrawing { .. } => "KIT7061",
         }
     }
 }

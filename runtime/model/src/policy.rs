@@ -31,8 +31,17 @@ pub struct Policy {
     pub call_timeout: Duration,
     /// Time after a change of the leader in which node states are not reliable.
     pub after_election: Duration,
-    /// Time that a member must be healthy before another one may be disrupted.
+    /// Time that a voter must be healthy after a failure, before another one may be disrupted. It is
+    /// the longest time in which the Swarm reports a dead node as ready.
     pub stable_for: Duration,
+    /// Time that the tasks of a service must run before an update continues: the default of Docker's
+    /// `update_config.monitor`.
+    pub monitor_tasks_for: Duration,
+    /// Time for the report of a node that Kit waits for. A node of an earlier version sends none.
+    pub report_timeout: Duration,
+    /// Time for the published ports to answer on a new node. Docker synchronizes its tables of
+    /// services every 30 s.
+    pub ports_timeout: Duration,
     /// Time after which the failures of a healthy member are reset.
     pub reset_failures_after: Duration,
     /// Time for a new machine to start and join, in a group without `start_timeout`.
@@ -86,6 +95,9 @@ impl Default for Policy {
             call_timeout: Duration::from_secs(30),
             after_election: Duration::from_mins(1),
             stable_for: Duration::from_secs(30),
+            monitor_tasks_for: Duration::from_secs(5),
+            report_timeout: Duration::from_secs(30),
+            ports_timeout: Duration::from_secs(90),
             reset_failures_after: Duration::from_mins(10),
             join_timeout: START_TIMEOUT,
             reboot_timeout: Duration::from_mins(3),

@@ -143,6 +143,7 @@ pub struct GroupSpec {
     /// Settings of the members whose nodes differ from the others.
     pub nodes: BTreeMap<Address, NodeSettings>,
     pub window: Option<Arc<MaintenanceWindow>>,
+    pub readiness: Option<crate::Readiness>,
     /// Service of a stateful group.
     pub service: Option<Arc<ServiceSpec>>,
     /// Bounds and hook of a group with a range.

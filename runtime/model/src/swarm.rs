@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Container, Generation, NodeId, ServiceReport, SwarmService, Workload};
+use crate::{
+    Address, Container, Generation, NodeId, ServiceReport, SwarmService, TrafficReport, Workload,
+};
 
 /// Leadership, as reported by the local Docker Engine. Only a committed write proves it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +52,9 @@ pub struct SwarmView {
     /// `workload` was read.
     #[serde(default)]
     pub containers: BTreeMap<NodeId, Vec<Container>>,
+    /// Recent reports of nodes to the leader.
+    #[serde(default)]
+    pub traffic: BTreeMap<NodeId, TrafficReport>,
 }
 
 /// Overlay network of the Swarm.

@@ -118,6 +118,9 @@ pub struct Redemption {
     pub role: NodeRole,
     /// Machine that redeemed it. All others are refused.
     pub nonce: NonceHash,
+    /// True once a manager has got the Swarm's token, and not only the secrets of its `setup`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_turn: bool,
 }
 
 /// Digest of a CA certificate, as in the Swarm's join tokens: SHA-256 of its PEM text, in base 36.

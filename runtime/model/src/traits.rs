@@ -175,6 +175,14 @@ pub trait Host: Send + Sync {
     fn node_contents(&self) -> BTreeMap<NodeId, NodeContents> {
         BTreeMap::new()
     }
+
+    /// Returns the recent reports of nodes about their traffic. `None` if this machine gets none.
+    fn traffic_reports(&self) -> Option<BTreeMap<NodeId, crate::TrafficReport>> {
+        None
+    }
+
+    /// Sets the orders with which it answers those reports. `None` unless it acts as the leader.
+    fn set_traffic_plan(&self, _plan: Option<&crate::TrafficPlan>) {}
 }
 
 /// State of a controller's machine.

@@ -8,7 +8,8 @@ use kit_graph::parse_percent;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Action, Address, Amount, Constraint, Generation, LocalData, Node, NodeId, ServiceChange,
+    Action, Address, Amount, Constraint, Generation, LocalData, Node, NodeId, PublishedPort,
+    ServiceChange,
 };
 
 /// Label of a service with its disruption budget: a number of tasks, or a percentage. With `100%`,
@@ -76,6 +77,9 @@ pub struct SwarmService {
     pub pin: Option<Pin>,
     /// Maximum number of its tasks on one node.
     pub max_per_node: Option<u32>,
+    pub ports: Vec<PublishedPort>,
+    /// True if it has a virtual IP in an overlay network.
+    pub has_virtual_ip: bool,
     /// Why Docker may not replace a task that a drain stops.
     pub hazard: Option<DrainHazard>,
     /// Its tasks, the oldest first, without those that ended normally.
@@ -230,6 +234,8 @@ impl SwarmService {
             has_stale_task: false,
             pin: None,
             max_per_node: None,
+            ports: Vec::new(),
+            has_virtual_ip: false,
             hazard: None,
             tasks: Vec::new(),
         }
@@ -345,6 +351,38 @@ impl SwarmService {
             .iter()
             .flat_map(|pin| pin.nodes.values())
             .any(|pinned| pinned == node)
+    }
+
+    /// Returns the TCP ports that it publishes through the routing mesh.
+    pub fn mesh_ports(&self) -> impl Iterator<Item = u16> {
+        let is_probed = |port: &&PublishedPort| port.is_ingress && port.protocol == "tcp";
+        self.ports.iter().filter(is_probed).map(|port| port.number)
+    }
+
+    /// Returns the next change that ends a move, or `None` while Docker has to start or stop a task first.
+    ///
+    /// Of two tasks in one slot that both fit, Docker keeps one by chance, healthy or not (26.1.5 and
+    /// 28.5.2). So the nodes of the successors that have not started are excluded first.
+    #[must_use]
+    pub fn end_of_move(&self) -> Option<ServiceChange> {
+        let nodes_in = |states: &[TaskState]| {
+            let tasks = self.tasks.iter();
+            let tasks = tasks.filter(|task| states.contains(&task.state));
+            BTreeSet::from_iter(tasks.filter_map(|task| task.node.clone()))
+        };
+        let tasks = self.task_nodes().count();
+        let has_successor =
+            matches!(self.mode, ServiceMode::Replicated(replicas) if tasks > replicas as usize);
+        let running = nodes_in(&[TaskState::Running]);
+        if has_successor && !nodes_in(&[TaskState::Starting]).is_disjoint(&running) {
+            // That node cannot be excluded, and the service is known to start there.
+            return None;
+        }
+        let excluded = &nodes_in(&[TaskState::Starting, TaskState::Restarting]) - &running;
+        if excluded.is_empty() || !has_successor {
+            return Some(ServiceChange::Restore);
+        }
+        (self.leaving.as_ref() != Some(&excluded)).then_some(ServiceChange::TurnBack(excluded))
     }
 
     /// Returns the node of each task that Docker wants to run.

@@ -1,7 +1,7 @@
 //! An older controller ignores a field that it does not know, without an error. Only a higher
 //! `STATE_FORMAT` makes a commit wait until all managers know the field.
 
-/// Fields of the roles and of their records, as of `STATE_FORMAT` 12.
+/// Fields of the roles and of their records, as of `STATE_FORMAT` 13.
 const KNOWN_FIELDS: &str = "
     plain.Node: labels grace start_timeout
     stateful.Member: data run health join promote remove grace start_timeout
@@ -9,11 +9,12 @@ const KNOWN_FIELDS: &str = "
     swarm.ManagerUpdate: drain service_timeout
     swarm.Node: labels availability data_path_ip
     swarm.Maintenance: days start length time_zone updates
+    swarm.Readiness: port ip delay
     swarm.Backup: recipients upload every
-    swarm.Manager: labels grace start_timeout tasks update health nodes maintenance
+    swarm.Manager: labels grace start_timeout tasks update health readiness nodes maintenance
         prune_images_above notify metrics_port metrics_ip overlay_pool overlay_prefix data_path_port
         ingress_mtu backup
-    swarm.Worker: labels grace start_timeout update health nodes maintenance prune_images_above
+    swarm.Worker: labels grace start_timeout update health readiness nodes maintenance prune_images_above
         autoscale
     swarm.Autoscale: command prometheus query interval cooldown
 ";

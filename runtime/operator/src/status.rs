@@ -6,6 +6,7 @@ pub(crate) mod controllers;
 pub(crate) mod facts;
 pub(crate) mod health;
 pub(crate) mod members;
+pub(crate) mod mesh;
 pub(crate) mod mtu;
 pub(crate) mod network;
 mod outputs;
@@ -263,6 +264,9 @@ impl Operator {
         report.data_at_risk = view.data_risks();
         report.conditions.extend(view.services_without_node());
         report.check_facts();
+        if let Ok(swarm) = &view.swarm {
+            report.check_mesh(swarm.workload.services());
+        }
         self.check_network(&view, view.committed(), &mut report)
             .await;
         report.health = report.health_of();

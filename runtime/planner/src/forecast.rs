@@ -1,6 +1,7 @@
 //! Forecast of a change for the quorum, the services and their data. Each command that changes nodes
 //! prints it.
 
+mod ports;
 mod quorum;
 mod services;
 
@@ -14,6 +15,7 @@ use kit_model::{
 };
 use serde::Serialize;
 
+pub use self::ports::PortForecast;
 pub use self::quorum::QuorumForecast;
 pub use self::services::{AffectedService, ServiceForecast};
 use crate::data::{DataEffect, DataFate, DataView};
@@ -36,6 +38,9 @@ pub struct Forecast {
     /// None without services, if their tasks are unknown, and if no node changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub services: Option<ServiceForecast>,
+    /// None if no published port closes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ports: Option<PortForecast>,
     /// Data on the nodes that change, the worst fate first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataEffect>,
@@ -129,6 +134,14 @@ pub fn forecast(
     let managers = spec.manager_group().map_or(0, |group| group.count);
     forecast.quorum = Some(QuorumForecast::of(swarm, stops_voter, managers));
     forecast.waits = held_updates(specs, view.observed, state);
+    let ending = swarm.nodes.iter().filter(|node| leaving.contains(&node.id));
+    forecast.ports = PortForecast::new(swarm, ending, |address| {
+        let former = state
+            .last_good
+            .get(address.group())
+            .and_then(|good| specs.get(good));
+        former.filter(|_| !spec.contains(address)).unwrap_or(spec)
+    });
     let before = without_temporary_states(swarm);
     let after = with_settings(before.clone(), spec, drain);
     if swarm.workload.has_services() && (!leaving.is_empty() || before.nodes != after.nodes) {
@@ -280,6 +293,10 @@ impl Forecast {
         {
             service.effect = moves.in_text(&service.effect);
         }
+        if let Some(ports) = &mut self.ports {
+            let groups = ports.unannounced.iter();
+            ports.unannounced = groups.map(|group| moves.current(group)).collect();
+        }
         let of_data = self.data.iter_mut().map(|effect| &mut effect.address);
         for address in of_data.chain(&mut self.unreported).chain(
             self.containers
@@ -302,6 +319,7 @@ impl Forecast {
                 }),
         );
         lines.extend(self.services.iter().map(ToString::to_string));
+        lines.extend(self.ports.iter().map(ToString::to_string));
         if !self.containers.is_empty() {
             let describe = |EndedContainer {
                                 name,

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, Claim, Generation, Inventory, Leadership, MEMBER_LABEL, Machine, Node, NodeState,
-    Observation, SwarmView,
+    Address, Claim, ClusterState, Generation, Inventory, Leadership, MEMBER_LABEL, Machine, Node,
+    NodeState, Observation, SwarmView,
 };
 
+use crate::observed::is_unreachable;
 use crate::plan::service_reports;
+use crate::quorum::updated_manager;
 
 /// Returns `swarm` with the proven member or slot and generation of each node.
 ///
@@ -67,7 +69,29 @@ pub fn identify_observed(
     {
         (node.address, node.generation) = (Some(me.clone()), Some(machine.ownership.generation));
     }
+    if let Ok(Some(state)) = &seen.cluster_state {
+        mark_stopped_manager(&mut swarm, &state.value);
+    }
     swarm
+}
+
+/// Marks a former leader that has stopped its Docker for its update as down, once it is
+/// unreachable. The Swarm reports it as unknown for half a minute.
+fn mark_stopped_manager(swarm: &mut SwarmView, state: &ClusterState) {
+    let Some((manager, update)) =
+        updated_manager(state).and_then(|it| Some((it, state.intent(it)?)))
+    else {
+        return;
+    };
+    let has_stopped = |node: &&mut Node| {
+        node.address.as_ref() == Some(manager)
+            && node.generation < Some(update.generation)
+            && node.state == NodeState::Unknown
+            && is_unreachable(node)
+    };
+    for node in swarm.nodes.iter_mut().filter(has_stopped) {
+        (node.state, node.running_tasks) = (NodeState::Down, 0);
+    }
 }
 
 /// Machines that are not terminated.
@@ -233,6 +257,48 @@ mod tests {
             node.address.as_ref()?.to_string(),
             node.generation.map(|generation| generation.0),
         ))
+    }
+
+    #[test]
+    fn only_the_unreachable_manager_of_an_update_is_down_early() {
+        let state_of = |kind: &str, generation, reachability| {
+            let mut state = ClusterState::first("u".into(), "sha256:1".into());
+            let operation = serde_json::json!({
+                "kind": kind, "phase": "drain", "generation": 3, "revision": "sha256:1", "begun_wall_ms": 0,
+            });
+            let operation = serde_json::from_value(operation).unwrap();
+            state.operations.insert("managers.m2".into(), operation);
+            state.voters.turn = Some("managers.m2".into());
+            let mut swarm = SwarmView::default();
+            swarm.nodes.push(Node {
+                address: Some("managers.m2".into()),
+                generation: Some(Generation(generation)),
+                role: NodeRole::Manager,
+                manager: Some(ManagerStatus {
+                    leader: false,
+                    reachability,
+                }),
+                ..node(None, Some(M2), NodeState::Unknown)
+            });
+            mark_stopped_manager(&mut swarm, &state);
+            swarm.nodes[0].state
+        };
+        assert_eq!(
+            state_of("roll", 2, Reachability::Unreachable),
+            NodeState::Down
+        );
+        assert_eq!(
+            state_of("roll", 2, Reachability::Reachable),
+            NodeState::Unknown
+        );
+        assert_eq!(
+            state_of("roll", 3, Reachability::Unreachable),
+            NodeState::Unknown
+        );
+        assert_eq!(
+            state_of("repair", 2, Reachability::Unreachable),
+            NodeState::Unknown
+        );
     }
 
     fn is(address: &str, generation: u64) -> Option<(String, Option<u64>)> {

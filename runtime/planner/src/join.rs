@@ -76,6 +76,9 @@ pub enum TicketRejected {
     /// Too many machines are joining.
     #[display("too many machines are joining the Swarm")]
     TooMany,
+    /// Another manager is joining.
+    #[display("another manager is joining the Swarm")]
+    NotItsTurn,
     /// The cluster state is full.
     #[display("too many operations are running")]
     JournalFull,
@@ -227,7 +230,18 @@ pub fn redeem(
         }
     };
     let is_redeemed = redemption(state, request).is_some();
-    if is_redeemed && (!joins || state.tokens_used.contains(&role)) {
+    let had_turn = redemption(state, request).is_some_and(|redeemed| redeemed.has_turn);
+    let takes_turn = joins && role == NodeRole::Manager && !had_turn;
+    // Managers boot together, and the voters change one at a time.
+    let holds_turn = |(other, redeemed): (&Address, &Redemption)| {
+        redeemed.has_turn
+            && inventory.running_machine_of(other).is_some()
+            && is_joining(state, nodes, other, redeemed, policy, now)
+    };
+    if takes_turn && state.redeemed.iter().any(holds_turn) {
+        return Err(TicketRejected::NotItsTurn);
+    }
+    if is_redeemed && !takes_turn && (!joins || state.tokens_used.contains(&role)) {
         return Ok(TicketAccepted {
             role,
             journal: None,
@@ -248,6 +262,7 @@ pub fn redeem(
         generation: request.generation,
         role,
         nonce: request.nonce.clone(),
+        has_turn: had_turn || takes_turn,
     };
     next.redeemed.insert(address.clone(), redemption);
     if joins {

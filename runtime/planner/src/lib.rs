@@ -53,8 +53,8 @@ pub use change::{
 pub use data::{DataEffect, DataFate, choose_slots, data_at_risk};
 pub use drift::{Drift, DriftKind, describe_machine, drift, host_problem, machine_state};
 pub use forecast::{
-    AffectedService, EndedContainer, Forecast, ManualDrain, QuorumForecast, ServiceForecast,
-    forecast,
+    AffectedService, EndedContainer, Forecast, ManualDrain, PortForecast, QuorumForecast,
+    ServiceForecast, forecast,
 };
 pub use identity::{identify_nodes, identify_observed};
 pub use join::{

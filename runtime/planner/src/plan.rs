@@ -14,6 +14,7 @@ mod pin;
 mod proposals;
 mod snapshots;
 mod state_update;
+mod traffic;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -661,7 +662,9 @@ impl<'s> Planner<'s> {
         self.blocked
             .sort_by(|one, other| one.address.cmp(&other.address));
 
+        let traffic = self.plan_traffic();
         Plan {
+            traffic,
             cluster_state: self.next_state.finish(self.input.state),
             steps: self.steps.into_vec(),
             blocked: self.blocked,

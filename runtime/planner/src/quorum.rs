@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, ClusterState, Condition, GroupSpec, Inventory, Node, NodeId, NodeState, Phase, Role,
-    ServiceStage, Spec, SwarmView,
+    Address, ClusterState, Condition, GroupSpec, Inventory, Node, NodeId, NodeState, OperationKind,
+    Phase, Role, ServiceStage, Spec, SwarmView,
 };
 
 use crate::budget::saturating_count;
@@ -197,6 +197,12 @@ impl ServicePeers {
     pub(crate) fn check_started(&self) -> Result<(), Condition> {
         check_majority(Role::Stateful, self.started + 1, self.entries)
     }
+}
+
+/// Returns the manager that Kit has stopped for its update, or that has handed over the leadership.
+pub(crate) fn updated_manager(state: &ClusterState) -> Option<&Address> {
+    let manager = state.voters.turn.as_ref()?;
+    (state.intent(manager)?.kind == OperationKind::Update).then_some(manager)
 }
 
 /// Vote of a manager, as far as the cluster state proves it.

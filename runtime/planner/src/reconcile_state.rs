@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, EffectError,
-    ErrorClass, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Operation, Outcome,
-    Phase, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState,
+    ErrorClass, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Operation,
+    OperationKind, Outcome, Phase, Policy, Redemption, RevisionId, Role, Spec, SwarmService,
+    SwarmView, TaskState,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::budget::service_health;
-use crate::observed::{NodeHealth, ObservedState};
-use crate::quorum::{ServicePeers, leaving_service_members};
+use crate::observed::{MemberHealth, NodeHealth, ObservedState};
+use crate::quorum::{ServicePeers, leaving_service_members, updated_manager};
 use crate::retries::RetryTracker;
 use crate::timers::{Timer, Timers};
 
@@ -36,7 +37,9 @@ pub struct ReconcileState {
     /// Machine with which a member was healthy last.
     #[serde(rename = "served")]
     healthy_machines: BTreeMap<Address, MachineId>,
-
+    /// Managers that were not healthy for a reason other than their creation or update, and have not
+    /// been stable since.
+    failed: BTreeSet<Address>,
     /// Members and slots without a machine in the listings.
     pub(crate) absent: BTreeMap<Address, Absence>,
     /// Members without a volume in the listings.
@@ -203,6 +206,14 @@ impl ReconcileState {
         self.observe_leader(swarm, now);
         if self.observed_at.is_none() {
             self.inherit_requests(swarm, state, now);
+            // Only a leader that hands over has checked the other managers.
+            if state
+                .holder
+                .as_ref()
+                .is_some_and(|holder| updated_manager(state) != Some(&holder.member))
+            {
+                self.failed.extend(spec.managers().iter().cloned());
+            }
         }
         self.reboots.retain(|address, (reboot, _)| {
             state.operations.get(address).is_some_and(|operation| {
@@ -301,19 +312,82 @@ impl ReconcileState {
             self.observe_wave(&seen, wave, observed);
         }
         self.observe_tasks(swarm, now);
+        self.observe_ports(swarm, now);
         self.timers.end_unconfirmed();
+        self.observe_failures(observed, state, now, policy);
         self.confirm_requests(observed, state, now, policy);
+    }
+
+    fn observe_failures(
+        &mut self,
+        observed: &ObservedState<'_>,
+        state: &ClusterState,
+        now: Now,
+        policy: &Policy,
+    ) {
+        self.failed.retain(|address| {
+            let healthy = self.timers.get(Timer::Healthy, address.as_str());
+            healthy.is_none_or(|timer| now.since(timer.since) < policy.stable_for)
+        });
+        let is_expected = |address: &Address| {
+            let is_planned = match state.intent(address).map(|operation| operation.kind) {
+                Some(kind) => matches!(kind, OperationKind::Create | OperationKind::Update),
+                None => !state.voters.members.contains(address),
+            };
+            // After the election that a hand-over causes, all nodes are unknown.
+            let is_unknown = |health: MemberHealth| health.node == NodeHealth::Unknown;
+            (is_planned && !state.failures.contains_key(address))
+                || (updated_manager(state).is_some()
+                    && observed.health_of(address).is_some_and(is_unknown))
+        };
+        let managers = observed.spec.managers().iter();
+        for address in managers.chain(observed.removed_voters()) {
+            if !observed.is_healthy(address) && !is_expected(address) {
+                self.failed.insert(address.clone());
+            }
+        }
+    }
+
+    /// True if a manager has failed, and has not been healthy for [`Policy::stable_for`] since.
+    pub(crate) fn has_failed(&self, manager: &Address) -> bool {
+        self.failed.contains(manager)
+    }
+
+    /// True if this leader knows of a machine of `address`, or has requested one.
+    pub(crate) fn has_seen_machine(&self, address: &Address) -> bool {
+        self.healthy_machines.contains_key(address)
+            || self.is_unconfirmed(address)
+            || self.retries.has_created(address)
+    }
+
+    fn observe_ports(&mut self, swarm: &SwarmView, now: Now) {
+        let results = swarm.traffic.values().flat_map(|report| &report.ports);
+        let answered = BTreeSet::from_iter(results.filter(|(_, it)| **it).map(|(port, _)| port));
+        for (node, report) in swarm.traffic.iter() {
+            let is_silent = |(port, answers): (&u16, &bool)| !answers && answered.contains(port);
+            if report.ports.iter().any(is_silent) {
+                self.timers.confirm(Timer::Silent, node.as_str(), 0, now);
+            }
+        }
     }
 
     fn observe_tasks(&mut self, swarm: &SwarmView, now: Now) {
         let services = swarm.workload.services();
         let has =
             |service: &SwarmService, state| service.tasks.iter().any(|task| task.state == state);
-        for service in services
-            .iter()
-            .filter(|service| has(service, TaskState::Starting))
-        {
-            self.timers.confirm(Timer::Starting, &service.name, 0, now);
+        let accepts = |node: &&Node| {
+            node.state == kit_model::NodeState::Ready && node.availability == Availability::Active
+        };
+        for service in services {
+            if has(service, TaskState::Starting) {
+                self.timers.confirm(Timer::Starting, &service.name, 0, now);
+            } else {
+                let failed = service.tasks.iter().filter(|task| !task.is_wanted());
+                let level = failed.filter(|task| !task.occupies_node()).count()
+                    + swarm.nodes.iter().filter(accepts).count();
+                self.timers
+                    .confirm(Timer::Running, &service.name, level as u64, now);
+            }
         }
         if !services
             .iter()
@@ -569,7 +643,17 @@ impl ReconcileState {
                 && !seen.inventory.problems.contains_key(&machine.id);
             self.timers
                 .confirm(Timer::Joining, machine.id.as_str(), 0, now);
-            if is_in_setup {
+            let has_turn = |(other, redeemed): (&Address, &Redemption)| {
+                let member = observed.member(other);
+                other != address
+                    && redeemed.has_turn
+                    && member.nodes.is_empty()
+                    && member.newest().is_some()
+            };
+            let awaits_turn = role == Role::Manager
+                && member.nodes.is_empty()
+                && seen.state.redeemed.iter().any(has_turn);
+            if is_in_setup || awaits_turn {
                 self.timers
                     .postpone(Timer::Joining, machine.id.as_str(), now.boot);
             }

@@ -211,6 +211,12 @@ impl Reconciler {
         &self.last.plan.blocked
     }
 
+    /// Orders of the last plan for the nodes, while this controller acts as the leader.
+    #[must_use]
+    pub fn traffic_plan(&self) -> Option<&kit_model::TrafficPlan> {
+        (self.role == ControllerRole::LeaseHolder).then_some(&self.last.plan.traffic)
+    }
+
     /// Current addresses in the last known revision, for messages.
     #[must_use]
     pub fn moves(&self) -> Option<&kit_graph::Moves> {

@@ -208,6 +208,12 @@ impl RetryTracker {
             .and_then(|attempt| attempt.why.as_deref())
     }
 
+    /// True if a listing has shown the machine of the last request for `address`.
+    pub(crate) fn has_created(&self, address: &Address) -> bool {
+        let attempt = self.last.get(address);
+        attempt.is_some_and(|attempt| attempt.created.is_some())
+    }
+
     /// The machine that was created with `token`, if a listing showed it.
     pub(crate) fn created_machine(&self, address: &Address, token: &Token) -> Option<&MachineId> {
         let attempt = self.last.get(address)?;
@@ -300,7 +306,7 @@ fn request_key(action: &Action) -> String {
         Action::ChangeService {
             service, version, ..
         } => format!("{verb} {service} {version}"),
-        Action::RemoveNode { node } => format!("{verb} {node}"),
+        Action::RemoveNode { node, .. } => format!("{verb} {node}"),
         Action::ChangeTags { machines, .. }
         | Action::RegisterTargets { machines, .. }
         | Action::DeregisterTargets { machines, .. } => {

@@ -34,6 +34,11 @@ pub(crate) enum Timer {
     Emptied,
     /// A service has a task that is starting.
     Starting,
+    /// A service has no task that is starting. The level rises with each failed task, and with each
+    /// node that may get a task.
+    Running,
+    /// A published port answers on other nodes, and not on this one.
+    Silent,
     /// A service has a task without a node. The level is the number of nodes with room for it.
     Placeable,
 }

@@ -57,6 +57,22 @@ fn replicas_on_several_nodes_stay_up() {
 }
 
 #[test]
+fn ports_that_close_are_named_with_the_groups_that_give_no_notice() {
+    let ports = |update: &str, port: &str| {
+        let web = format!("swarm-service web 2 {port} running@workers.1 running@workers.2");
+        lines_of(&cluster(&format!("{update}; {web}")), None).remove(1)
+    };
+    assert_eq!(
+        ports(UPDATE, "port=80"),
+        "Ports: 80/tcp closes on 5 nodes, without notice to a load balancer: set `readiness` in managers, workers"
+    );
+    assert_eq!(
+        ports(&UPDATE.replace("new", "new readiness"), "host-port=80"),
+        "Ports: 80/tcp closes on 2 nodes, after load balancers were told"
+    );
+}
+
+#[test]
 fn service_that_is_still_starting_is_forecast() {
     assert_eq!(
         forecast("2 starting@workers.1 starting@workers.2"),

@@ -413,6 +413,39 @@ fn number_of_joining_workers_is_limited_and_never_delays_a_manager() {
 }
 
 #[test]
+fn managers_that_boot_together_join_in_turn() {
+    let mut it = cluster();
+    let other = kit_model::Address::from("managers.m3");
+    it.state.operations.insert(other.clone(), operation(4));
+    it.inventory.machines.push(Machine {
+        id: "i-3".into(),
+        ownership: ownership(&other, 4, "a"),
+        state: MachineState::Running,
+        ip: Some(ip(3)),
+    });
+    let turn = kit_model::Redemption {
+        generation: Generation(4),
+        role: NodeRole::Manager,
+        nonce: nonce(3),
+        has_turn: true,
+    };
+    it.state.redeemed.insert(other, turn);
+    assert_eq!(it.redeem(), Err(TicketRejected::NotItsTurn));
+    assert!(TicketRejected::NotItsTurn.passes());
+
+    it.request.purpose = JoinPurpose::Secrets;
+    assert!(it.redeem().is_ok(), "its `setup` need not wait");
+
+    it.request.purpose = JoinPurpose::ToJoin;
+    it.nodes.nodes.push(node("managers.m3", 4));
+    assert!(it.redeem().is_ok());
+
+    it.nodes.nodes.clear();
+    it.inventory.machines[1].state = MachineState::Terminated;
+    assert!(it.redeem().is_ok(), "a lost machine keeps no turn");
+}
+
+#[test]
 fn used_token_is_rotated_after_the_last_join() {
     let unused = cluster();
     assert_eq!(unused.to_rotate(), [], "unused");

@@ -279,7 +279,7 @@ impl World {
                 node, availability, ..
             } => self.change_node(node, |node| node.availability = *availability),
             Action::SetRole { node, role, .. } => self.change_node(node, |node| node.role = *role),
-            Action::RemoveNode { node } => self.swarm.nodes.retain(|other| other.id != *node),
+            Action::RemoveNode { node, .. } => self.swarm.nodes.retain(|other| other.id != *node),
             other => panic!("the model has no {other:?}"),
         }
         self.booting
@@ -290,7 +290,7 @@ impl World {
     fn check(&self, action: &Action) -> Option<&'static str> {
         let (Action::TerminateMachine { machine } | Action::RebootMachine { machine }) = action
         else {
-            let Action::RemoveNode { node } = action else {
+            let Action::RemoveNode { node, .. } = action else {
                 return None;
             };
             return self

@@ -331,7 +331,7 @@ proptest! {
                     let machine = cluster.inventory.machines.iter().find(|it| it.id == *machine).expect("listed");
                     prop_assert_eq!(&volume.ownership.address, &machine.ownership.address);
                 }
-                Action::RemoveNode { node } => {
+                Action::RemoveNode { node, .. } => {
                     // I17: no machine may come back as that node.
                     let node = cluster.swarm.nodes.iter().find(|it| it.id == *node).expect("listed");
                     prop_assert!(node.manager.is_none());

@@ -414,9 +414,9 @@ fn engine_stop_is_repeated_without_answer() {
     for machine in &mut it.cluster.inventory.machines[1..] {
         machine.ownership.content = "manager-new".into();
     }
-    it.observe(1, 80, &Leadership::Leader);
+    it.observe(1, 50, &Leadership::Leader);
     assert_eq!(it.stopped, 1, "{:?}", it.controller.blocked());
-    it.observe(81, 60, &Leadership::Leader);
+    it.observe(51, 60, &Leadership::Leader);
     assert_eq!(it.stopped, 2, "{:?}", it.controller.blocked());
 }
 

@@ -1,7 +1,9 @@
 //! Runs random schedules on all cores and prints broken invariants:
-//! `explore [--no-tokens] [--dense] [RUNS] [FIRST_SEED] [STEP]`. One run also prints its timeline.
+//! `explore [--no-tokens] [--dense] [--mesh] [RUNS] [FIRST_SEED] [STEP] [FAULTS]`. One run also prints
+//! its timeline. Faults such as `--kill leader@10s` replace the random ones.
 //! `--no-tokens` selects a cloud like Incus, and leaves out the shapes with hosts. `--dense` draws
-//! many events of few kinds.
+//! many events of few kinds. `--mesh` adds readiness ports and a published port, which does not answer
+//! on the updated machines of every second shape.
 //!
 //! With the number of shapes as the step between seeds, all runs have the same shape.
 
@@ -19,7 +21,7 @@ use std::time::Duration;
 
 use kit_model::Policy;
 use kit_simulator::{
-    FAULTS, FaultKind, InvariantViolation, Run, SimulatedCluster, Simulator, shape_of,
+    FAULTS, Fault, FaultKind, InvariantViolation, Run, SimulatedCluster, Simulator, shape_of,
 };
 
 /// Number of runs with a similar violation that are reduced to the shortest schedule.
@@ -42,6 +44,11 @@ fn main() {
             SimulatedCluster::shapes()
         }
         .expect("clusters");
+        if std::env::args().any(|argument| argument == "--mesh") {
+            for (index, cluster) in clusters.iter_mut().enumerate() {
+                *cluster = cluster.with_mesh(index % 2 == 0).expect("a cluster");
+            }
+        }
         if std::env::args().any(|argument| argument == "--no-tokens") {
             let in_cloud = clusters.into_iter().filter(|cluster| !cluster.has_hosts());
             clusters = in_cloud.map(SimulatedCluster::without_tokens).collect();
@@ -52,10 +59,15 @@ fn main() {
             .collect::<Vec<_>>()
     };
 
-    let schedule = if is_dense {
-        Simulator::dense_schedule
-    } else {
-        Simulator::schedule
+    let arguments = Vec::from_iter(std::env::args());
+    let given = Vec::from_iter(arguments.windows(2).filter_map(|pair| {
+        let kind = FaultKind::named(pair[0].strip_prefix("--")?)?;
+        Some(Fault::parse(kind, &pair[1]).expect("a fault"))
+    }));
+    let schedule = |simulator: &Simulator, seed| match is_dense {
+        _ if !given.is_empty() => given.clone(),
+        true => simulator.dense_schedule(seed, &kinds),
+        false => simulator.schedule(seed, &kinds),
     };
     let started = std::time::Instant::now();
     let next = AtomicU64::new(first);
@@ -71,12 +83,8 @@ fn main() {
                         break;
                     }
                     let simulator = shape_of(seed, &simulators).expect("a cluster");
-                    let run = simulator.run(
-                        seed,
-                        &schedule(simulator, seed, &kinds),
-                        Duration::ZERO,
-                        false,
-                    );
+                    let run =
+                        simulator.run(seed, &schedule(simulator, seed), Duration::ZERO, false);
                     if let Some(violation) = &run.violation {
                         println!("seed {seed} breaks {}", violation.invariant);
                         broken.lock().expect("no panic").insert(seed, run);

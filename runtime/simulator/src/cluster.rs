@@ -294,6 +294,30 @@ impl SimulatedCluster {
         }
     }
 
+    /// Returns the same cluster with `readiness` in each group of the Swarm, and a service that
+    /// publishes a port. If the mesh `breaks`, that does not answer on updated machines.
+    ///
+    /// # Errors
+    /// When the graph is invalid.
+    pub fn with_mesh(&self, breaks: bool) -> Result<Self, SimulatedClusterError> {
+        let mut graph = Graph::clone(&self.graph);
+        let readiness = properties([
+            ("port", Value::Int(24867)),
+            ("delay", Value::String("10s".into())),
+        ]);
+        let roles = graph.groups.iter_mut().map(|group| &mut group.role);
+        for role in roles.filter(|role| role.kind.starts_with("swarm.")) {
+            role.properties
+                .insert("readiness".to_owned(), Value::Map(readiness.clone()));
+        }
+        let web = StackService {
+            ingress_port: Some(8080),
+            is_silent_on_new_machines: breaks,
+            ..StackService::new("web", kit_model::ServiceMode::Replicated(2))
+        };
+        Ok(Self::new(graph.sealed())?.with_stack(&[web]))
+    }
+
     /// Returns the same cluster in a cloud without idempotency tokens; see
     /// [`kit_sim::SimSettings::remove_tokens`]. It makes no difference for hosts.
     #[must_use]

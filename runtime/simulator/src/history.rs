@@ -47,7 +47,7 @@ pub(crate) struct History {
     pub(crate) majority_terminated_at: Option<Timestamp>,
     /// Time since a volume has the tag of a formed Swarm.
     pub(crate) formed_since: Option<Timestamp>,
-    /// Members and slots for which a machine was requested.
+    /// Members and slots for which a machine was requested since Kit last terminated one for their removal.
     pub(crate) created: BTreeSet<Address>,
     /// Token of each generation.
     pub(crate) generations: BTreeMap<(Address, Generation), Token>,
@@ -137,6 +137,8 @@ pub(crate) struct Disruption {
     pub(crate) what: &'static str,
     /// True once it stopped answering. The request takes effect later than the lease check.
     pub(crate) was_down: bool,
+    /// True if it is part of an update, and not of a repair.
+    pub(crate) is_planned: bool,
     /// Time when it was healthy again, or removed as intended.
     pub(crate) ended_at: Option<Timestamp>,
 }

@@ -20,6 +20,8 @@ pub struct StackService {
     /// Ports that each task publishes on its node, such as `80/tcp`. No other service can use them
     /// there. With a port, [`Self::max_per_node`] must be 1.
     pub host_ports: Vec<String>,
+    /// TCP port that it publishes through the routing mesh.
+    pub ingress_port: Option<u16>,
     /// Its volumes and bind mounts.
     pub mounts: Vec<Mount>,
     /// Value of [`kit_model::DATA_LABEL`].
@@ -40,6 +42,8 @@ pub struct StackService {
     pub stop_source: &'static str,
     /// True if its tasks fail on each machine with another configuration than the first revision's.
     pub fails_on_new_machines: bool,
+    /// True if [`Self::ingress_port`] does not answer on those machines, as without IPVS.
+    pub is_silent_on_new_machines: bool,
 }
 
 impl StackService {
@@ -62,6 +66,8 @@ impl StackService {
             stop_time: Duration::from_secs(2),
             stop_source: "a guess",
             fails_on_new_machines: false,
+            ingress_port: None,
+            is_silent_on_new_machines: false,
         }
     }
 
@@ -135,6 +141,7 @@ pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
         },
         StackService {
             start_time: Duration::from_secs(40),
+            ingress_port: Some(8080),
             ..replicated("web", 2)
         },
     ]

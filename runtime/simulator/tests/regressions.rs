@@ -205,7 +205,7 @@ fn controller_starts_the_manager_that_an_update_had_stopped() {
     let lines = on_hosts(&[
         (FaultKind::CrashOnSend, "leader@59s"),
         (FaultKind::Update, "60s"),
-        (FaultKind::Stop, "leader@61s"),
+        (FaultKind::Stop, "leader@63s"),
     ]);
     assert!(
         lines

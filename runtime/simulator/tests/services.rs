@@ -49,6 +49,18 @@ fn update_stops_only_the_pinned_service() {
 }
 
 #[test]
+fn image_on_which_ports_are_silent_stops_the_update_and_no_service() {
+    let cluster = SimulatedCluster::of_size(3, 2).and_then(|it| it.with_mesh(true));
+    let faults = [Fault::parse(FaultKind::Update, "10s").expect("a fault")];
+    let simulator = Simulator::new(cluster.expect("a cluster"), Policy::default());
+    let run = simulator.run(0, &faults, Duration::ZERO, true);
+    assert_eq!(run.violation, None);
+    let stop = "failed: port 8080 answers only on other nodes";
+    assert!(run.lines.iter().any(|line| line.what.contains(stop)));
+    assert!(run.outages[0].longest.is_zero());
+}
+
+#[test]
 fn image_on_which_tasks_fail_stops_the_update_after_one_node() {
     let [web, mut agent, _] = stack();
     agent.fails_on_new_machines = true;

@@ -53,7 +53,7 @@ pub(crate) async fn send(engine: &Engine, call: &Call, admission: Admission<'_>)
             })
             .await
         }
-        Action::RemoveNode { node } => remove(engine, node, admission).await,
+        Action::RemoveNode { node, force } => remove(engine, node, *force, admission).await,
         Action::ChangeService {
             service,
             version,
@@ -140,12 +140,12 @@ async fn change(
     }
 }
 
-async fn remove(engine: &Engine, node: &NodeId, admission: Admission<'_>) -> Outcome {
+async fn remove(engine: &Engine, node: &NodeId, force: bool, admission: Admission<'_>) -> Outcome {
     if let Err(why) = admission() {
         return Outcome::NotSent(why);
     }
-    // Without force, the Swarm refuses to remove a node that is up or votes.
-    let options = Some(DeleteNodeOptions { force: false });
+    // The Swarm always refuses to remove a node that votes, and without force one that is ready.
+    let options = Some(DeleteNodeOptions { force });
     let sent = engine
         .send_request(CALL_TIMEOUT, async |docker| {
             docker.delete_node(node.as_str(), options).await
@@ -292,7 +292,10 @@ mod tests {
     async fn only_definite_errors_count_as_refusals() {
         let voter = "rpc error: code = FailedPrecondition desc = node n is a cluster manager and is a member of the raft \
                      cluster. It must be demoted to worker before removal";
-        let remove = call(Action::RemoveNode { node: "n".into() });
+        let remove = call(Action::RemoveNode {
+            node: "n".into(),
+            force: false,
+        });
         let (outcome, _) = sent(&remove, vec![error_reply(400, voter)]).await;
         let Outcome::Refused(error) = &outcome else {
             panic!("{outcome:?}")
@@ -330,7 +333,10 @@ mod tests {
 
     #[tokio::test]
     async fn removing_a_missing_node_succeeds() {
-        let remove = call(Action::RemoveNode { node: "n".into() });
+        let remove = call(Action::RemoveNode {
+            node: "n".into(),
+            force: false,
+        });
         assert_eq!(
             sent(&remove, vec![error_reply(404, "node n not found")])
                 .await

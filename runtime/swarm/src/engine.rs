@@ -15,6 +15,7 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use kit_model::{DockerApiVersion, StoreError};
+use kit_system::slow;
 use parking_lot::Mutex;
 use serde_json::Value;
 use thiserror::Error;
@@ -31,6 +32,9 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of all other requests: as long as a lease lasts.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Time that an operator's requests may need in addition. Docker itself waits 20 s for a leader.
+const PATIENCE: Duration = Duration::from_secs(22);
+
 /// Timeout of the HTTP client. It is longer, so that it never ends a request.
 const CLIENT_TIMEOUT_S: u64 = 60;
 
@@ -44,6 +48,8 @@ pub struct Engine {
     api_version: Arc<Mutex<Option<DockerApiVersion>>>,
     /// Time that each request may need in addition, to connect.
     connect_time: Duration,
+    /// True if a person waits for the answers.
+    pub(crate) is_patient: bool,
 }
 
 /// Error of a request.
@@ -202,6 +208,7 @@ impl Engine {
             socket,
             api_version: Arc::default(),
             connect_time: Duration::ZERO,
+            is_patient: false,
         }
     }
 
@@ -216,6 +223,15 @@ impl Engine {
     pub fn with_connect_time(self, connect_time: Duration) -> Self {
         Self {
             connect_time,
+            ..self
+        }
+    }
+
+    /// Waits longer for a Docker that is overloaded, and says so. A controller asks again instead.
+    #[must_use]
+    pub fn with_patience(self) -> Self {
+        Self {
+            is_patient: true,
             ..self
         }
     }
@@ -338,8 +354,18 @@ impl Engine {
     {
         let docker = docker_client(&self.socket, CLIENT_TIMEOUT_S, version)
             .map_err(|error| self.no_answer(error))?;
-        let time_limit = time_limit + self.connect_time;
-        match timeout(time_limit, question(docker)).await {
+        let patience = if self.is_patient {
+            PATIENCE
+        } else {
+            Duration::ZERO
+        };
+        let time_limit = time_limit + self.connect_time.max(patience);
+        let answer = timeout(time_limit, question(docker));
+        let answer = match self.is_patient {
+            true => slow::noticed(&format!("Docker at {}", self.place), time_limit, answer).await,
+            false => answer.await,
+        };
+        match answer {
             Ok(answer) => answer.map_err(|error| self.no_answer(error)),
             Err(_) => Err(self.silent(format!("did not answer within {} s", time_limit.as_secs()))),
         }

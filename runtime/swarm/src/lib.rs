@@ -17,6 +17,7 @@
 mod backup;
 mod contents;
 mod control;
+mod discovery;
 mod engine;
 mod engine_facts;
 pub mod failpoints;
@@ -33,6 +34,7 @@ mod store;
 mod workload;
 
 pub use backup::{Backup, BackupError, BackupOrigin};
+pub use discovery::Discovery;
 pub use engine::{
     DEFAULT_SOCKET, Engine, EngineError, SocketError, docker_client, engine_socket,
     is_no_leader_error,

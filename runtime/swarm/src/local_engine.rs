@@ -68,6 +68,11 @@ pub trait EngineService: fmt::Debug + Send + Sync {
     async fn failure(&self) -> Option<String> {
         None
     }
+
+    /// True while its service manager waits for a Docker process to finish its start.
+    async fn is_starting(&self) -> bool {
+        false
+    }
 }
 
 /// Docker as a service: the commands that stop and start it, each a program and its arguments.
@@ -79,6 +84,8 @@ pub struct ServiceCommands {
     before_start: Vec<String>,
     /// Succeeds if Docker failed so often that it is not started again.
     has_failed: Vec<String>,
+    /// Prints `start` while Docker starts.
+    state: Vec<String>,
     /// Prints Docker's last log lines.
     log: Vec<String>,
 }
@@ -114,6 +121,14 @@ impl ServiceCommands {
             start,
             before_start,
             has_failed,
+            state: words(&[
+                "systemctl",
+                "show",
+                "--value",
+                "-p",
+                "SubState",
+                "docker.service",
+            ]),
             log,
         }
     }
@@ -149,6 +164,11 @@ impl EngineService for ServiceCommands {
             Some(log) => EngineServiceError::Start(error, log),
             None => error.into(),
         })
+    }
+
+    async fn is_starting(&self) -> bool {
+        let state = run_command(&self.state).await;
+        state.is_ok_and(|state| state.starts_with("start"))
     }
 
     async fn failure(&self) -> Option<String> {

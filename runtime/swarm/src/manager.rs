@@ -479,8 +479,9 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
         let engine = engine.clone();
         async move { engine.manager_nodes().await }
     };
-    // At a constant interval, so that a new leader acts within a second. The list is cheap.
-    let answer = first_answer(managers, 1).await;
+    // At a constant interval, so that a new leader acts within a second. The list is cheap, but a
+    // patient client would have fifty open at an overloaded manager.
+    let answer = first_answer(managers, if engine.is_patient { 2 } else { 1 }).await;
     let is_own = match &answer {
         Ok(nodes) => nodes
             .iter()
@@ -522,7 +523,7 @@ where
             Some(answer) = attempts.join_next() => {
                 return answer.unwrap_or_else(|error| Err(EngineError::Silent(error.to_string())));
             }
-            () = sleep(wait) => wait *= factor,
+            () = sleep(wait) => wait = (wait * factor).min(QUERY_TIMEOUT),
         }
     }
 }

@@ -230,14 +230,19 @@ fn apply(spec: &mut Value, change: &ServiceChange, node_label: &str) {
     let former = PinRecord::from_spec(spec);
     remove_pin(spec);
     let mut nodes = restore(spec);
+    // The old task runs on if the new one fails. A paused update would look like one of the service's
+    // owner.
+    let moving = json!({ "Order": START_FIRST, "FailureAction": "continue" });
     let set = match change {
         ServiceChange::Restore => return,
         ServiceChange::Pin(pin) => return add_pin(spec, pin, node_label, former),
         ServiceChange::LeaveNode(node) => {
             nodes.push(node.clone());
-            // The old task runs on if the new one fails. A paused update would look like one of the
-            // service's owner.
-            json!({ "Order": START_FIRST, "FailureAction": "continue" })
+            moving
+        }
+        ServiceChange::TurnBack(excluded) => {
+            nodes = Vec::from_iter(excluded.iter().cloned());
+            moving
         }
         ServiceChange::Spread {
             parallelism,
@@ -341,6 +346,13 @@ mod tests {
             spec["UpdateConfig"],
             json!({ "Parallelism": 2, "Order": "start-first", "FailureAction": "continue" })
         );
+    }
+
+    #[test]
+    fn turning_back_excludes_the_successors_node_and_still_starts_first() {
+        let back = ServiceChange::TurnBack(["b".into()].into());
+        let spec = changed(own_spec(), &[leave("a"), back]);
+        assert_eq!(spec, changed(own_spec(), &[leave("b")]));
     }
 
     #[test]

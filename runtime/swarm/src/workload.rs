@@ -11,7 +11,7 @@ use itertools::Itertools as _;
 use jiff::{SignedDuration, Timestamp};
 use kit_model::{
     BUDGET_LABEL, Constraint, DATA_LABEL, DrainHazard, ENGINE_LABELS, LocalData, Mount, MountKind,
-    NodeAttributes, NodeId, ORDER_LABEL, ServiceMode, SwarmService, Task, TaskState,
+    NodeAttributes, NodeId, ORDER_LABEL, PublishedPort, ServiceMode, SwarmService, Task, TaskState,
 };
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
@@ -148,6 +148,7 @@ fn service_of(
         port.publish_mode == Some(models::EndpointPortConfigPublishModeEnum::HOST)
             && port.published_port > Some(0)
     });
+    let endpoint = service.endpoint.unwrap_or_default();
     let restart = template.restart_policy.unwrap_or_default();
     let hazard = if mode == ServiceMode::Job {
         let reserved = template
@@ -199,9 +200,25 @@ fn service_of(
                 .filter(|max| *max > 0)
         },
         pin: pin.map(|record| record.pin),
+        has_virtual_ip: endpoint.virtual_ips.is_some_and(|all| !all.is_empty()),
+        ports: endpoint
+            .ports
+            .into_iter()
+            .flatten()
+            .filter_map(port_of)
+            .collect(),
         hazard,
         tasks: tasks_of(tasks),
     }
+}
+
+/// Converts a port. `None` if each task gets another one.
+fn port_of(port: models::EndpointPortConfig) -> Option<PublishedPort> {
+    Some(PublishedPort {
+        number: port.published_port?.try_into().ok().filter(|it| *it > 0)?,
+        protocol: port.protocol?.to_string(),
+        is_ingress: port.publish_mode != Some(models::EndpointPortConfigPublishModeEnum::HOST),
+    })
 }
 
 fn mount_of(mount: models::Mount) -> Mount {

@@ -31,6 +31,7 @@ pub mod own_program;
 pub mod private_directory;
 pub mod process;
 pub mod random;
+pub mod slow;
 pub mod ssh;
 pub mod tls;
 

@@ -29,6 +29,8 @@ pub(super) fn start(
         log: EventLog::in_directory(&operator.connection.member_directory(manager)),
         shown: events,
     });
+    // No person waits for this process.
+    kit_system::slow::show_with(|text| tracing::debug!("{text}"));
     let manager = ThisManager::new(operator, Revision::of(&graph)?.spec, Arc::clone(&events))?;
     let paths = boot::paths(BOOT_DOCUMENT.into())?;
     // After an error, the next boot records it.

@@ -17,6 +17,10 @@ use super::{ENGINE_TIMEOUT, Installation, Machine, POLL_INTERVAL};
 /// stopped with its containers.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Timeout for a Docker that systemd reports as starting. With many containers on a slow disk, that
+/// takes minutes.
+const STARTING_TIMEOUT: Duration = Duration::from_mins(15);
+
 /// Timeout of one request for the labels. Docker waits up to 20 s for a Swarm leader before it
 /// answers (`swarmRequestTimeout` in moby); after a shorter timeout, the boot would stop a working
 /// manager.
@@ -61,12 +65,14 @@ impl Machine<'_> {
 
     /// Returns the labels of Docker. None if it does not run, or does not answer in time.
     async fn engine_labels(&self) -> Option<Identity> {
-        let begun = Instant::now();
+        let (begun, mut started_at) = (Instant::now(), Instant::now());
         loop {
             if let Ok(identity) = self.engine.identity(INFO_TIMEOUT).await {
                 return Some(identity);
             }
-            if begun.elapsed() > BUSY_TIMEOUT || !self.engine_listens().await {
+            if begun.elapsed() < STARTING_TIMEOUT && self.services.is_starting().await {
+                started_at = Instant::now();
+            } else if started_at.elapsed() > BUSY_TIMEOUT || !self.engine_listens().await {
                 return None;
             }
             sleep(POLL_INTERVAL).await;
@@ -256,6 +262,7 @@ mod tests {
     struct WrittenDown {
         asked: Arc<Mutex<Vec<&'static str>>>,
         cannot_stop: bool,
+        is_starting: bool,
     }
 
     impl WrittenDown {
@@ -278,6 +285,10 @@ mod tests {
         async fn start(&self) -> Result<(), EngineServiceError> {
             self.asked.lock().unwrap().push("start");
             Ok(())
+        }
+
+        async fn is_starting(&self) -> bool {
+            self.is_starting
         }
     }
 
@@ -427,6 +438,19 @@ mod tests {
             .await
             .unwrap_err();
         assert_eq!(error.code, codes::ENGINE_NOT_STARTED);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn engine_that_is_still_starting_is_not_stopped() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = BootPaths::in_directory(directory.path());
+        let services = WrittenDown {
+            is_starting: true,
+            ..WrittenDown::default()
+        };
+        engine_at(&paths.socket, 5, OURS);
+        assert!(machine(&paths, &services).engine_is_ours().await.unwrap());
+        assert!(services.asked().is_empty());
     }
 
     #[tokio::test]

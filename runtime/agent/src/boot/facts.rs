@@ -1,6 +1,7 @@
 //! Reports of a node's facts to all managers, the probes that they order, the removal of unused
 //! images, and the start of containers that a drain has left without their network.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
@@ -11,11 +12,12 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
-use kit_model::{DiskFacts, MachineFacts, ProbeTargets, Usage};
+use kit_model::{BootDocument, DiskFacts, MachineFacts, MeshFacts, ProbeTargets, Usage};
 use kit_swarm::{Engine, data_path_on_disk};
 use kit_system::event_log::EventSink;
-use kit_system::{OperatorError, mounts, own_address, own_program};
+use kit_system::{OperatorError, atomic_file, mounts, own_address, own_program};
 use tokio::process::Command;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,12 +26,16 @@ use super::new_cluster::DOCKER_STATE;
 use super::{BootPaths, Machine, Steps, document_of};
 use crate::probe::Prober;
 use crate::services::Service;
+use crate::traffic::{Sender, Traffic, mesh};
 
 /// Name of the service with `kitc boot --facts`.
 pub(super) const SERVICE: &str = "kit-facts";
 
 /// Interval of reports.
 const REPORT_EVERY: Duration = Duration::from_secs(20);
+
+/// Interval at which the readiness port follows Docker and the leader.
+const TRAFFIC_EVERY: Duration = Duration::from_secs(1);
 
 /// Interval of the first reports, until all managers have one: their controllers may still start.
 const FIRST_REPORTS_EVERY: Duration = Duration::from_secs(3);
@@ -79,7 +85,8 @@ impl Machine<'_> {
     }
 }
 
-/// Reports the facts of this machine to all managers, until its `kitc` is replaced.
+/// Reports the facts of this machine to all managers and its traffic to the leader, until its `kitc`
+/// is replaced.
 ///
 /// # Errors
 /// If this machine has no boot document.
@@ -88,7 +95,57 @@ pub async fn report_facts(
     events: Arc<dyn EventSink>,
 ) -> Result<(), OperatorError> {
     let document = document_of(&paths)?;
-    let mut steps = Steps::new(&document.address, &*events);
+    let (known_managers, managers) = watch::channel(document.manager_ips.clone());
+    let steps = || Steps::new(&document.address, &*events);
+    tokio::select! {
+        () = send_facts(&paths, &document, steps(), &known_managers) => {}
+        () = follow_traffic(&paths, steps(), &managers) => {}
+    }
+    Ok(())
+}
+
+/// Runs until it is dropped.
+async fn follow_traffic(
+    paths: &BootPaths,
+    steps: Steps<'_>,
+    managers: &watch::Receiver<Vec<IpAddr>>,
+) {
+    let file = paths.run.join("readiness.json");
+    let (mut traffic, mut failure, mut saved) = (Traffic::resume(&file), None, None);
+    loop {
+        // A host gets a new generation while this process runs.
+        if let Ok(document) = document_of(paths) {
+            let managers = managers.borrow().clone();
+            let sender = Sender {
+                group: document.address.group(),
+                generation: document.generation,
+                certificates: &paths.state.join("swarm/certificates"),
+                managers: &managers,
+            };
+            let error = traffic.step(&sender).await.err();
+            if let Some(why) = error.as_ref().filter(|_| error != failure) {
+                steps.warn("readiness", why.clone());
+            }
+            failure = error;
+            let port = traffic.open_port();
+            if saved.replace(port) != Some(port) {
+                // Without the file, the next process only opens the port later.
+                let bytes = serde_json::to_vec(&port).unwrap_or_default();
+                atomic_file::create_parent(&file)
+                    .and_then(|()| atomic_file::replace_unsynced(&file, &bytes))
+                    .ok();
+            }
+        }
+        sleep(TRAFFIC_EVERY).await;
+    }
+}
+
+async fn send_facts(
+    paths: &BootPaths,
+    document: &BootDocument,
+    mut steps: Steps<'_>,
+    known_managers: &watch::Sender<Vec<IpAddr>>,
+) {
     let engine = Engine::at(&paths.socket);
     let mut managers = document.manager_ips.clone();
     let mut directories = vec![paths.state.clone()];
@@ -103,6 +160,7 @@ pub async fn report_facts(
         steps.warn("facts", what);
     }
     let (mut contents, mut starts) = (None, JoinSet::<Vec<String>>::new());
+    let mut unregistered = BTreeMap::new();
     let begun = Instant::now();
     while !own_program::is_replaced() {
         // The last answers stay while Docker is down, which a full disk may cause.
@@ -113,6 +171,7 @@ pub async fn report_facts(
         if let Ok(known) = engine.known_managers().await
             && !known.is_empty()
         {
+            known_managers.send_replace(known.clone());
             managers = known;
         }
         if is_due(&mut packages_checked, PACKAGES_EVERY) {
@@ -150,6 +209,20 @@ pub async fn report_facts(
             }
             contents = Some(listed.sanitized());
         }
+        let mut mesh = MeshFacts {
+            lacks_ipvs: mesh::lacks_ipvs().await,
+            unrouted: mesh::unrouted_ports().await,
+            ..MeshFacts::default()
+        };
+        if let Ok(discovery) = engine.discovery().await {
+            prober.uses_esp = discovery.is_encrypted;
+            // A task is entered a moment after its start, so it must be missing twice.
+            let before = std::mem::replace(&mut unregistered, discovery.unregistered);
+            let missing = before
+                .into_iter()
+                .filter(|(task, _)| unregistered.contains_key(task));
+            mesh.unregistered = missing.map(|(_, service)| service).collect();
+        }
         let data_path_ip = data_path_on_disk(&paths.state.join(DOCKER_STATE));
         let mut facts = MachineFacts {
             disks: disks(&directories),
@@ -163,16 +236,17 @@ pub async fn report_facts(
             reboot_required: needs_restart || Path::new(REBOOT_REQUIRED).exists(),
             unused_volume_bytes: volume_mounts.iter().copied().filter_map(room_to_grow).sum(),
             network: Some(prober.facts(data_path_ip)),
+            mesh: mesh.sanitized(),
             contents: contents.clone(),
         };
         let used = facts.disks.iter().map(DiskFacts::percent).max();
         let (group, sent_at) = (document.address.group(), Instant::now());
-        let Answers { limits, probes } = send(&paths, &managers, group, &facts).await;
+        let Answers { limits, probes } = send(paths, &managers, group, &facts).await;
         prober.round(&probes, sent_at).await;
         // A new finding does not wait for the next report.
         let network = Some(prober.facts(data_path_ip));
         if std::mem::replace(&mut facts.network, network) != facts.network {
-            send(&paths, &managers, group, &facts).await;
+            send(paths, &managers, group, &facts).await;
         }
         if must_prune(used, &limits) && is_due(&mut pruned, PRUNE_EVERY) {
             prune_images(&engine, &mut steps).await;
@@ -194,7 +268,6 @@ pub async fn report_facts(
         )
         .await;
     }
-    Ok(())
 }
 
 async fn prune_images(engine: &Engine, steps: &mut Steps<'_>) {

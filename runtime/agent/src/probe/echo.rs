@@ -11,6 +11,9 @@
 //! | 12 to 15 | IPv4 address of the sender's gossip | seconds since gossip from there has arrived |
 //! | from 16 | padding, to at least 64 bytes | |
 //!
+//! A probe of ESP is the same request with the IP protocol 50. Both headers have eight bytes, and the
+//! kernel discards its copy, whose security association it does not know. The reply is always UDP.
+//!
 //! `probe.sh` of the SSH provider sends the same requests.
 
 use std::collections::BTreeMap;
@@ -44,6 +47,13 @@ const ATTEMPTS: usize = 3;
 const MAX_GOSSIPERS: usize = 20_000;
 
 const GOSSIP_PORT: u16 = SwarmPort::GossipUdp.number(0);
+
+/// IP protocol of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Carrier {
+    Udp = 17,
+    Esp = 50,
+}
 
 /// Start of a UDP packet from a raw socket.
 struct Packet<'a> {
@@ -80,8 +90,9 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk().copied()
 }
 
-fn raw_socket() -> io::Result<Socket> {
-    let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::UDP))?;
+fn raw_socket(carrier: Carrier) -> io::Result<Socket> {
+    let protocol = Protocol::from(carrier as i32);
+    let socket = Socket::new(Domain::IPV4, Type::RAW, Some(protocol))?;
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
@@ -89,7 +100,7 @@ fn raw_socket() -> io::Result<Socket> {
 /// Opens a socket that receives the messages of one kind, and all packets to the port `also`. The
 /// kernel filters, so the traffic of containers does not reach this process.
 #[cfg(target_os = "linux")]
-fn capture(kind: [u8; 8], also: u16) -> io::Result<UdpSocket> {
+fn capture(carrier: Carrier, kind: [u8; 8], also: Option<u16>) -> io::Result<UdpSocket> {
     use socket2::SockFilter;
 
     // Instructions of classic BPF (linux/filter.h).
@@ -100,11 +111,11 @@ fn capture(kind: [u8; 8], also: u16) -> io::Result<UdpSocket> {
     const RETURN: u16 = 0x06;
 
     let word = |at| u32::from_be_bytes(field(&kind, at).unwrap_or_default());
-    let socket = raw_socket()?;
+    let socket = raw_socket(carrier)?;
     socket.attach_filter(&[
         SockFilter::new(SKIP_IP_HEADER, 0, 0, 0),
         SockFilter::new(LOAD_HALF, 0, 0, 2),
-        SockFilter::new(JUMP_IF_EQUAL, 4, 0, also.into()),
+        SockFilter::new(JUMP_IF_EQUAL, 4, 0, also.map_or(u32::MAX, u32::from)),
         SockFilter::new(LOAD_WORD, 0, 0, 8),
         SockFilter::new(JUMP_IF_EQUAL, 0, 3, word(0)),
         SockFilter::new(LOAD_WORD, 0, 0, 12),
@@ -116,7 +127,7 @@ fn capture(kind: [u8; 8], also: u16) -> io::Result<UdpSocket> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn capture(_kind: [u8; 8], _also: u16) -> io::Result<UdpSocket> {
+fn capture(_: Carrier, _kind: [u8; 8], _also: Option<u16>) -> io::Result<UdpSocket> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
@@ -128,9 +139,10 @@ pub(super) struct Responder {
 
 impl Responder {
     /// Fails without the capability `CAP_NET_RAW`.
-    pub(super) fn open() -> io::Result<Self> {
+    pub(super) fn open(carrier: Carrier) -> io::Result<Self> {
+        let gossip = (carrier == Carrier::Udp).then_some(GOSSIP_PORT);
         Ok(Self {
-            socket: capture(REQUEST, GOSSIP_PORT)?,
+            socket: capture(carrier, REQUEST, gossip)?,
             last_gossip: BTreeMap::new(),
         })
     }
@@ -173,7 +185,7 @@ impl Responder {
         let silence = self.last_gossip.get(&gossiper).map(Instant::elapsed);
         let seconds = silence.and_then(|silence| u32::try_from(silence.as_secs()).ok());
         let message = [&REPLY[..], &id, &seconds.unwrap_or(u32::MAX).to_be_bytes()].concat();
-        let socket = raw_socket()?;
+        let socket = raw_socket(Carrier::Udp)?;
         socket.bind(&SocketAddrV4::new(*request.to.ip(), 0).into())?;
         for port in [request.from.port(), request.to.port()] {
             // The length is that of the header and the message. IPv4 needs no checksum.
@@ -198,12 +210,18 @@ pub(super) struct Echo {
     to: SocketAddrV4,
     gossiper: Ipv4Addr,
     sender: UdpSocket,
+    /// Sends the requests instead, for a probe of ESP.
+    esp: Option<Socket>,
     replies: UdpSocket,
 }
 
 impl Echo {
     /// `gossiper` is the address from which the node gets the gossip of this one.
-    pub(super) async fn open(to: SocketAddrV4, gossiper: Ipv4Addr) -> io::Result<Self> {
+    pub(super) async fn open(
+        carrier: Carrier,
+        to: SocketAddrV4,
+        gossiper: Ipv4Addr,
+    ) -> io::Result<Self> {
         let sender = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
         // No fragments, also if a router has reported a smaller MTU before.
         #[cfg(target_os = "linux")]
@@ -215,7 +233,10 @@ impl Echo {
             to,
             gossiper,
             sender,
-            replies: capture(REPLY, 0)?,
+            esp: (carrier == Carrier::Esp)
+                .then(|| raw_socket(carrier))
+                .transpose()?,
+            replies: capture(Carrier::Udp, REPLY, None)?,
         })
     }
 
@@ -228,7 +249,7 @@ impl Echo {
         for _ in 0..ATTEMPTS {
             let begun = Instant::now();
             // The firewall of this machine refuses with an error.
-            self.sender.send_to(&request, self.to).await.ok()?;
+            self.send_once(&request).await.ok()?;
             if let Ok(seconds) = timeout(patience, self.reply_to(id)).await {
                 return Some(Reply {
                     round_trip: begun.elapsed(),
@@ -237,6 +258,15 @@ impl Echo {
             }
         }
         None
+    }
+
+    async fn send_once(&self, request: &[u8]) -> io::Result<usize> {
+        let Some(esp) = &self.esp else {
+            return self.sender.send_to(request, self.to).await;
+        };
+        let header = [self.sender.local_addr()?.port(), self.to.port(), 0, 0].map(u16::to_be_bytes);
+        let packet = [header.as_flattened(), request].concat();
+        esp.send_to(&packet, &SocketAddrV4::new(*self.to.ip(), 0).into())
     }
 
     async fn reply_to(&self, id: [u8; 4]) -> u32 {
@@ -261,7 +291,7 @@ mod tests {
     #[tokio::test]
     #[expect(clippy::print_stderr, reason = "a skipped test says so")]
     async fn port_of_another_program_answers_only_if_it_is_the_data_path() {
-        let Ok(responder) = Responder::open() else {
+        let Ok(responder) = Responder::open(Carrier::Udp) else {
             assert_eq!(std::env::var_os("KIT_LAB_REQUIRED"), None);
             eprintln!("SKIPPED: raw sockets need root");
             return;
@@ -273,7 +303,9 @@ mod tests {
         tokio::spawn(responder.serve(port));
         let echo = async |socket: &UdpSocket| {
             let to = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port_of(socket));
-            Echo::open(to, Ipv4Addr::new(192, 0, 2, 1)).await.unwrap()
+            Echo::open(Carrier::Udp, to, Ipv4Addr::new(192, 0, 2, 1))
+                .await
+                .unwrap()
         };
 
         let reply = echo(&docker).await.send(1400, PATIENCE).await.unwrap();

@@ -1,7 +1,7 @@
 //! Probes of the network between the nodes of a Swarm: each port, and the largest packet that
 //! arrives. The managers name the nodes to probe, and get the results with the node's facts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
-use self::echo::{Echo, Responder, SMALLEST};
+use self::echo::{Carrier, Echo, Responder, SMALLEST};
 use self::history::{History, Round};
 
 mod echo;
@@ -40,6 +40,8 @@ pub(crate) struct Prober {
     /// Empty if this machine allows no raw socket. It then probes only TCP ports.
     responder: JoinSet<()>,
     data_path_port: watch::Sender<Option<u16>>,
+    /// True while this node has a task in an encrypted overlay network.
+    pub(crate) uses_esp: bool,
     history: History,
     /// Number of nodes in the last round. None before the first one.
     probed: Option<u32>,
@@ -51,10 +53,16 @@ impl Prober {
     pub(crate) fn start() -> (Self, Option<io::Error>) {
         let (data_path_port, port) = watch::channel(None);
         let mut responder = JoinSet::new();
-        let started = Responder::open().map(|opened| responder.spawn(opened.serve(port)));
+        let started = [Carrier::Udp, Carrier::Esp]
+            .into_iter()
+            .try_for_each(|carrier| {
+                responder.spawn(Responder::open(carrier)?.serve(port.clone()));
+                Ok(())
+            });
         let prober = Self {
             responder,
             data_path_port,
+            uses_esp: false,
             history: History::default(),
             probed: None,
             gossip_probed_at: BTreeMap::new(),
@@ -73,12 +81,8 @@ impl Prober {
     /// Returns the results so far, and the ports that other nodes may probe.
     pub(crate) fn facts(&self, data_path_ip: Option<IpAddr>) -> NetworkFacts {
         let data_path_port = *self.data_path_port.borrow();
-        let tcp = ["/proc/net/tcp", "/proc/net/tcp6"]
-            .into_iter()
-            .filter_map(|path| File::open(path).ok())
-            .flat_map(|file| listening_ports(BufReader::new(file)));
-        let tcp = BTreeSet::from_iter(tcp);
-        let has_tcp = |port: SwarmPort| tcp.contains(&port.number(0));
+        let tcp = listeners();
+        let has_tcp = |port: SwarmPort| tcp.contains_key(&port.number(0));
         let answers_udp = !self.responder.is_empty() && data_path_port.is_some();
         let listens = |port: &SwarmPort| match port {
             SwarmPort::GossipUdp | SwarmPort::DataPath => {
@@ -89,6 +93,7 @@ impl Prober {
         let findings = self.history.facts();
         let facts = NetworkFacts {
             listens: SwarmPort::ALL.into_iter().filter(listens).collect(),
+            uses_esp: self.uses_esp && answers_udp,
             data_path_ip,
             data_path_port,
             probed: self.probed.unwrap_or(0),
@@ -112,6 +117,7 @@ impl Prober {
         let probes = newest_first.unique_by(|peer| &peer.node).map(|peer| {
             let probe = Probe {
                 peer: peer.clone(),
+                needs_esp: self.uses_esp && peer.uses_esp,
                 data_path_port: largest.data_path_port,
                 // Each node pings one other node a second, in a new order for each pass.
                 max_gossip_silence: Duration::from_secs(10 + 2 * u64::from(largest.nodes)),
@@ -147,6 +153,8 @@ enum Gossip {
 /// One round for one node.
 struct Probe {
     peer: ProbeTarget,
+    /// True if both nodes have tasks in encrypted overlay networks.
+    needs_esp: bool,
     data_path_port: u16,
     max_gossip_silence: Duration,
     /// True if a recent probe has reached its UDP port of gossip.
@@ -184,12 +192,16 @@ impl Probe {
 
     /// Returns an echo for a UDP port. None if it cannot be probed, as with IPv6.
     async fn echo(&self, port: SwarmPort, ip: IpAddr) -> Option<Echo> {
-        self.peer.ports.get(&port)?;
+        let (carrier, listened) = match port {
+            SwarmPort::Esp => (Carrier::Esp, SwarmPort::DataPath),
+            port => (Carrier::Udp, port),
+        };
+        self.peer.ports.get(&listened)?;
         let (IpAddr::V4(ip), IpAddr::V4(own)) = (ip, own_address::toward(self.peer.ip)?) else {
             return None;
         };
         let to = SocketAddrV4::new(ip, port.number(self.data_path_port));
-        Echo::open(to, own).await.ok()
+        Echo::open(carrier, to, own).await.ok()
     }
 
     async fn probe_udp(&self) -> (Round, Gossip) {
@@ -212,6 +224,15 @@ impl Probe {
                 }
                 is_open = matches!(gossip, Gossip::Arrives) || self.is_gossip_probed;
             }
+        }
+        // The reply comes by UDP. A protocol that nobody needs is no finding.
+        if !self.needs_esp {
+            round.ports.insert(SwarmPort::Esp, true);
+        } else if round.ports.get(&SwarmPort::DataPath) == Some(&true)
+            && let Some(echo) = self.echo(SwarmPort::Esp, data_path_ip).await
+        {
+            let is_open = echo.send(SMALLEST, PATIENCE).await.is_some();
+            round.ports.insert(SwarmPort::Esp, is_open);
         }
         if is_open {
             round.ports.insert(SwarmPort::GossipUdp, true);
@@ -257,15 +278,26 @@ where
     good
 }
 
-/// Returns the listening ports of a table such as `/proc/net/tcp`. Linux lists them first, so the
-/// connections of a busy machine are not read.
-fn listening_ports(table: impl BufRead) -> impl Iterator<Item = u16> {
+/// Returns the TCP ports at which this machine listens, each with the number of connections that
+/// wait to be accepted.
+pub(crate) fn listeners() -> BTreeMap<u16, u32> {
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter();
+    let tables = tables.filter_map(|path| File::open(path).ok());
+    tables
+        .flat_map(|file| listeners_in(BufReader::new(file)))
+        .collect()
+}
+
+/// Reads a table such as `/proc/net/tcp`. Linux lists the listeners first, so the connections of a
+/// busy machine are not read.
+fn listeners_in(table: impl BufRead) -> impl Iterator<Item = (u16, u32)> {
     const LISTEN: &str = "0A";
     let rows = table.lines().map_while(Result::ok).skip(1);
     rows.map_while(|row| {
-        let (_, local, _, state) = row.split_whitespace().next_tuple()?;
+        let (_, local, _, state, queues) = row.split_whitespace().next_tuple()?;
         let port = u16::from_str_radix(local.rsplit(':').next()?, 16).ok()?;
-        (state == LISTEN).then_some(port)
+        let waiting = u32::from_str_radix(queues.rsplit(':').next()?, 16).ok()?;
+        (state == LISTEN).then_some((port, waiting))
     })
 }
 
@@ -287,9 +319,8 @@ mod tests {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = server.local_addr().unwrap();
         let client = std::net::TcpStream::connect(address).unwrap();
-        let table = BufReader::new(File::open("/proc/net/tcp").unwrap());
-        let ports = Vec::from_iter(listening_ports(table));
-        assert!(ports.contains(&address.port()));
-        assert!(!ports.contains(&client.local_addr().unwrap().port()));
+        let ports = listeners();
+        assert_eq!(ports.get(&address.port()), Some(&1));
+        assert!(!ports.contains_key(&client.local_addr().unwrap().port()));
     }
 }

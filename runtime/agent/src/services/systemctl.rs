@@ -148,6 +148,10 @@ impl EngineService for Systemctl {
     async fn failure(&self) -> Option<String> {
         self.engine.failure().await
     }
+
+    async fn is_starting(&self) -> bool {
+        self.engine.is_starting().await
+    }
 }
 
 #[async_trait]

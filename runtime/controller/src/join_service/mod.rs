@@ -127,7 +127,8 @@ impl JoinService {
         let document = machine.read_boot_document()?;
         let (member, clock) = (document.address.clone(), Arc::clone(&context.clock));
         let certificates = Path::new(ENGINE_STATE).join("swarm/certificates");
-        let monitor = Monitor::new(certificates.clone());
+        let mut monitor = Monitor::new(certificates.clone());
+        monitor.traffic = machine.traffic.clone();
         monitor.restore(MONITOR_FILE.as_ref());
         Ok(Self {
             monitor: Arc::new(monitor),

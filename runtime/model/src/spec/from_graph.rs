@@ -141,9 +141,13 @@ impl Spec {
             tasks: fields.get("tasks").and_then(Value::as_bool).unwrap_or(true),
             nodes: BTreeMap::new(),
             window: optional(fields, "maintenance", MaintenanceWindow::from_field)?.map(Arc::new),
+            readiness: optional(fields, "readiness", crate::Readiness::from_field)?,
             service: service.map(Arc::new),
             autoscale: autoscale.map(Arc::new),
         };
+        self.monitoring
+            .readiness
+            .insert(name.clone(), spec.readiness);
         for (id, node) in optional(fields, "nodes", record)?.unwrap_or(&no_fields) {
             let node = record(node)?;
             let settings = NodeSettings {

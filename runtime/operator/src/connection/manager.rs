@@ -79,7 +79,7 @@ impl Connection {
                 (engine, Some(tunnel))
             }
         };
-        let (manager, graph) = open_manager(engine, tunnel.as_deref()).await?;
+        let (manager, graph) = open_manager(engine.with_patience(), tunnel.as_deref()).await?;
         let mut bootstrap = None;
         let (provider, directory, endpoints) = match tunnel {
             None => {

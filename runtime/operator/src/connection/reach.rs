@@ -2,7 +2,9 @@
 
 use std::error::Error as _;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
 use kit_model::{
     Address, ClusterState, ClusterUid, HostState, Inventory, LeaderDetector, Leadership, Spec,
     StateStore, StoreError, SwarmControl, Versioned,
@@ -10,10 +12,17 @@ use kit_model::{
 use kit_provider::AccessError;
 use kit_swarm::{Engine, ManagerEngine, is_no_leader_error};
 use kit_system::{OperatorError, codes};
+use tokio::time::timeout;
 
 use super::Endpoints;
 use super::search::NOT_CONNECTED;
 use crate::{Connection, Operator, Result, Route};
+
+/// Maximum number of members that are asked at a time: the most managers that Docker recommends.
+const MAX_ASKED: usize = 7;
+
+/// Time for the answer of the leader, once another manager has answered.
+const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// A manager that answered.
 #[derive(Clone)]
@@ -86,7 +95,9 @@ impl Connection {
                 let claim =
                     claim.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?;
                 let engine = Engine::at(machines.engine_socket(member).await?)
-                    .with_connect_time(machines.connect_time());
+                    .with_place(member.to_string())
+                    .with_connect_time(machines.connect_time())
+                    .with_patience();
                 ManagerEngine::without_service(engine, claim.uid)
                     .map(Arc::new)
                     .map_err(AccessError::other)
@@ -140,15 +151,29 @@ impl Operator {
         let candidates = only.unwrap_or(candidates);
         let mut errors = Vec::new();
         let mut following = None;
-        for via in candidates {
-            match self.in_time(self.ask(via)).await {
-                Ok(reached) if reached.leader.as_ref() == Some(via) => return Ok(reached),
-                Ok(reached) => {
-                    following.get_or_insert(reached);
+        // All at once, so that a manager that hangs delays nothing.
+        let ask = |via: Address| async move { (self.in_time(self.ask(&via)).await, via) };
+        let mut answers = stream::iter(candidates.to_vec())
+            .map(ask)
+            .buffer_unordered(MAX_ASKED);
+        loop {
+            let next = match following {
+                Some(_) => timeout(LEADER_PATIENCE, answers.next())
+                    .await
+                    .ok()
+                    .flatten(),
+                None => answers.next().await,
+            };
+            match next {
+                Some((Ok(reached), via)) if reached.leader.as_ref() == Some(&via) => {
+                    return Ok(reached);
                 }
-                Err(error) => errors.push((via.clone(), error)),
+                Some((Ok(reached), _)) => drop(following.get_or_insert(reached)),
+                Some((Err(error), via)) => errors.push((via, error)),
+                None => break,
             }
         }
+        errors.sort_by_key(|(via, _)| candidates.iter().position(|other| other == via));
         following.ok_or_else(|| {
             let message = if errors.is_empty() {
                 format!("cluster {} has no manager yet", self.cluster())

@@ -115,6 +115,7 @@ fn policy_at(pace: u32) -> Policy {
         &mut policy.settle_time,
         &mut policy.after_election,
         &mut policy.stable_for,
+        &mut policy.report_timeout,
         &mut policy.reset_failures_after,
         &mut policy.join_timeout,
         &mut policy.reboot_timeout,

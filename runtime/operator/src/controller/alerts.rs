@@ -18,6 +18,7 @@ use serde::Serialize;
 use crate::services::NO_NODE;
 use crate::status::conditions::about_address;
 use crate::status::facts::DISK_FULL;
+use crate::status::mesh::{NOT_IN_DNS, NOT_SERVING};
 use crate::status::network::{PORT_CLOSED, unheard_warning};
 use crate::{ConditionReport, MemberReport, MemberState, MtuCheck, Report};
 
@@ -315,6 +316,10 @@ fn is_over(key: &str, report: &Report, knows_conditions: bool) -> bool {
     let disk_is = |holds: fn(&DiskFacts) -> bool| {
         member.is_none_or(|member| member.fullest_disk().is_some_and(holds))
     };
+    let has_all_facts = || {
+        let mut members = report.members.iter();
+        members.all(|member| member.facts.is_some() || !member.is_in_swarm())
+    };
     match kind {
         NO_LEADER | NO_CONTROLLER | NOT_OBSERVED | NEW_SCRIPT => true,
         NOT_READY | REPAIR => is_ready,
@@ -324,12 +329,11 @@ fn is_over(key: &str, report: &Report, knows_conditions: bool) -> bool {
                     && SwarmService::address_of(&shortage.service).as_str() == subject
             })
         }),
+        NOT_SERVING => is_ready && knows_conditions && report.services.is_some() && has_all_facts(),
+        NOT_IN_DNS => report.services.is_some() && has_all_facts(),
         MTU => report.mtu == MtuCheck::Fits,
         _ if kind.starts_with(PORT_CLOSED) => report.ports.is_complete,
-        NO_FACTS => report
-            .members
-            .iter()
-            .all(|member| member.facts.is_some() || !member.is_in_swarm()),
+        NO_FACTS => has_all_facts(),
         DISK_FILLING => disk_is(has_room),
         DISK_FULL => disk_is(|disk| has_room(disk) || disk.bytes.free >= RECOVERED_BYTES),
         _ => is_ready && knows_conditions && report.next != Next::Unknown,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kit_model::Availability::{Active, Drain, Pause};
 use kit_model::{
     Action, Address, Availability, ClusterState, Generation, Node, NodeState, ServiceChange,
-    ServiceShortage,
+    ServiceShortage, SwarmService,
 };
 use kit_planner::{ChangeRefused, ManualDrain, ServiceHealth, needs_pin, pin_in_place};
 use kit_system::{OperatorError, ResultExt as _, codes};
@@ -218,16 +218,25 @@ fn next_request(
     services: &[ServiceHealth<'_>],
 ) -> Option<Action> {
     let change = (node.availability != wanted).then(|| set_availability(node, wanted));
-    let restore = services
-        .iter()
-        .find(|health| health.service.is_leaving(&node.id))
-        .map(|health| health.service.action(ServiceChange::Restore));
-    // On an active node, Docker would stop the task that the service's temporary constraint
-    // excludes.
+    let mut moved = services.iter().map(|health| health.service);
     if wanted == Drain {
-        change.or(restore)
-    } else {
-        restore.or(change)
+        let service = moved.find(|service| service.is_leaving(&node.id));
+        return change.or(service.map(|service| service.action(ServiceChange::Restore)));
+    }
+    // On an active node, Docker would stop the task that the service's temporary constraint
+    // excludes. A move that turns back excludes other nodes than the paused one.
+    let is_moved = |service: &&SwarmService| {
+        let leaves = service.leaving.iter().flatten().next().is_some();
+        service.is_leaving(&node.id)
+            || (leaves && node.availability == Pause && service.has_task_on(&node.id))
+    };
+    match moved.find(is_moved) {
+        // While Docker stops the successors, a request without an effect is repeated.
+        Some(service) => Some(service.end_of_move().map_or_else(
+            || set_availability(node, node.availability),
+            |change| service.action(change),
+        )),
+        None => change,
     }
 }
 

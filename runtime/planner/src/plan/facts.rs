@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, Amount, Condition, ContentHash, GroupSpec, Machine, MachineState, Node, NodeId,
-    NodeRole, Role, SERVICE_TIMEOUT, SkippedSlots, Spec, Token, Workload,
+    Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine, MachineState, Node,
+    NodeId, NodeRole, OperationKind, Role, SERVICE_TIMEOUT, SkippedSlots, Spec, Token, Workload,
 };
 
 use crate::budget::{ServiceHealth, service_health};
@@ -264,7 +264,63 @@ impl<'s> PlanInput<'s> {
 
     /// Checks that a member or slot provably has no machine.
     pub(crate) fn check_machine_absence(&self, address: &Address) -> StepResult {
+        if self.has_never_had_machine(address) {
+            return self.check_listing();
+        }
         self.check_absence(self.reconcile_state.absence(address))
+    }
+
+    /// True if no machine was requested for a member or slot of the Swarm. Each request has a committed
+    /// operation, which stays open until the machine has a node or a recorded failure.
+    fn has_never_had_machine(&self, address: &Address) -> bool {
+        let (state, member) = (self.state, self.observed.member(address));
+        let is_added = |group: &GroupSpec| {
+            let former = self.last_good(&group.name);
+            matches!(group.role, Role::Manager | Role::Worker)
+                && (group.autoscale.is_some() || former.is_none_or(|it| !it.contains(address)))
+        };
+        let is_unsent = match state.operations.get(address) {
+            Some(operation) => {
+                operation.kind == OperationKind::Create && operation.request_hash.is_none()
+            }
+            None => state.batch_of(address).is_none(),
+        };
+        self.spec.contains(address)
+            && self.spec.group_of(address).is_some_and(is_added)
+            && is_unsent
+            && member.machines.is_empty()
+            && member.nodes.is_empty()
+            && member.volume().is_none_or(|volume| !volume.formed)
+            && !state.failures.contains_key(address)
+            && !self.reconcile_state.has_seen_machine(address)
+    }
+
+    /// True if the machine of a node has ended after its drain. The Swarm needs up to half a minute to
+    /// notice that. A node with a false claim harms only itself.
+    pub(crate) fn has_ended(&self, node: &Node) -> bool {
+        let (inventory, Some(claim)) = (self.inventory, &node.claim) else {
+            return false;
+        };
+        let member = self.observed.member(&claim.address);
+        let is_successor = |machine: &Machine| {
+            machine.ownership.address == claim.address
+                && machine.ownership.generation > claim.generation
+                && member.volumes.is_empty()
+        };
+        let is_listed = |machine: &&Machine| machine.ownership.generation == claim.generation;
+        let mut at_its_ip = inventory.live_machines().filter(|it| it.ip == node.ip);
+        node.availability == Availability::Drain
+            && !node.may_vote()
+            && node
+                .address
+                .as_ref()
+                .is_none_or(|own| *own == claim.address)
+            && inventory.complete
+            && !inventory.self_reported
+            && (inventory.strong || member.machines.iter().any(is_listed))
+            && member.live().all(is_successor)
+            && node.ip.is_some()
+            && at_its_ip.all(is_successor)
     }
 
     /// Returns the last revision that `group` completely ran.
@@ -388,6 +444,7 @@ fn group_without_spec() -> GroupSpec {
         tasks: true,
         nodes: BTreeMap::new(),
         window: None,
+        readiness: None,
         service: None,
         autoscale: None,
     }

@@ -6,13 +6,13 @@
 //! - Always: the other managers keep a majority of all voters. The provider reports that the machine
 //!   is running, starting or stopped. It is not paused, and its host runs no script.
 //! - If it may answer, because it is healthy or its state is unknown: no other voter has an operation
-//!   or is paused, and each other manager has been healthy for 30 s. No address has a *stale voter*,
-//!   a second entry in the Swarm.
+//!   or is paused, and each other manager is healthy, after a failure for 30 s. No address has a
+//!   *stale voter*, a second entry in the Swarm.
 //! - If it is down: only its own address may have a stale voter, and the repair of no other manager
 //!   has begun before its own.
 //! - It is not the leader, which hands over first. The operator's process terminates the only
 //!   manager, after `--allow-outage`.
-//! - `Update`, `Removal`: its tasks have left, or their time is over.
+//! - `Update`, `Removal`: its traffic and its tasks have left, or their time is over.
 //! - `Down`: the last election is a minute old, and at most one node or 40 % of the group is down,
 //!   unless an operator has ordered it.
 //! - `Update`, `Down`, `Broken`: it has failed fewer than three times in a row.
@@ -22,13 +22,14 @@
 //! A permit commits the termination. Each request for it asks again, with the cause `Decided`: the
 //! rules about voters, tasks and joins apply once more, and those about data and failures do not.
 //!
-//! This file has the table and the rules about voters. `gate/` has those about groups, services
-//! and data. No rule changes anything.
+//! This file has the table and the rules about voters. `gate/` has those about groups, services,
+//! traffic and data. No rule changes anything.
 
 pub(crate) mod data;
 pub(crate) mod groups;
 pub(crate) mod permit;
 pub(crate) mod services;
+pub(crate) mod traffic;
 
 use std::collections::BTreeSet;
 
@@ -187,6 +188,9 @@ impl<'s> Planner<'s> {
             one_wave_at_a_time:  Begin | Drain,                 Update | Removal,
             services_have_room:  Begin | Drain,                 Update | Removal,
             services_survive:    Begin | Drain,                 Update | Removal,
+            rollouts_are_over:   Begin | Drain,                 Update | Removal,
+            traffic_has_left:    Drain | Terminate | HandOver,  Update | Removal,
+            election_is_safe:    Begin | Demote | HandOver,     Update | Removal,
             node_is_drained:     Terminate,                     Update | Removal | Decided,
             machine_is_not_own:  Reboot | Terminate,            _,
         }
@@ -317,8 +321,8 @@ impl<'s> Planner<'s> {
         )
     }
 
-    /// Checks that no other voter has an operation or is paused, and that each has been healthy for
-    /// a while.
+    /// Checks that no other voter has an operation or is paused, and that each is healthy: after
+    /// a failure, for a while.
     fn check_others_at_rest(&self, member: &MemberContext<'s>) -> StepResult {
         let (input, state) = (self.input, self.next_state.state());
         let voters = input.swarm.nodes.iter().filter(|node| node.may_vote());
@@ -359,7 +363,7 @@ impl<'s> Planner<'s> {
             node: node.id.clone(),
         }))?;
         others()
-            .filter(|other| input.is_manager(other))
+            .filter(|other| input.is_manager(other) && input.reconcile_state.has_failed(other))
             .try_for_each(|other| input.check_stable(other))
     }
 

@@ -62,5 +62,7 @@ const fn is_lasting(condition: &Condition) -> bool {
             | Condition::Budget { .. }
             | Condition::OutsideWindow { .. }
             | Condition::MemberPaused { .. }
+            | Condition::RolloutRunning { .. }
+            | Condition::RolloutStuck { .. }
     )
 }

@@ -100,7 +100,7 @@ impl<'s> Planner<'s> {
     }
 
     /// True if a machine is terminated, or will be soon.
-    fn is_leaving(&self, machine: &Machine) -> bool {
+    pub(crate) fn is_leaving(&self, machine: &Machine) -> bool {
         let (input, state, address) = (
             self.input,
             self.next_state.state(),
@@ -170,6 +170,7 @@ impl<'s> Planner<'s> {
                 });
             }
         }
-        Ok(())
+        let node = member.observed.node_of(machine);
+        node.map_or(Ok(()), |node| self.check_announced(member, node))
     }
 }

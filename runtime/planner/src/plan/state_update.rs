@@ -580,6 +580,7 @@ mod tests {
                 generation: Generation(1),
                 role: NodeRole::Manager,
                 nonce: Nonce::new([1; 16]).hash(),
+                has_turn: false,
             };
             state.redeemed.insert(address.clone(), redeemed);
         }

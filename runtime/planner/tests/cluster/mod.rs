@@ -14,11 +14,11 @@ use kit_model::{
     ControllerIdentity, DrainHazard, Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork,
     Inventory, LeaseHolder, LeaseState, LoadBalancer, LocalData, MEMBER_LABEL, Machine, MachineId,
     MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now,
-    Operation, OperationKind, OwnershipTags, Phase, Plan, Policy, Reachability, RevisionId, Role,
-    START_FIRST, ServiceChange, ServiceHarm, ServiceMember, ServiceMode, ServiceReport,
-    ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage, SnapshotPolicy, Spec,
-    StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Timestamp, Token, UnmanagedResource,
-    Volume, VolumeId, VolumeState, Workload,
+    Operation, OperationKind, OwnershipTags, Phase, Plan, Policy, PublishedPort, Reachability,
+    Readiness, RevisionId, Role, START_FIRST, ServiceChange, ServiceHarm, ServiceMember,
+    ServiceMode, ServiceReport, ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage,
+    SnapshotPolicy, Spec, StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Timestamp,
+    Token, TrafficReport, UnmanagedResource, Volume, VolumeId, VolumeState, Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -107,6 +107,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         tasks: true,
         nodes: BTreeMap::new(),
         window: None,
+        readiness: None,
         service: None,
         autoscale: None,
     };
@@ -426,6 +427,11 @@ impl TestCluster {
                     pin.max_per_node = (pin.nodes.len() > 1).then_some(1);
                     self.state.guard.pinning = true;
                 }
+                kind @ ("port" | "host-port") => service.ports.push(PublishedPort {
+                    number: value.parse().expect("a port"),
+                    protocol: "tcp".to_owned(),
+                    is_ingress: kind == "port",
+                }),
                 "per-node" => service.max_per_node = value.parse().ok(),
                 "budget" => service.budget_label = Some(value.to_owned()),
                 "start-first" => service.order_label = Some(START_FIRST.to_owned()),
@@ -553,6 +559,13 @@ impl TestCluster {
                     made.members.clone_from(&former.members);
                     made.groups
                         .insert("managers".to_owned(), former.groups["managers"].clone());
+                }
+                for group in made.groups.values_mut().filter(|_| has("readiness")) {
+                    group.readiness = Some(Readiness {
+                        port: 24867,
+                        ip: None,
+                        delay: Duration::from_secs(10),
+                    });
                 }
                 if has("no-tasks") {
                     made.groups.get_mut("managers").expect("the managers").tasks = false;
@@ -982,6 +995,36 @@ impl TestCluster {
                 self.state = next.expect("an allowed change");
             }
             "swarm-service" => self.add_swarm_service(&words[1..]),
+            // `traffic NODE gen 4 serves withdrawn answers 8080 silent 8081`
+            "traffic" => {
+                let port = |word| {
+                    after(word).map(|port| (port.parse().expect("a port"), word == "answers"))
+                };
+                let report = TrafficReport {
+                    generation: Generation(
+                        after("gen").map_or(0, |it| it.parse().expect("a number")),
+                    ),
+                    serves: has("serves"),
+                    is_withdrawn: has("withdrawn"),
+                    ports: ["answers", "silent"].into_iter().filter_map(port).collect(),
+                };
+                self.swarm.traffic.insert(words[1].into(), report);
+            }
+            // The member's machine is replaced by one of generation 4, and its node is drained.
+            "updated" => {
+                let at = address(1);
+                self.machine(&at).ownership = ownership(&at, 4, "new");
+                let id = self.node(&at).id.clone();
+                *self.node(&at) = node(id.as_str(), &at, 4, at.group() == "managers");
+                self.node(&at).availability = Availability::Drain;
+            }
+            "has-turn" => {
+                let turn =
+                    r#"{"generation": 4, "role": "manager", "nonce": "00", "has_turn": true}"#;
+                let turn = serde_json::from_str(turn).expect("a redemption");
+                self.state.redeemed.insert(address(1), turn);
+            }
+            "voters" => self.state.voters.members = (1..words.len()).map(address).collect(),
             "tasks-unreadable" => self.swarm.workload = Workload::Unreadable("timeout".to_owned()),
             "excused" => self
                 .state
@@ -1240,9 +1283,21 @@ fn change_node(node: &mut Node, word: &str) {
                 reachability: Reachability::Reachable,
             });
         }
+        "unproven" => {
+            (node.address, node.generation, node.ip) = (None, None, Some([10, 0, 2, 1].into()))
+        }
         "unlabelled" => node.claim = None,
         "demoting" => node.role = NodeRole::Worker,
         "unrecorded" => drop(Arc::make_mut(&mut node.labels).remove(MEMBER_LABEL)),
+        "up" => {
+            *node = self::node(
+                node.id.as_str(),
+                node.address.as_ref().expect("a member"),
+                0,
+                true,
+            )
+        }
+        "active" => node.availability = Availability::Active,
         "drained" => node.availability = Availability::Drain,
         "paused" => node.availability = Availability::Pause,
         "labelled" => {
@@ -1292,7 +1347,14 @@ pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
     if let Some(address) = &plan.transfer_leadership {
         let _ = writeln!(text, "transfer leadership from {address}");
     }
-
+    for (node, serves) in &plan.traffic.serves {
+        let state = if *serves { "open" } else { "closed" };
+        let _ = writeln!(text, "readiness port of {node}: {state}");
+    }
+    if !plan.traffic.probing.is_empty() {
+        let nodes = Vec::from_iter(plan.traffic.probing.iter().map(NodeId::as_str)).join(", ");
+        let _ = writeln!(text, "probes on {nodes}");
+    }
     text
 }
 
@@ -1536,7 +1598,17 @@ fn action(action: &Action) -> String {
             node, availability, ..
         } => format!("{verb} {node} to {availability:?}"),
         Action::SetRole { node, role, .. } => format!("{verb} {node} to {role:?}"),
-        Action::SetLabels { node, .. } | Action::RemoveNode { node } => format!("{verb} {node}"),
+        Action::RemoveNode { node, force: true } => format!("{verb} {node} by force"),
+        Action::ChangeService {
+            change: ServiceChange::TurnBack(nodes),
+            ..
+        } => format!(
+            "{verb}, and not those on {}",
+            Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", ")
+        ),
+        Action::SetLabels { node, .. } | Action::RemoveNode { node, .. } => {
+            format!("{verb} {node}")
+        }
         Action::ChangeService {
             change: ServiceChange::LeaveNode(node),
             ..

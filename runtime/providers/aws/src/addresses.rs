@@ -44,8 +44,8 @@ impl InstanceLaunch<'_> {
             let is_missing = |ip: &&IpNet| !reserved.iter().any(|range| range.contains(*ip));
             IpNet::aggregate(&pinned.iter().filter(is_missing).copied().collect())
         };
-        let known = &self.connection.known.reserved;
-        let reserved = known.lock().get(&subnet.id).cloned().unwrap_or_default();
+        let mut known = self.connection.known.reserved.lock().await;
+        let reserved = known.get(&subnet.id).cloned().unwrap_or_default();
         if missing(&reserved).is_empty() {
             return Ok(true);
         }
@@ -85,7 +85,7 @@ impl InstanceLaunch<'_> {
                 Err(failure) => return Err(failure.into_outcome()),
             }
         }
-        known.lock().insert(subnet.id.clone(), reserved);
+        known.insert(subnet.id.clone(), reserved);
         Ok(true)
     }
 

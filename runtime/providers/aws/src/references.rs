@@ -60,8 +60,9 @@ pub(crate) struct IdCache {
     resources: Mutex<BTreeMap<(ClusterUid, Address), String>>,
     pub(crate) subnets: Mutex<BTreeMap<String, (Instant, Vec<Subnet>)>>,
     root_devices: Mutex<BTreeMap<String, String>>,
-    /// The ranges of each subnet that are known to be reserved.
-    pub(crate) reserved: Mutex<BTreeMap<String, Vec<IpNet>>>,
+    /// The ranges of each subnet that are known to be reserved. Locked while Kit reserves more, because
+    /// EC2 refuses the second of two simultaneous requests for one range.
+    pub(crate) reserved: tokio::sync::Mutex<BTreeMap<String, Vec<IpNet>>>,
     launches: Mutex<BTreeMap<Token, Launch>>,
 }
 

@@ -401,6 +401,7 @@ fn manager_is_removed_only_after_its_demotion() {
     let dead = cluster.node(number);
     let from = Sender::Member(member(cluster.leader()));
     let remove = Action::RemoveNode {
+        force: false,
         node: dead.id.clone(),
     };
     assert!(
@@ -447,7 +448,14 @@ fn ready_node_is_not_removed() {
         .unwrap();
     let from = Sender::Member(member(cluster.leader()));
     assert!(matches!(
-        cluster.call_from(&from, "", Action::RemoveNode { node: worker.id }),
+        cluster.call_from(
+            &from,
+            "",
+            Action::RemoveNode {
+                node: worker.id,
+                force: false
+            }
+        ),
         Outcome::Refused(_)
     ));
 }

@@ -36,8 +36,9 @@ pub(super) const KNOWN_HOSTS: &str = "known_hosts";
 /// which includes the login to a jump host.
 const CONNECT_S: u32 = 5;
 
-/// Timeout for a login. It is longer than that of the connection, because `sudo` may wait for DNS.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for a login. It is longer than that of the connection, because `sudo` may wait for DNS,
+/// and the host may be overloaded. A manager gives up sooner, after [`REPORT_TIMEOUT`].
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for a request that only reads.
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
@@ -214,7 +215,8 @@ impl Session {
             output: BufReader::new(output),
             errors,
         };
-        let first = timeout(LOGIN_TIMEOUT, session.line(MAX_REPORT_BYTES)).await;
+        let first = timeout(LOGIN_TIMEOUT, session.line(MAX_REPORT_BYTES));
+        let first = kit_system::slow::noticed("the login to a host", LOGIN_TIMEOUT, first).await;
         let first = first.map_err(|_| ConnectionError::LoginTimeout)??;
         Ok((first == READY).then_some(session))
     }

@@ -145,7 +145,7 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> CheckResult {
 }
 
 pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
-    let Some((sent, Action::RemoveNode { node })) = input.request() else {
+    let Some((sent, Action::RemoveNode { node, .. })) = input.request() else {
         return reported(input, "I17");
     };
     let Some(found) = input.cloud.node(node) else {

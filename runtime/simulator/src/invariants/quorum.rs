@@ -249,6 +249,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
             }
             Some(ended_at)
                 if !is_down
+                    && !disruption.is_planned
                     && input.at + CLOCK_TOLERANCE < ended_at + history.policy.stable_for =>
             {
                 return Err(format!(

@@ -459,7 +459,7 @@ impl Simulation {
             .cluster
             .stack()
             .iter()
-            .any(|service| service.fails_on_new_machines)
+            .any(|service| service.fails_on_new_machines || service.is_silent_on_new_machines)
             && image(&self.wanted) != image(self.cluster.spec());
         let problem = |blocked: &BlockedCondition| {
             let resume = |address: Option<&Address>| ResumeOptions::from(address.cloned());
@@ -492,7 +492,9 @@ impl Simulation {
                 | Condition::StateFull { .. }
                 | Condition::Paused { .. } => Some(resume(None)),
                 Condition::PausedAfterFailures { .. } => Some(again),
-                Condition::UpdateStopped { because, .. } => Some(resume(Some(because))),
+                Condition::UpdateStopped { because, .. } if !is_harmful => {
+                    Some(resume(Some(because)))
+                }
                 Condition::ServiceHarmed(harm) if !is_harmful => Some(resume(Some(&harm.address))),
                 _ => None,
             }
@@ -505,10 +507,12 @@ impl Simulation {
             .iter()
             .filter(is_held)
             .find_map(|blocked| blocked.address.clone());
-        let has_stopped = self
-            .blocked()
-            .iter()
-            .any(|blocked| matches!(blocked.reason, Condition::ServiceHarmed(_)));
+        let has_stopped = self.blocked().iter().any(|blocked| {
+            matches!(
+                blocked.reason,
+                Condition::ServiceHarmed(_) | Condition::UpdateStopped { .. }
+            )
+        });
         let is_due = |blocked: &&BlockedCondition| {
             is_held(blocked)
                 || problem(blocked).is_some_and(|problem| {

@@ -226,9 +226,10 @@ impl Simulation {
                 if reads_tasks {
                     self.relist_services();
                 }
-                swarm
-                    .iter_mut()
-                    .for_each(|swarm| self.scheduler.add_tasks(swarm, reads_tasks));
+                if let Ok(swarm) = &mut swarm {
+                    self.scheduler.add_tasks(swarm, reads_tasks);
+                    self.add_traffic(swarm);
+                }
                 seen.swarm = Some(swarm.map(Arc::new).map_err(EffectError::new));
                 seen.boot_reports = self.cloud.boot_reports(member, at);
                 self.order_services(seen);
@@ -529,6 +530,12 @@ impl Simulation {
         let action = &sent.call.action;
         if let Some((token, request)) = token_of(action) {
             self.history.tokens.entry(token.clone()).or_insert(request);
+        }
+        let is_removed = |spec: &Arc<Spec>| !spec.contains(&sent.call.address);
+        if matches!(action, Action::TerminateMachine { .. })
+            && self.history.spec().is_some_and(is_removed)
+        {
+            self.history.created.remove(&sent.call.address);
         }
         match action {
             Action::CreateMachine(request) => {

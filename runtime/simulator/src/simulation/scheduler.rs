@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Amount, Availability, Constraint, DrainHazard, ErrorClass, NODE_LABELS, Node,
-    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, Phase, ServiceChange,
-    ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, Workload,
+    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, Phase, PublishedPort,
+    ServiceChange, ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, Workload,
 };
-use kit_sim::{Sender, SimNode};
+use kit_sim::{Sender, SimCloud, SimNode};
 
 use super::hosts::refused;
 use super::{Simulation, Task};
+use crate::SimulatedCluster;
 use crate::history::Event;
 use crate::stack::{ServiceOutage, StackService};
 
@@ -358,10 +359,24 @@ impl Simulation {
                     .map_or(0, |it| it.version);
                 service.leaving.insert(node.clone(), version);
             }
+            ServiceChange::TurnBack(nodes) => {
+                service.leaving = nodes.iter().map(|node| (node.clone(), 0)).collect();
+                service.keep_one_task_of_each_slot(self.at);
+            }
             ServiceChange::Pin(pin) => service.listed.pin = Some(pin.clone()),
             ServiceChange::Restore => {
                 service.leaving.clear();
                 service.listed.pin = None;
+                let runs = |task: &&SimTask| task.state == TaskState::Running;
+                let before = service.tasks.iter().filter(runs).count();
+                service.keep_one_task_of_each_slot(self.at);
+                if service.tasks.iter().filter(runs).count() < before {
+                    let what = format!(
+                        "{} loses a healthy task when its move ends",
+                        service.settings.name
+                    );
+                    self.check_invariants(Event::BudgetExceeded(&what));
+                }
             }
             // Only `kitc rebalance` sends it.
             ServiceChange::Spread { .. } => {}
@@ -370,24 +385,48 @@ impl Simulation {
         Some(Outcome::Done)
     }
 
+    /// Adds the reports of all nodes, if the planner needs more than those of the managers.
+    pub(super) fn add_traffic(&self, swarm: &mut SwarmView) {
+        let services = &self.scheduler.services;
+        let published = || {
+            services
+                .iter()
+                .filter_map(|it| Some((it.settings.ingress_port?, it)))
+        };
+        let mut groups = self
+            .history
+            .spec()
+            .into_iter()
+            .flat_map(|it| it.groups.values());
+        if published().next().is_none() && groups.all(|group| group.readiness.is_none()) {
+            return;
+        }
+        for (node, mut report) in swarm
+            .nodes
+            .iter()
+            .filter_map(|it| self.cloud.traffic_of(it))
+        {
+            for (port, service) in published() {
+                let is_broken = service.settings.is_silent_on_new_machines
+                    && self
+                        .cloud
+                        .node(&node)
+                        .is_some_and(|it| is_new_machine(&self.cloud, &self.cluster, &it));
+                let runs = service.tasks_in(TaskState::Running).next().is_some();
+                report.ports.insert(port, runs && !is_broken);
+            }
+            swarm.traffic.insert(node, report);
+        }
+    }
+
     fn hosts_of_tasks(&mut self) -> HostsById {
-        let first = self.cluster.spec();
         let Scheduler {
             offers, services, ..
         } = &mut self.scheduler;
         let host = |listed: Node| {
             let actual = self.cloud.node(&listed.id)?;
-            let machine = actual
-                .machine
-                .as_ref()
-                .and_then(|machine| self.cloud.machine(machine));
             let address = &actual.address;
-            let first_content = first
-                .content_of(address)
-                .or(first.group_of(address).map(|group| &group.content));
-            let is_new_machine = machine.is_some_and(|it| {
-                first_content.is_some_and(|first| *first != it.ownership.content)
-            });
+            let is_new_machine = is_new_machine(&self.cloud, &self.cluster, &actual);
             let node = (listed.version, listed.state);
             let offer = offers
                 .get(&listed.id)
@@ -519,6 +558,18 @@ impl Simulation {
     }
 }
 
+/// True if a node runs on a machine with another configuration than the first revision's.
+fn is_new_machine(cloud: &SimCloud, cluster: &SimulatedCluster, node: &SimNode) -> bool {
+    let (first, address) = (cluster.spec(), &node.address);
+    let content = first
+        .content_of(address)
+        .or(first.group_of(address).map(|group| &group.content));
+    let machine = node.machine.as_ref().and_then(|it| cloud.machine(it));
+    machine
+        .zip(content)
+        .is_some_and(|(machine, content)| machine.ownership.content != *content)
+}
+
 /// Returns a service as Docker lists it, without its tasks and eligible nodes.
 fn service_of(settings: &StackService) -> SwarmService {
     SwarmService {
@@ -527,6 +578,11 @@ fn service_of(settings: &StackService) -> SwarmService {
         constraints: settings.constraints.clone(),
         data: settings.data(),
         max_per_node: settings.max_per_node,
+        ports: Vec::from_iter(settings.ingress_port.map(|number| PublishedPort {
+            number,
+            protocol: "tcp".to_owned(),
+            is_ingress: true,
+        })),
         hazard: settings.hazard,
         ..SwarmService::new(&settings.name, settings.mode)
     }
@@ -688,6 +744,23 @@ impl RunningService {
             ));
         }
         Ok(())
+    }
+
+    /// Ends a start-first update, as Docker does after a change of the service. Of two tasks that fit,
+    /// it keeps one by chance: here the newer one.
+    fn keep_one_task_of_each_slot(&mut self, at: Timestamp) {
+        let is_placed = |task: &SimTask| task.is_wanted() && task.node.is_some();
+        for newer in (0..self.tasks.len()).rev() {
+            let task = &self.tasks[newer];
+            let is_older = |other: &SimTask| other.slot == task.slot && is_placed(other);
+            let older = self.tasks[..newer].iter().position(is_older);
+            let Some(older) = older.filter(|_| is_placed(task)) else {
+                continue;
+            };
+            let stopped = if self.is_leaving(task) { newer } else { older };
+            let task = &mut self.tasks[stopped];
+            (task.state, task.due_at) = (TaskState::Stopping, at + self.settings.stop_time);
+        }
     }
 
     /// Lets tasks start, fail and stop.

@@ -486,11 +486,14 @@ impl Simulation {
             .voters()
             .iter()
             .any(|voter| voter.healthy && voter.address == *address);
+        let operation = self.history.operation(address);
+        let is_planned = operation.is_some_and(|it| it.kind == kit_model::OperationKind::Update);
         self.history.disruptions.insert(
             address.clone(),
             Disruption {
                 what,
                 was_down,
+                is_planned,
                 ended_at: None,
             },
         );

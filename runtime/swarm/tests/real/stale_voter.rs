@@ -97,6 +97,7 @@ async fn rejoined_manager_leaves_stale_voter() {
     })
     .await;
     let remove = Action::RemoveNode {
+        force: false,
         node: former.clone(),
     };
     assert!(

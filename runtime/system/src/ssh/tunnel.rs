@@ -31,7 +31,7 @@ use crate::random::random_uid;
 use crate::{OperatorError, PathError, codes, private_directory};
 
 /// Timeout for opening the tunnel: 10 s for the connection, and time for a slow login.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+const TIME_LIMIT: Duration = Duration::from_secs(45);
 
 /// Interval for checking that ssh still runs. A manager that is replaced is back within a minute.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

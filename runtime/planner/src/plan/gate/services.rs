@@ -40,7 +40,10 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the node that a disruption adds to this plan's wave. A removal joins it with its drain.
-    fn joining_node(&self, disruption: &Disruption<'_, 's>) -> StepResult<Option<&'s Node>> {
+    pub(super) fn joining_node(
+        &self,
+        disruption: &Disruption<'_, 's>,
+    ) -> StepResult<Option<&'s Node>> {
         let joins = |node: &&Node| match disruption.harm {
             Harm::Begin => self.input.spec.contains(&disruption.member.address),
             _ => node.availability != Availability::Drain && disruption.cause != Cause::Decided,
@@ -183,7 +186,7 @@ impl<'s> Planner<'s> {
 
     /// Returns the number of tasks that a service will not get by waiting. A task can also hang before
     /// it runs, for example in the pull of its image.
-    fn broken_tasks(&self, health: &ServiceHealth<'_>, group: &GroupSpec) -> u32 {
+    pub(super) fn broken_tasks(&self, health: &ServiceHealth<'_>, group: &GroupSpec) -> u32 {
         match self
             .input
             .left(Timer::Starting, &health.service.name, group.service_timeout)

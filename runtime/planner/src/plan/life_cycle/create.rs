@@ -105,8 +105,12 @@ impl<'s> Planner<'s> {
         let address = &member.address;
         let is_new = dead.is_none() && member.observed.nodes.is_empty();
         if is_new && member.is_manager() {
-            // New managers join one after another.
-            wait_for(self.manager_in_turn())?;
+            // New managers boot together. The join service lets them in one after another.
+            let is_new = |other: &Address| {
+                self.operation(other)
+                    .is_some_and(|operation| operation.kind == OperationKind::Create)
+            };
+            wait_for(self.manager_in_turn().filter(|other| !is_new(other)))?;
         }
         if is_new && self.input.reconcile_state.is_unconfirmed(address) {
             self.input.check_no_late_machine(address)?;

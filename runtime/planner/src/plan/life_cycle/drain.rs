@@ -8,7 +8,7 @@
 //! 2. The service gets a constraint against the node, and the update order `start-first`.
 //! 3. Once it runs elsewhere, the node is drained.
 //! 4. The service gets its own settings back. If the node stays, that comes before the node is
-//!    active again.
+//!    active again, and after Docker has stopped the successors that have not started.
 //!
 //! A label of the service records step 2, so that any leader continues.
 
@@ -153,7 +153,7 @@ impl<'s> Planner<'s> {
                     planner.pin_movable_services(address, node)?;
                 }
                 let why = planner.input.words(
-                    "moving its tasks to other nodes before its machine is replaced",
+                    "moving its tasks to other nodes before its machine ends",
                     "moving its tasks to other nodes before Docker stops",
                 );
                 Ok((Availability::Drain, why.to_owned()))
@@ -242,13 +242,21 @@ impl<'s> Planner<'s> {
                 continue;
             };
             is_restored = false;
-            if !nodes.iter().any(|node| self.waits_for_move(node)) {
+            if nodes.iter().any(|node| self.waits_for_move(node)) {
+                continue;
+            }
+            // After a drain, only the successor can run.
+            let is_drained = |node: &NodeId| {
+                let node = input.swarm.node(node);
+                node.is_none_or(|node| node.availability == Availability::Drain)
+            };
+            let change = match nodes.iter().all(is_drained) {
+                true => Some(ServiceChange::Restore),
+                false => service.end_of_move(),
+            };
+            if let Some(change) = change {
                 let why = "Kit no longer moves its tasks".to_owned();
-                self.change_service(
-                    &service.address(),
-                    service.action(ServiceChange::Restore),
-                    why,
-                );
+                self.change_service(&service.address(), service.action(change), why);
             }
         }
         let is_changing = self

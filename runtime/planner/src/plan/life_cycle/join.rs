@@ -1,10 +1,11 @@
 //! Phase `Join`: from a machine that exists to a ready node, and the end of the operation.
 
 use kit_model::{
-    Action, Address, Approval, Condition, Machine, MachineState, Node, NodeState, Operation,
-    OperationKind,
+    Action, Address, Approval, Availability, Condition, Machine, MachineState, Node, NodeState,
+    Operation, OperationKind,
 };
 
+use crate::budget::ServiceHealth;
 use crate::plan::facts::wait_until;
 use crate::plan::gate::Cause;
 use crate::plan::{MemberContext, Planner, Progress, StepResult};
@@ -80,8 +81,8 @@ impl<'s> Planner<'s> {
         self.count_failure(member, operation, &why)
     }
 
-    /// Finishes the operation of a member after its node is ready: former nodes, node settings, and
-    /// time to stabilize.
+    /// Finishes the operation of a member after its node is ready: former nodes, published ports,
+    /// node settings, and the evidence that it is back.
     pub(crate) fn finish_operation(
         &mut self,
         member: &MemberContext<'s>,
@@ -94,6 +95,7 @@ impl<'s> Planner<'s> {
         self.check_maintenance_is_over(member, machine)?;
         if let Some(node) = node
             && (self.remove_former_node(member, node)?.is_sent()
+                || self.await_ports(member, operation, node)?.is_sent()
                 || self.restore_availability(address, node)?.is_sent()
                 || self.change_node(member, node)?.is_sent())
         {
@@ -110,8 +112,16 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         input.check_settled(member)?;
-        if member.member.is_none() && operation.kind == OperationKind::Remove {
-            self.check_nodes_noticed(member.group, |claimed| claimed == address)?;
+        if member.member.is_none()
+            && matches!(
+                operation.kind,
+                OperationKind::Remove | OperationKind::Update
+            )
+            && self
+                .remove_ended_nodes(member.group, |claimed| claimed == address)?
+                .is_sent()
+        {
+            return Ok(());
         }
         // A new machine has Kit's engine labels. A node without them may be that of the former
         // machine, which is not reported as down yet.
@@ -119,9 +129,12 @@ impl<'s> Planner<'s> {
             operation.request_hash.is_some() && node.is_some_and(|node| !node.claims(address));
         // A promoted worker may have come back before its demotion took effect.
         let votes = member.is_manager() || member.observed.may_vote();
-        let must_stabilize = operation.kind == OperationKind::Update
-            || (votes && operation.kind != OperationKind::Create)
-            || may_be_former;
+        let must_stabilize = match operation.kind {
+            _ if may_be_former => true,
+            OperationKind::Create => false,
+            OperationKind::Update => !self.is_proven(member, node),
+            OperationKind::Repair | OperationKind::Remove => votes,
+        };
         if must_stabilize {
             input.check_stable(address)?;
         }
@@ -143,6 +156,93 @@ impl<'s> Planner<'s> {
         Ok(())
     }
 
+    /// True if the new machine of an update needs no time to prove itself. The Swarm has heard from
+    /// its node. For a manager, the leader's Raft messages also arrive, and its controller has
+    /// reported. Machines outside of the Swarm give no such evidence.
+    pub(crate) fn is_proven(&self, member: &MemberContext<'s>, node: Option<&Node>) -> bool {
+        let input = self.input;
+        node.is_some_and(|node| match member.is_manager() {
+            true => {
+                input.traffic_of(node).is_some()
+                    && input.observed.is_healthy(&member.address)
+                    && !input.reconcile_state.has_failed(&member.address)
+            }
+            false => !node.may_vote(),
+        })
+    }
+
+    /// Keeps a node drained until the published ports answer on it. If they do not, its update stops,
+    /// and the member gets its last good configuration back.
+    pub(crate) fn await_ports(
+        &mut self,
+        member: &MemberContext<'s>,
+        operation: Option<&Operation>,
+        node: &'s Node,
+    ) -> StepResult<Progress> {
+        let (input, address) = (self.input, &member.address);
+        let Some(operation) = operation.filter(|_| input.state.wave_of(address).is_none()) else {
+            return Ok(Progress::Done);
+        };
+        let is_update = operation.kind == OperationKind::Update;
+        let is_drained = node.availability == Availability::Drain
+            && operation.availability == Some(Availability::Active);
+        if !is_update && !is_drained {
+            return Ok(Progress::Done);
+        }
+        let result = self.port_failure(member, node);
+        let waits = |health: &ServiceHealth<'_>| health.unplaced > 0 && health.service.fits(node);
+        if result != Ok(None)
+            && is_drained
+            && input.services().is_ok_and(|all| all.iter().any(waits))
+        {
+            // A task has no other place.
+            return self.restore_availability(address, node);
+        }
+        let Some(why) = result? else {
+            return Ok(Progress::Done);
+        };
+        if self.stop_at_silent_node(member, operation, &why)?.is_sent() {
+            return Ok(Progress::Sent);
+        }
+        match is_drained {
+            true => Err(Condition::NotServing { why }),
+            false => Ok(Progress::Done),
+        }
+    }
+
+    /// Stops an update whose new node does not serve. Replaces that node if another configuration
+    /// is known: a correction, or the last good one.
+    pub(crate) fn stop_at_silent_node(
+        &mut self,
+        member: &MemberContext<'s>,
+        operation: &Operation,
+        why: &str,
+    ) -> StepResult<Progress> {
+        let (input, address, group) = (self.input, &member.address, member.group);
+        let is_stopped = self.stopped_update(group).is_some();
+        if self.is_outdated(member) && (!is_stopped || self.is_ordered(member)) {
+            return self
+                .replace(member, Cause::Broken, OperationKind::Update, why)
+                .map(Progress::sent);
+        }
+        if operation.kind != OperationKind::Update {
+            return Ok(Progress::Done);
+        }
+        if !is_stopped {
+            self.next_state.fail(address, why);
+            self.next_state.stop_update(&group.name, address);
+        }
+        let former = input
+            .last_good(&group.name)
+            .and_then(|it| it.content_of(address));
+        let own = member.observed.newest().map(|it| &it.ownership.content);
+        if former.is_none() || former == own {
+            return Ok(Progress::Done);
+        }
+        self.replace(member, Cause::Broken, OperationKind::Repair, why)
+            .map(Progress::sent)
+    }
+
     /// Removes the node of a former machine.
     fn remove_former_node(
         &mut self,
@@ -150,7 +250,9 @@ impl<'s> Planner<'s> {
         own: &Node,
     ) -> StepResult<Progress> {
         let is_removable = |node: &&&Node| {
-            node.id != own.id && node.manager.is_none() && member.observed.is_gone(node)
+            node.id != own.id
+                && node.manager.is_none()
+                && (member.observed.is_gone(node) || self.input.has_ended(node))
         };
         let former = member.observed.nodes.iter().find(is_removable);
         // An incomplete listing may lack the machine that returns as this node.
@@ -166,14 +268,15 @@ impl<'s> Planner<'s> {
         Ok(Progress::Sent)
     }
 
-    /// Removes a node from the Swarm. Docker refuses that while the node is ready.
+    /// Removes a node from the Swarm. One that is still ready must be known to have ended.
     pub(crate) fn remove_node(
         &mut self,
         address: &Address,
         node: &Node,
         why: String,
     ) -> StepResult {
-        if node.state == NodeState::Ready {
+        let force = node.state != NodeState::Down && self.input.has_ended(node);
+        if node.state == NodeState::Ready && !force {
             return Err(Condition::NodeStillReady {
                 node: node.id.clone(),
             });
@@ -182,6 +285,7 @@ impl<'s> Planner<'s> {
             address,
             Action::RemoveNode {
                 node: node.id.clone(),
+                force,
             },
             why,
         )

@@ -11,6 +11,7 @@ use kit_model::{
 };
 
 use crate::budget::ServiceHealth;
+use crate::plan::gate::refuse;
 use crate::plan::{MemberContext, Planner, StepResult};
 use crate::timers::Timer;
 
@@ -125,7 +126,27 @@ impl<'s> Planner<'s> {
         }
         input.check_nodes_known()?;
         let left = input.healthy_left(&member.address, member.group.service_timeout);
-        self.wait_for_services(&member.address, services, false, left)
+        self.wait_for_services(&member.address, services, false, left)?;
+        // Without a health check, a task counts as running until it fails. And a global service gets
+        // its task only a moment after the node accepts one.
+        let (guard, policy) = (&self.next_state.state().guard, input.policy);
+        let is_fresh = |health: &&ServiceHealth<'_>| {
+            let name = &health.service.name;
+            health.is_guarded()
+                && guard.excused(name).is_none()
+                && !input
+                    .left(Timer::Running, name, policy.monitor_tasks_for)
+                    .is_zero()
+                && !input.is_stable(&member.address)
+        };
+        refuse(
+            services
+                .iter()
+                .find(is_fresh)
+                .map(|health| Condition::WatchingTasks {
+                    service: health.service.name.clone(),
+                }),
+        )
     }
 
     /// True if no other update of the wave is open after the steps of this plan so far.

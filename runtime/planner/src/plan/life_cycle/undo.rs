@@ -37,8 +37,12 @@ impl<'s> Planner<'s> {
                     Some(_) => Cause::Decided,
                     None => Cause::Update,
                 };
-                let permit = self.admit(Disruption::new(Harm::HandOver, cause, member))?;
-                Err(self.hand_over(permit)?)
+                match self.admit(Disruption::new(Harm::HandOver, cause, member)) {
+                    Ok(permit) => Err(self.hand_over(permit)?),
+                    // The rollout may need this node.
+                    Err(stuck @ Condition::RolloutStuck { .. }) => self.resolve(member, stuck),
+                    Err(condition) => Err(condition),
+                }
             }
             Condition::DataKept { machine, owners } => {
                 let machines = member
@@ -84,6 +88,7 @@ impl<'s> Planner<'s> {
             Condition::WouldLoseQuorum { .. }
             | Condition::ServiceQuorum { .. }
             | Condition::NeedsOutage
+            | Condition::RolloutStuck { .. }
             | Condition::DataAtRisk { .. } => true,
             Condition::ServiceWouldEnd { .. } => operation.kind == OperationKind::Update,
             Condition::ServiceBudget { .. } => {

@@ -223,29 +223,32 @@ impl<'s> Planner<'s> {
         self.steps.len() > planned
     }
 
-    /// Checks that the Swarm has noticed the end of the terminated machines of these slots. Until
-    /// then, their nodes have no proven slot.
-    pub(crate) fn check_nodes_noticed(
-        &self,
+    /// Removes the nodes of the terminated machines of these slots. They have no proven slot until the
+    /// Swarm has noticed their end.
+    pub(crate) fn remove_ended_nodes(
+        &mut self,
         group: &GroupSpec,
         is_own: impl Fn(&Address) -> bool,
-    ) -> StepResult {
+    ) -> StepResult<Progress> {
         let input = self.input;
         let unproven = input
             .swarm
             .nodes
             .iter()
             .filter(|node| node.address.is_none() && node.state == NodeState::Ready);
+        let mut progress = Progress::Done;
         for (node, claim) in unproven.filter_map(|node| Some((node, node.claim.as_ref()?))) {
             // Any node can make this claim, so the wait is limited.
             let limit = group.drain_timeout.saturating_add(group.service_timeout);
-            if is_own(&claim.address) && !input.operation_left(&claim.address, limit).is_zero() {
-                return Err(Condition::NodeStillReady {
-                    node: node.id.clone(),
-                });
+            let address = &claim.address;
+            if is_own(address) && !input.operation_left(address, limit).is_zero() {
+                if !self.has_step(address) {
+                    self.remove_node(address, node, format!("node {} cannot come back", node.id))?;
+                }
+                progress = Progress::Sent;
             }
         }
-        Ok(())
+        Ok(progress)
     }
 
     fn must_cancel(&self, group: &GroupSpec, wave: &Batch, slots: &[WaveSlot<'s>]) -> bool {
@@ -362,7 +365,9 @@ impl<'s> Planner<'s> {
                 if self.change_node(member, node)?.is_sent() {
                     return Ok(Successor::Requested);
                 }
-                input.check_stable(&member.address)?;
+                if let Some(why) = self.port_failure(member, node)? {
+                    return Ok(Successor::Failed(why));
+                }
                 self.check_registered(member, machine)?;
                 Ok(self
                     .health_failure(member, machine, &wave.revision)?
@@ -604,12 +609,24 @@ impl<'s> Planner<'s> {
         if !is_finished {
             return Ok(());
         }
-        self.check_nodes_noticed(group, |address| input.state.wave_of(address) == Some(wave))?;
+        let is_own = |address: &Address| input.state.wave_of(address) == Some(wave);
+        if self.remove_ended_nodes(group, is_own)?.is_sent() {
+            return Ok(());
+        }
         for (member, machine) in slots
             .iter()
             .filter_map(|slot| Some((&slot.member, slot.successor?)))
         {
-            input.check_stable(&member.address)?;
+            let node = member.observed.node_of(machine);
+            if !self.is_proven(member, node) {
+                input.check_stable(&member.address)?;
+            }
+            if let Some(node) = node
+                && let Some(why) = self.port_failure(member, node)?
+                && self.stop_at_silent_node(member, wave, &why)?.is_sent()
+            {
+                return Ok(());
+            }
             self.check_registered(member, machine)?;
             if self.stopped_update(group).is_none()
                 && let Some(why) = self.health_failure(member, machine, &wave.revision)?

@@ -609,7 +609,10 @@ pub(crate) const fn concerns_one_member(condition: &Condition) -> bool {
     !matches!(condition, Condition::ServiceHarmed(_))
         && (condition.needs_action()
             || condition.is_postponed()
-            || matches!(condition, Condition::ServiceBudget { .. }))
+            || matches!(
+                condition,
+                Condition::ServiceBudget { .. } | Condition::RolloutRunning { .. }
+            ))
 }
 
 #[cfg(test)]

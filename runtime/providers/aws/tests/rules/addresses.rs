@@ -46,7 +46,8 @@ async fn members_ips_are_reserved_once() {
         return;
     };
     let pinned = first(&world);
-    assert!(!pinned.contains(&made(&world, "a.1", None).await));
+    let (one, other) = tokio::join!(made(&world, "a.1", None), made(&world, "a.3", None));
+    assert!(!pinned.contains(&one) && !pinned.contains(&other));
     let reservations = sent("CreateSubnetCidrReservation");
     assert_eq!(
         reservations.len(),

@@ -248,6 +248,7 @@ pub fn spec(world: &World) -> Spec {
             tasks: true,
             nodes: BTreeMap::new(),
             window: None,
+            readiness: None,
             service: None,
             autoscale: None,
         };

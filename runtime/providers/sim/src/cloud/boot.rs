@@ -125,6 +125,8 @@ impl SimCloud {
                     .as_ref()
                     .zip(erased)
                     .and_then(|(swarm, node)| swarm.entries.get(&node))
+                    // Kit cannot know that a node with a false claim has followed its order already.
+                    && entry.false_claim.is_none()
                 {
                     self.history.violated(
                         "I23",

@@ -301,7 +301,16 @@ impl SwarmControl for SimMember {
     }
 
     async fn nodes(&self) -> Result<SwarmView, EffectError> {
-        self.query_cloud(SimCloud::nodes)
+        let with_traffic = |cloud: &mut SimCloud, via: &Address, now| {
+            let mut swarm = cloud.nodes(via, now)?;
+            swarm.traffic = swarm
+                .nodes
+                .iter()
+                .filter_map(|node| cloud.traffic_of(node))
+                .collect();
+            Ok::<_, String>(swarm)
+        };
+        self.query_cloud(with_traffic)
             .map_err(EffectError::new)?
             .map_err(EffectError::new)
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, BootReport, CallError, ErrorClass, Leadership, ManagerStatus,
-    Node, NodeId, NodeRole, NodeState, Reachability, SwarmView, Timestamp, Workload, millis,
+    Node, NodeId, NodeRole, NodeState, Reachability, SwarmView, Timestamp, TrafficReport, Workload,
+    millis,
 };
 
 use super::election::RaftState;
@@ -49,8 +50,26 @@ impl SimCloud {
                 .and_then(|swarm| swarm.stale_leaders.get(&key))
                 .map(|claim| (*claim.nodes).clone())
                 .unwrap_or_default()),
-            None => Ok(self.true_nodes()),
+            None => {
+                let mut swarm = self.true_nodes();
+                let managers = swarm.nodes.iter().filter(|node| node.manager.is_some());
+                swarm.traffic = managers.filter_map(|node| self.traffic_of(node)).collect();
+                Ok(swarm)
+            }
         }
+    }
+
+    /// Returns the report of a node that reaches the leader. It has followed each order at once.
+    #[must_use]
+    pub fn traffic_of(&self, node: &Node) -> Option<(NodeId, TrafficReport)> {
+        let entry = self.swarm.as_ref()?.entries.get(&node_key(&node.id)?)?;
+        let report = TrafficReport {
+            generation: entry.generation,
+            serves: true,
+            is_withdrawn: true,
+            ports: std::collections::BTreeMap::new(),
+        };
+        (entry.link.up && node.state == NodeState::Ready).then(|| (node.id.clone(), report))
     }
 
     /// Returns the leader's list of nodes.
@@ -272,7 +291,7 @@ impl SimCloud {
                 }
                 Ok(())
             }
-            Action::RemoveNode { node } => {
+            Action::RemoveNode { node, force } => {
                 let (swarm, key) = self.find_node(node)?;
                 if swarm.voters.contains(&key) {
                     let why = format!("node {node} is a manager. Demote it before removing it");
@@ -284,7 +303,7 @@ impl SimCloud {
                         .state(key, swarm.elected_at, self.now(), &self.settings)
                         == NodeState::Down
                 });
-                if !down {
+                if !down && !force {
                     let why = format!("node {node} is not down and cannot be removed");
                     return Err(refusal(ErrorClass::NotYet, "FailedPrecondition", why));
                 }

@@ -1,0 +1,262 @@
+//! Traffic at this node: it reports to the leader, probes the published ports that the leader
+//! names, and opens and closes its readiness port.
+
+pub(crate) mod mesh;
+mod readiness;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
+use kit_model::{Generation, MAX_PROBED_PORTS, Readiness, SwarmPort, TrafficOrder, TrafficReport};
+use kit_system::{atomic_file, own_address};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use self::readiness::ReadinessPort;
+use crate::probe::listeners;
+
+/// Interval of reports while no manager answers, and its limit otherwise.
+const RETRY_EVERY: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_mins(5);
+
+/// Timeout of the report to one manager.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout of one connection to a published port. Linux repeats the first packet after a second.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Number of connections in one probe. IPVS gives each to the next task.
+const CONNECTIONS: usize = 3;
+
+/// Time for which a port that has answered is not probed again.
+const ANSWER_LASTS: Duration = Duration::from_secs(30);
+
+/// The readiness port while it is open, with the generation of the machine.
+type OpenPort = Option<(Generation, Readiness)>;
+
+/// State of this node between two reports.
+#[derive(Default)]
+pub(crate) struct Traffic {
+    generation: Option<Generation>,
+    leader: Option<IpAddr>,
+    readiness: Option<Readiness>,
+    /// Ports that the leader wants probed.
+    probes: BTreeSet<u16>,
+    port: ReadinessPort,
+    /// For each probed port, when it has answered.
+    answers: BTreeMap<u16, Option<Instant>>,
+    /// Time of the next report. `None` for at once.
+    due_at: Option<Instant>,
+}
+
+/// This node and its managers.
+pub(crate) struct Sender<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) generation: Generation,
+    pub(crate) certificates: &'a Path,
+    pub(crate) managers: &'a [IpAddr],
+}
+
+impl Traffic {
+    /// Continues where the last process of this boot has ended, so that a new `kitc` takes no node
+    /// out of its load balancers. Without a readable `file`, the readiness port waits for an order.
+    pub(crate) fn resume(file: &Path) -> Self {
+        let mut traffic = Self::default();
+        if let Ok(Some(Some((generation, readiness)))) =
+            atomic_file::read_json::<OpenPort>(file, 1024)
+        {
+            (traffic.generation, traffic.readiness) = (Some(generation), Some(readiness));
+            traffic.port.set_wanted(Some(true));
+        }
+        traffic
+    }
+
+    /// Returns what [`Self::resume`] reads from its file.
+    pub(crate) fn open_port(&self) -> OpenPort {
+        self.generation
+            .zip(self.readiness)
+            .filter(|_| self.port.is_open())
+    }
+
+    /// Reports if that is due, and follows the last order. Call it every second.
+    ///
+    /// # Errors
+    /// If the readiness port cannot be opened. The next call tries again.
+    pub(crate) async fn step(&mut self, sender: &Sender<'_>) -> Result<(), String> {
+        // Docker listens at this port while it is in the Swarm.
+        let is_up = listeners().contains_key(&SwarmPort::GossipTcp.number(0));
+        let is_same = self.generation.replace(sender.generation) == Some(sender.generation);
+        if !is_up || !is_same {
+            self.answers.clear();
+            self.port.reset();
+            self.due_at = None;
+        }
+        let mut managers = sender.managers.iter();
+        let own = managers.find_map(|manager| own_address::toward(*manager));
+        let Some(own) = own.filter(|_| is_up) else {
+            return Ok(());
+        };
+        if self.due_at.is_none() {
+            // A manager that does not answer must not delay a port that was open.
+            self.port.follow(self.readiness, own).await.ok();
+        }
+        if self.due_at.is_none_or(|due_at| due_at <= Instant::now()) {
+            self.probe(own).await;
+            self.report(sender).await;
+        }
+        self.port.follow(self.readiness, own).await
+    }
+
+    async fn probe(&mut self, own: IpAddr) {
+        let wanted = &self.probes;
+        self.answers.retain(|port, _| wanted.contains(port));
+        let is_due = |port: &u16| {
+            let answered_at = self.answers.get(port).copied().flatten();
+            answered_at.is_none_or(|at| at.elapsed() >= ANSWER_LASTS)
+        };
+        let ports = wanted.iter().copied().take(MAX_PROBED_PORTS).filter(is_due);
+        let ports = BTreeSet::from_iter(ports);
+        for (port, answers) in probe_ports(own, &ports).await {
+            self.answers.insert(port, answers.then(Instant::now));
+        }
+    }
+
+    async fn report(&mut self, sender: &Sender<'_>) {
+        let answers = self.answers.iter();
+        let request = NodeRequest::Traffic {
+            group: sender.group.to_owned(),
+            report: TrafficReport {
+                generation: sender.generation,
+                serves: self.port.is_open(),
+                is_withdrawn: self.port.is_withdrawn(self.readiness),
+                ports: answers.map(|(port, at)| (*port, at.is_some())).collect(),
+            },
+        };
+        let known = ask(self.leader.take().as_slice(), sender, &request).await;
+        let answer = match known.filter(|(_, order)| order.is_from_leader) {
+            Some(answer) => Some(answer),
+            None => ask(sender.managers, sender, &request).await,
+        };
+        let pause = answer.as_ref().map_or(RETRY_EVERY, |(_, it)| it.next_in);
+        self.due_at = Some(Instant::now() + pause.min(MAX_PAUSE));
+        self.probes.clear();
+        if let Some((manager, order)) = answer {
+            self.accept(manager, order);
+        }
+    }
+
+    fn accept(&mut self, manager: IpAddr, order: TrafficOrder) {
+        if !order.is_group_removed {
+            self.readiness = order.readiness;
+        }
+        if order.is_from_leader {
+            self.port.set_wanted(order.serves);
+            (self.leader, self.probes) = (Some(manager), order.probes);
+        }
+    }
+}
+
+/// Asks `managers` at once. Returns the answer of the leader, or else that of another one.
+async fn ask(
+    managers: &[IpAddr],
+    sender: &Sender<'_>,
+    request: &NodeRequest,
+) -> Option<(IpAddr, TrafficOrder)> {
+    let mut answers = JoinSet::from_iter(managers.iter().map(|&ip| {
+        let (certificates, request) = (sender.certificates.to_owned(), request.clone());
+        async move {
+            let answer = ask_as_node(SocketAddr::new(ip, PORT), None, &certificates, &request);
+            (ip, timeout(REPORT_TIMEOUT, answer).await)
+        }
+    }));
+    let mut other = None;
+    while let Some(answer) = answers.join_next().await {
+        match answer {
+            Ok((ip, Ok(Ok(NodeAnswer::Traffic(order))))) if order.is_from_leader => {
+                return Some((ip, order));
+            }
+            Ok((ip, Ok(Ok(NodeAnswer::Traffic(order))))) => other = Some((ip, order)),
+            _ => {}
+        }
+    }
+    other
+}
+
+/// Returns for each port whether a task accepts connections at the address `own`.
+///
+/// Without its rule, a connection ends at Docker's own listener, which never accepts it. The
+/// kernel completes the handshake all the same, and only the listener's queue shows the difference.
+async fn probe_ports(own: IpAddr, ports: &BTreeSet<u16>) -> Vec<(u16, bool)> {
+    if ports.is_empty() {
+        return Vec::new();
+    }
+    let before = listeners();
+    let probes = ports.iter().map(|&port| async move {
+        for _ in 0..CONNECTIONS {
+            let connection = timeout(CONNECT_TIMEOUT, TcpStream::connect((own, port))).await;
+            if !matches!(connection, Ok(Ok(_))) {
+                return (port, false);
+            }
+        }
+        (port, true)
+    });
+    let mut results = JoinSet::from_iter(probes).join_all().await;
+    let after = listeners();
+    for (port, answers) in &mut results {
+        *answers &= after.get(port).unwrap_or(&0) <= before.get(port).unwrap_or(&0);
+    }
+    results
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::net::{Ipv4Addr, TcpListener};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn port_that_is_only_reserved_does_not_answer() {
+        let reserved = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = reserved.local_addr().unwrap().port();
+        let results = probe_ports(Ipv4Addr::LOCALHOST.into(), &[port].into()).await;
+        assert_eq!(results, [(port, false)]);
+    }
+
+    #[tokio::test]
+    async fn open_port_survives_the_removal_of_its_group_and_a_new_process() {
+        let own = IpAddr::from(Ipv4Addr::LOCALHOST);
+        let order = TrafficOrder {
+            is_from_leader: true,
+            readiness: Some(Readiness {
+                port: 0,
+                ip: None,
+                delay: Duration::ZERO,
+            }),
+            serves: Some(true),
+            ..TrafficOrder::default()
+        };
+        let mut traffic = Traffic {
+            generation: Some(Generation(1)),
+            ..Traffic::default()
+        };
+        traffic.accept(own, order);
+        traffic.accept(
+            own,
+            TrafficOrder {
+                is_group_removed: true,
+                ..TrafficOrder::default()
+            },
+        );
+        traffic.port.follow(traffic.readiness, own).await.unwrap();
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        serde_json::to_writer(&file, &traffic.open_port()).unwrap();
+        let mut next = Traffic::resume(file.path());
+        next.port.follow(next.readiness, own).await.unwrap();
+        assert!(next.port.is_open());
+    }
+}

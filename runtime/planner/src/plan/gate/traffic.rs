@@ -1,0 +1,98 @@
+//! Rules of the gate about traffic: load balancers, rollouts of services, and tasks that start.
+
+use std::time::Duration;
+
+use kit_model::{Condition, NodeState, TaskState};
+
+use crate::budget::ServiceHealth;
+use crate::plan::facts::wait_until;
+use crate::plan::gate::{Disruption, Harm, refuse};
+use crate::plan::{Planner, StepResult};
+use crate::timers::Timer;
+
+impl<'s> Planner<'s> {
+    /// The readiness port of a node has been closed for its `delay`. A node that does not confirm
+    /// that gets half a minute more.
+    pub(super) fn traffic_has_left(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (input, member) = (self.input, disruption.member);
+        let node = disruption
+            .node
+            .filter(|node| node.state == NodeState::Ready);
+        let Some((node, readiness)) = node.zip(member.group.readiness) else {
+            return Ok(());
+        };
+        let limit = match input.traffic_of(node) {
+            Some(report) if report.is_withdrawn => readiness.delay,
+            _ => readiness.delay + input.policy.report_timeout,
+        };
+        wait_until(input.operation_left(&member.address, limit), |_| {
+            Condition::Withdrawing {
+                port: readiness.port,
+            }
+        })
+    }
+
+    /// No node is drained during the rollout of a service that it could run. Docker would start a
+    /// third task for a slot that has two. A rollout that cannot continue holds up nothing.
+    pub(super) fn rollouts_are_over(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let Some(node) = self.joining_node(disruption)? else {
+            return Ok(());
+        };
+        let is_rolled_out = |health: &&ServiceHealth<'_>| {
+            let service = health.service;
+            service.is_updating
+                && service.leaving.is_none()
+                && health.is_guarded()
+                && (service.fits(node) || health.tasks_on(&node.id) > 0)
+                && !self.is_stuck(health, disruption)
+                && self.broken_tasks(health, disruption.member.group) == 0
+        };
+        let rollout = self.input.services()?.iter().find(is_rolled_out);
+        refuse(rollout.map(|health| Condition::RolloutRunning {
+            service: health.service.name.clone(),
+        }))
+    }
+
+    /// True if a task of a service has no node, or has been starting for `service_timeout`.
+    fn is_stuck(&self, health: &ServiceHealth<'_>, disruption: &Disruption<'_, 's>) -> bool {
+        let limit = disruption.member.group.service_timeout;
+        health.unplaced > 0
+            || self
+                .input
+                .left(Timer::Starting, &health.service.name, limit)
+                .is_zero()
+    }
+
+    /// Kit causes no election while a task starts or a service updates. A new leader reports such a
+    /// task as running and never enters it into DNS, and ends a start-first update by stopping the
+    /// old task (Docker 26.1.5 and 28.5.2). A task that hangs counts only for `service_timeout`.
+    pub(super) fn election_is_safe(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (input, member) = (self.input, disruption.member);
+        if member.address != *input.me {
+            return Ok(());
+        }
+        let starts = |health: &ServiceHealth<'_>| {
+            let (service, limit) = (health.service, member.group.service_timeout);
+            let mut tasks = service.tasks.iter();
+            tasks.any(|task| task.state == TaskState::Starting)
+                && input.left(Timer::Starting, &service.name, limit) > Duration::ZERO
+        };
+        // At the start, a task may still end well before the hand-over.
+        let is_unsafe = |health: &&ServiceHealth<'_>| {
+            health.is_guarded()
+                && (health.service.is_updating
+                    || (disruption.harm != Harm::Begin && starts(health)))
+        };
+        let service = input.services()?.iter().find(is_unsafe);
+        refuse(service.map(|health| {
+            let (service, is_updating) = (health.service.name.clone(), health.service.is_updating);
+            match is_updating && self.is_stuck(health, disruption) {
+                true => Condition::RolloutStuck { service },
+                false => Condition::ElectionUnsafe {
+                    service,
+                    is_updating,
+                },
+            }
+        }))
+    }
+}

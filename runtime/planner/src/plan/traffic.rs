@@ -1,0 +1,225 @@
+//! Whether a node serves, and the orders for its readiness port and its probes.
+//!
+//! A node probes the published ports at its own address, because a firewall may hide them from the
+//! leader. A port that does not answer there counts only if it answers on a *witness*: a node that
+//! the update has not changed, of the same group if it has one. So a service that is down, or a
+//! group that never had the routing mesh, stops no update.
+
+use std::collections::BTreeSet;
+
+use kit_model::{
+    Address, Availability, Condition, MAX_PROBED_PORTS, Node, NodeId, NodeState, Operation,
+    OperationKind, Phase, ServiceMode, SwarmService, TaskState, TrafficPlan, TrafficReport,
+    Workload,
+};
+
+use crate::plan::facts::wait_until;
+use crate::plan::{MemberContext, PlanInput, Planner, StepResult};
+use crate::timers::Timer;
+
+/// Number of witnesses. With a second one, no single broken node hides a fault.
+const WITNESSES: usize = 2;
+
+/// Result of the probes of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Ports {
+    /// Each port answers, or does not on a witness either.
+    Answer,
+    /// It or its witnesses have not probed a port yet.
+    Unknown,
+    /// This port answers only on other nodes.
+    Silent(u16),
+}
+
+fn running_nodes(service: &SwarmService) -> impl Iterator<Item = &NodeId> {
+    let running = service
+        .tasks
+        .iter()
+        .filter(|it| it.state == TaskState::Running);
+    running.filter_map(|task| task.node.as_ref())
+}
+
+impl<'s> PlanInput<'s> {
+    /// Returns the last report of a node, unless a former machine of its member has sent that.
+    pub(crate) fn traffic_of(&self, node: &Node) -> Option<&'s TrafficReport> {
+        let report = self.swarm.traffic.get(&node.id)?;
+        (Some(report.generation) == node.generation).then_some(report)
+    }
+
+    /// Returns the TCP ports of the routing mesh that have a running task. Empty if the services were
+    /// not read.
+    fn mesh_ports(&self) -> BTreeSet<u16> {
+        let services = self.swarm.workload.services().iter();
+        let running = services.filter(|service| running_nodes(service).next().is_some());
+        let ports = BTreeSet::from_iter(running.flat_map(SwarmService::mesh_ports));
+        ports.into_iter().take(MAX_PROBED_PORTS).collect()
+    }
+
+    /// True if an open operation has created the machine of a node.
+    fn is_new(&self, node: &Node) -> bool {
+        let operation = node.address.as_ref().and_then(|own| self.state.intent(own));
+        operation.is_some_and(|operation| node.generation >= Some(operation.generation))
+    }
+
+    fn witnesses(&self, node: &Node) -> Vec<&'s Node> {
+        let group = node.address.as_ref().map(Address::group);
+        let others = self.swarm.nodes.iter().filter(|other| {
+            other.id != node.id
+                && other.state == NodeState::Ready
+                && self.traffic_of(other).is_some()
+                && !self.is_new(other)
+        });
+        let peers = others
+            .clone()
+            .filter(|other| other.address.as_ref().map(Address::group) == group);
+        match Vec::from_iter(peers.take(WITNESSES)) {
+            peers if peers.is_empty() => others.take(WITNESSES).collect(),
+            peers => peers,
+        }
+    }
+
+    fn ports_of(&self, node: &Node, ports: &BTreeSet<u16>) -> Ports {
+        let result = |node: &Node, port| self.traffic_of(node)?.ports.get(port).copied();
+        let mut found = Ports::Answer;
+        for port in ports {
+            let elsewhere = || {
+                let witnesses = self.witnesses(node).into_iter();
+                witnesses.filter_map(|other| result(other, port)).max()
+            };
+            match result(node, port) {
+                Some(true) => {}
+                Some(false) if self.swarm.nodes.len() == 1 => {}
+                Some(false) => match elsewhere() {
+                    Some(true) => return Ports::Silent(*port),
+                    Some(false) => {}
+                    None => found = Ports::Unknown,
+                },
+                None => found = Ports::Unknown,
+            }
+        }
+        found
+    }
+}
+
+impl<'s> Planner<'s> {
+    /// Waits until the published ports answer on the new node of a member. Returns the failure once
+    /// a port has been silent for the whole time. A node that does not report passes after half a minute.
+    pub(crate) fn port_failure(
+        &self,
+        member: &MemberContext<'s>,
+        node: &Node,
+    ) -> StepResult<Option<String>> {
+        let (input, policy) = (self.input, self.input.policy);
+        let state = match input.services() {
+            Ok(_) => input.ports_of(node, &input.mesh_ports()),
+            Err(_) => Ports::Unknown,
+        };
+        match state {
+            Ports::Answer => Ok(None),
+            Ports::Unknown => {
+                let left = input.healthy_left(&member.address, policy.report_timeout);
+                wait_until(left, |_| Condition::ProbingPorts).map(|()| None)
+            }
+            Ports::Silent(port) => {
+                // The cluster state keeps 40 characters of the failure of a slot.
+                let why = format!("port {port} answers only on other nodes");
+                match input.left(Timer::Silent, node.id.as_str(), policy.ports_timeout) {
+                    left if left.is_zero() => Ok(Some(why)),
+                    left => Err(Condition::HealthCheck { why, left }),
+                }
+            }
+        }
+    }
+
+    /// Checks that the readiness port of a new node is open, before that of the next node closes.
+    pub(crate) fn check_announced(&self, member: &MemberContext<'s>, node: &Node) -> StepResult {
+        let input = self.input;
+        let is_closed = input.traffic_of(node).is_some_and(|report| !report.serves);
+        let Some(readiness) = member.group.readiness.filter(|_| is_closed) else {
+            return Ok(());
+        };
+        let left = input.healthy_left(&member.address, member.group.service_timeout);
+        wait_until(left, |_| Condition::Announcing {
+            port: readiness.port,
+        })
+    }
+
+    /// Returns the orders for the nodes. They follow from committed operations only. Where a node
+    /// or its member is unknown, its readiness port stays as it is.
+    pub(crate) fn plan_traffic(&self) -> TrafficPlan {
+        let input = self.input;
+        let mut plan = TrafficPlan {
+            ports: input.mesh_ports(),
+            ..TrafficPlan::default()
+        };
+        if plan.ports.is_empty() && input.swarm.traffic.is_empty() {
+            return plan;
+        }
+        for node in &input.swarm.nodes {
+            let Some(address) = &node.address else {
+                continue;
+            };
+            let operation = input.state.intent(address);
+            let has_readiness = input.group_or_removed(address.group()).readiness.is_some();
+            let mut machines = input.observed.member(address).live();
+            let machine = machines
+                .find(|machine| Some(machine.ownership.generation) == node.generation)
+                .filter(|_| has_readiness);
+            let mut probes = operation.is_some_and(|operation| {
+                operation.kind == OperationKind::Update || operation.availability.is_some()
+            });
+            let is_leaving = |machine| {
+                operation.is_some_and(|operation| {
+                    self.is_leaving(machine)
+                        || (!input.spec.contains(address) && operation.phase != Phase::Undo)
+                })
+            };
+            let serves = match (machine, input.traffic_of(node)) {
+                (None, _) => None,
+                (Some(machine), _) if is_leaving(machine) => Some(false),
+                (Some(_), None) => None,
+                (Some(_), Some(report)) if report.serves => Some(true),
+                (Some(_), Some(_)) => {
+                    probes = true;
+                    match operation.is_some_and(|it| self.lacks_host_port(node, it)) {
+                        true => Some(false),
+                        false => self.may_serve(node, &plan.ports),
+                    }
+                }
+            };
+            plan.serves
+                .extend(serves.map(|serves| (node.id.clone(), serves)));
+            if probes && !plan.ports.is_empty() {
+                let nodes = input.witnesses(node).into_iter().chain([node]);
+                plan.probing.extend(nodes.map(|node| node.id.clone()));
+            }
+        }
+        plan
+    }
+
+    /// True if a global service publishes a port with `mode: host`, and its task on the node of this
+    /// operation does not run yet.
+    fn lacks_host_port(&self, node: &Node, operation: &Operation) -> bool {
+        let guard = &self.input.state.guard;
+        let is_missing = |service: &SwarmService| {
+            service.mode == ServiceMode::Global
+                && service.ports.iter().any(|port| !port.is_ingress)
+                && service.fits(node)
+                && guard.excused(&service.name).is_none()
+                && running_nodes(service).all(|other| *other != node.id)
+        };
+        operation.availability.unwrap_or(node.availability) == Availability::Active
+            && self.input.swarm.workload.services().iter().any(is_missing)
+    }
+
+    /// Decides whether a readiness port opens.
+    fn may_serve(&self, node: &Node, ports: &BTreeSet<u16>) -> Option<bool> {
+        let input = self.input;
+        input.reads_tasks.set(true);
+        match (&input.swarm.workload, input.ports_of(node, ports)) {
+            (Workload::NotRead, _) | (_, Ports::Unknown) => None,
+            (_, Ports::Answer) => Some(true),
+            (_, Ports::Silent(_)) => Some(false),
+        }
+    }
+}
