@@ -27,6 +27,13 @@ apt_need() {
   return $rc
 }
 
+# Prints the first Debian archive in the apt configuration of this host.
+debian_mirror() {
+  # shellcheck disable=SC2016  # apt expands it
+  first() { apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' | sed -n 1p | grep .; }
+  first || { apt-get update -q >/dev/null && first; } || die "the apt configuration of this host has no Debian archive"
+}
+
 # Sets $root to the repository, and $kitc to the program to test: $KITC, or the debug build.
 need_kitc() { # [OPTION OF CARGO...] : for the message if it is missing
   root=$(cd "$LAB_HOME/../.." && pwd)

@@ -47,9 +47,9 @@ start_client() {
   client+=($!)
 }
 
-# Prints the rounds of the client in which a service other than the database had no answer. The file `excused` may have a line FIRST,LAST
-# with the numbers of rounds in which the proxy may be down.
-failed_rounds() { sed "$([ ! -e excused ] || echo "$(<excused) s/\"proxy\"/\"excused\"/")" rounds | grep -E '"(web|proxy|agent)": \[\]'; }
+# Prints the rounds of the client in which a service other than the database had no answer, or in which a machine lost a request
+# without notice. The file `excused` may have a command of sed that renames what may fail in some rounds.
+failed_rounds() { sed "$(cat excused 2>/dev/null)" rounds | grep -E '"(web|proxy|agent)": \[\]|"lost": \["'; }
 
 # note TEXT : records an event for the picture.
 note() { printf '{"time": %s, "note": "%s"}\n' "$(date +%s.%3N)" "$1" >>notes; }

@@ -31,7 +31,7 @@ class Uml(VirtualMachine):
         command = ["/usr/bin/false", "mem=" + self.memory, "root=/dev/ubda1", "ro", "lab.uuid=" + spec.firmware.uuid]
         command += ["uml_dir=" + self.directory, "umid=uml"]
         command += ["ubd0=%s/root,%s/%s.img" % (self.directory, IMAGES, spec.image)]
-        command += ["con0=null,fd:1", "con=null", "ssl=null"]
+        command += ["con0=null,fd:1", "con=null", "ssl=null", "pty.legacy_count=0"]  # udev is slow with 512 terminals
         command += ["vec0:transport=tap,ifname=%s,mac=%s,depth=128,gro=1" % (self.tap, spec.mac)]
         command += [disk_option(slot, disk) for disk, slot in self.slots.items()]
         return subprocess.Popen(
