@@ -186,7 +186,9 @@ impl<'s> Planner<'s> {
         let is_update = operation.kind == OperationKind::Update;
         let is_drained = node.availability == Availability::Drain
             && operation.availability == Some(Availability::Active);
-        if !is_update && !is_drained {
+        // Only an operator can replace the only manager again.
+        let is_only_manager = input.spec.managers() == std::slice::from_ref(address);
+        if is_only_manager || (!is_update && !is_drained) {
             return Ok(Progress::Done);
         }
         let result = self.port_failure(member, node);
