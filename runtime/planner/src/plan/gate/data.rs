@@ -94,15 +94,15 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         let mut effects = Vec::new();
-        // A machine that has lost its Swarm state may have run as two nodes.
+        // A machine that has lost its Swarm state may have run as two nodes, and the member may no
+        // longer count either as its own.
         let nodes = || {
-            member
-                .observed
-                .nodes
-                .iter()
+            input
+                .swarm
+                .nodes_of(address)
                 .filter(|node| node.generation == Some(machine.ownership.generation))
         };
-        if let Some(node) = member.observed.node_of(machine) {
+        if let Some(node) = member.observed.node_of(machine).or_else(|| nodes().next()) {
             match input.services() {
                 // The quorum must not depend on the list of tasks.
                 Err(Condition::TasksUnknown { why: Some(_) })
