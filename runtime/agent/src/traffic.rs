@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use self::readiness::ReadinessPort;
+use self::readiness::{BindError, ReadinessPort};
 use crate::probe::listeners;
 
 /// Interval of reports while no manager answers, and its limit otherwise.
@@ -86,7 +86,7 @@ impl Traffic {
     ///
     /// # Errors
     /// If the readiness port cannot be opened. The next call tries again.
-    pub(crate) async fn step(&mut self, sender: &Sender<'_>) -> Result<(), String> {
+    pub(crate) async fn step(&mut self, sender: &Sender<'_>) -> Result<(), BindError> {
         // Docker listens at this port while it is in the Swarm.
         let is_up = listeners().contains_key(&SwarmPort::GossipTcp.number(0));
         let is_same = self.generation.replace(sender.generation) == Some(sender.generation);

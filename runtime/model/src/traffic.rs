@@ -51,7 +51,7 @@ impl Readiness {
     }
 }
 
-/// What a node tells the leader. A manager sends it from the process of its controller.
+/// Report of a node to the leader. A manager sends it from the process of its controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficReport {
     /// Generation of its machine. A member keeps its node across machines.

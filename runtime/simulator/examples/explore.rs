@@ -60,12 +60,12 @@ fn main() {
     };
 
     let arguments = Vec::from_iter(std::env::args());
-    let given = Vec::from_iter(arguments.windows(2).filter_map(|pair| {
+    let chosen_faults = Vec::from_iter(arguments.windows(2).filter_map(|pair| {
         let kind = FaultKind::named(pair[0].strip_prefix("--")?)?;
         Some(Fault::parse(kind, &pair[1]).expect("a fault"))
     }));
     let schedule = |simulator: &Simulator, seed| match is_dense {
-        _ if !given.is_empty() => given.clone(),
+        _ if !chosen_faults.is_empty() => chosen_faults.clone(),
         true => simulator.dense_schedule(seed, &kinds),
         false => simulator.schedule(seed, &kinds),
     };

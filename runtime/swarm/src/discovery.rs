@@ -13,7 +13,7 @@ const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Discovery {
     /// Service of each running container that a network's table of services lacks, by the name of
-    /// the container. A task is there from its first good health check until it is told to stop.
+    /// the container. Docker lists a task from its first good health check until its shutdown.
     pub unregistered: BTreeMap<String, String>,
     /// True if one of the networks is encrypted.
     pub is_encrypted: bool,

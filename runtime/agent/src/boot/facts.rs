@@ -122,7 +122,7 @@ async fn follow_traffic(
                 certificates: &paths.state.join("swarm/certificates"),
                 managers: &managers,
             };
-            let error = traffic.step(&sender).await.err();
+            let error = traffic.step(&sender).await.err().map(|it| it.to_string());
             if let Some(why) = error.as_ref().filter(|_| error != failure) {
                 steps.warn("readiness", why.clone());
             }

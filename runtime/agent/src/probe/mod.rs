@@ -225,7 +225,7 @@ impl Probe {
                 is_open = matches!(gossip, Gossip::Arrives) || self.is_gossip_probed;
             }
         }
-        // The reply comes by UDP. A protocol that nobody needs is no finding.
+        // The reply comes by UDP. Blocked ESP is a fault only with an encrypted network.
         if !self.needs_esp {
             round.ports.insert(SwarmPort::Esp, true);
         } else if round.ports.get(&SwarmPort::DataPath) == Some(&true)

@@ -20,6 +20,13 @@ const MAX_CHECKS: usize = 128;
 
 const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
+#[derive(Debug, thiserror::Error)]
+#[error("cannot open the readiness port {address}: {source}")]
+pub(crate) struct BindError {
+    address: SocketAddr,
+    source: std::io::Error,
+}
+
 pub(super) struct ReadinessPort {
     /// The leader's last decision since Docker's start.
     is_wanted: Option<bool>,
@@ -64,7 +71,7 @@ impl ReadinessPort {
         &mut self,
         readiness: Option<Readiness>,
         own: IpAddr,
-    ) -> Result<(), String> {
+    ) -> Result<(), BindError> {
         let serves = self
             .is_wanted
             .unwrap_or(self.changed_at.elapsed() >= WITHOUT_ORDER);
@@ -77,7 +84,7 @@ impl ReadinessPort {
         if let Some(address) = wanted.filter(|_| self.open.is_none()) {
             let listener = TcpListener::bind(address)
                 .await
-                .map_err(|error| format!("cannot open the readiness port {address}: {error}"))?;
+                .map_err(|source| BindError { address, source })?;
             self.open = Some((address, JoinSet::from_iter([serve(listener)])));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Whether a node serves, and the orders for its readiness port and its probes.
+//! Checks of a node's published ports, and the orders for its readiness port and its probes.
 //!
 //! A node probes the published ports at its own address, because a firewall may hide them from the
 //! leader. A port that does not answer there counts only if it answers on a *witness*: a node that
