@@ -29,6 +29,8 @@ pub(crate) struct History {
     pub(crate) epochs: BTreeMap<Epoch, Committed>,
     /// Writes of the cluster state, by controller and epoch.
     pub(crate) writes: BTreeMap<(Address, Epoch), Write>,
+    /// The writes since the last commit. Those that open no lease keep the epoch.
+    pub(crate) proposed: Vec<(ClusterState, Write)>,
     /// Idempotency tokens and their requests.
     pub(crate) tokens: BTreeMap<Token, String>,
     /// Managers that Kit stopped.
@@ -258,9 +260,10 @@ impl History {
         }
     }
 
-    /// Returns the write of a cluster state by its lease holder.
+    /// Returns the write of a controller that is being committed as `state`.
     pub(crate) fn write_of(&self, state: &ClusterState) -> Option<&Write> {
-        self.write(&state.holder.as_ref()?.member, state.epoch)
+        let mut proposed = self.proposed.iter();
+        proposed.find_map(|(other, write)| (other == state).then_some(write))
     }
 
     /// True if the committed cluster state has this approval.
@@ -276,7 +279,9 @@ impl History {
     }
 
     /// Records the start of a write.
-    pub(crate) fn note_write(&mut self, member: &Address, epoch: Epoch, write: Write) {
+    pub(crate) fn note_write(&mut self, member: &Address, state: &ClusterState, write: Write) {
+        let epoch = state.epoch;
+        self.proposed.push((state.clone(), write.clone()));
         // Before a restart, the controller may have tried the same epoch.
         let key = (member.clone(), epoch);
         if self.writes.get(&key).is_none_or(|former| !former.committed) {
@@ -297,6 +302,7 @@ impl History {
 
     /// Records a committed cluster state.
     pub(crate) fn note_committed(&mut self, state: Arc<ClusterState>, at: Timestamp) {
+        self.proposed.clear();
         for committed in self.epochs.values_mut() {
             let is_replaced =
                 state.holder != committed.state.holder && state.epoch > committed.state.epoch;

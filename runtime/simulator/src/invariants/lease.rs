@@ -157,7 +157,7 @@ fn check_no_lease(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
         && let Some(LeaseHolder { member: holder, .. }) = &state.holder
         && !matches!(&sent.by, Actor::Controller { member, .. } if member == holder)
         && input.cloud.machine_runs(holder)
-        && let Some(write) = history.write_of(state)
+        && let Some(write) = history.write(holder, state.epoch)
         && sent.at < write.started_at + history.policy.lease_duration
     {
         return Err(format!("while the lease of {holder} is open"));

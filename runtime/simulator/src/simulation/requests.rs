@@ -331,7 +331,7 @@ impl Simulation {
             let view = self.view_of(member);
             self.history.note_write(
                 member,
-                state.epoch,
+                &state,
                 Write {
                     started_at,
                     view,
@@ -532,9 +532,16 @@ impl Simulation {
             self.history.tokens.entry(token.clone()).or_insert(request);
         }
         let is_removed = |spec: &Arc<Spec>| !spec.contains(&sent.call.address);
-        if matches!(action, Action::TerminateMachine { .. })
-            && self.history.spec().is_some_and(is_removed)
-        {
+        let has_ended = match action {
+            Action::TerminateMachine { .. } => true,
+            // Its machine may have ended by itself.
+            Action::RemoveNode { .. } => {
+                let mut live = self.cloud.live_machines_at(&sent.call.address);
+                live.next().is_none()
+            }
+            _ => false,
+        };
+        if has_ended && self.history.spec().is_some_and(is_removed) {
             self.history.created.remove(&sent.call.address);
         }
         match action {

@@ -348,19 +348,13 @@ impl Simulation {
             ));
         };
         service.listed.version += 1;
+        let swarm = self.cloud.true_nodes();
+        let with_version =
+            |id: &NodeId| (id.clone(), swarm.node(id).map_or(0, |node| node.version));
         match change {
-            ServiceChange::LeaveNode(node) => {
-                let version = self
-                    .cloud
-                    .true_nodes()
-                    .nodes
-                    .iter()
-                    .find(|it| it.id == *node)
-                    .map_or(0, |it| it.version);
-                service.leaving.insert(node.clone(), version);
-            }
+            ServiceChange::LeaveNode(node) => service.leaving.extend([with_version(node)]),
             ServiceChange::TurnBack(nodes) => {
-                service.leaving = nodes.iter().map(|node| (node.clone(), 0)).collect();
+                service.leaving = nodes.iter().map(with_version).collect();
                 service.keep_one_task_of_each_slot(self.at);
             }
             ServiceChange::Pin(pin) => service.listed.pin = Some(pin.clone()),
