@@ -34,11 +34,14 @@ class Uml(VirtualMachine):
         command += ["con0=null,fd:1", "con=null", "ssl=null", "pty.legacy_count=0"]  # udev is slow with 512 terminals
         command += ["vec0:transport=tap,ifname=%s,mac=%s,depth=128,gro=1" % (self.tap, spec.mac)]
         command += [disk_option(slot, disk) for disk, slot in self.slots.items()]
+        # The kernel and its processes take turns at each system call, which is four times faster on one core.
+        cores = sorted(os.sched_getaffinity(0))
+        core = cores[int(spec.ip.split(".")[-1]) % len(cores)]
         return subprocess.Popen(
             command,
             executable="/usr/bin/linux.uml",
-            env={"HOME": "/", "TMPDIR": "/tmp"},
-            preexec_fn=lambda: (os.chroot(root), os.chdir("/")),
+            env={"HOME": "/", "TMPDIR": "/tmp", "LD_PRELOAD": "/xsave.so"},
+            preexec_fn=lambda: (os.chroot(root), os.chdir("/"), os.sched_setaffinity(0, [core])),
             **options,
         )
 
