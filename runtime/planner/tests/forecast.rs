@@ -68,7 +68,7 @@ fn ports_that_close_are_named_with_the_groups_that_give_no_notice() {
     );
     assert_eq!(
         ports(&UPDATE.replace("new", "new readiness"), "host-port=80"),
-        "Ports: 80/tcp closes on 2 nodes, after load balancers were told"
+        "Ports: 80/tcp closes on 2 nodes, after a notice to load balancers"
     );
 }
 

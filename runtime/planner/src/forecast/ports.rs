@@ -66,7 +66,7 @@ impl fmt::Display for PortForecast {
         let nodes = if self.nodes == 1 { "node" } else { "nodes" };
         write!(f, "Ports: {ports} {verb} on {} {nodes}, ", self.nodes)?;
         if self.unannounced.is_empty() {
-            return f.write_str("after load balancers were told");
+            return f.write_str("after a notice to load balancers");
         }
         let groups = shortened(self.unannounced.iter().cloned(), ", ");
         write!(
