@@ -397,7 +397,9 @@ fn termination_reason(instance: &ec2::Instance) -> Option<ProviderError> {
     let message = message
         .strip_prefix(code)
         .map_or(message, |rest| rest.trim_start_matches([':', ' ']));
-    (!code.ends_with("InitiatedShutdown")).then(|| ProviderError::new(code, message))
+    // moto 5.2 sends an empty reason until it has one.
+    (!code.is_empty() && !code.ends_with("InitiatedShutdown"))
+        .then(|| ProviderError::new(code, message))
 }
 
 pub(crate) fn timestamp(time: &DateTime) -> Option<Timestamp> {
@@ -503,6 +505,24 @@ fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_code_of_ec2_itself_is_a_termination_reason() {
+        let is_reason = |code| {
+            let state = ec2::InstanceState::builder().name(InstanceStateName::ShuttingDown);
+            let reason = ec2::StateReason::builder().code(code);
+            let instance = ec2::Instance::builder()
+                .state(state.build())
+                .state_reason(reason.build());
+            termination_reason(&instance.build()).is_some()
+        };
+        let codes = [
+            "Server.SpotInstanceTermination",
+            "Client.UserInitiatedShutdown",
+            "",
+        ];
+        assert_eq!(codes.map(is_reason), [true, false, false]);
+    }
 
     #[test]
     fn missing_state_is_unknown_not_terminated() {
