@@ -39,6 +39,7 @@ def main():
     provider = request["provider"]
     key = provider.pop("key")
     ssh = ["ssh", "-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=10"]
+    ssh += ["-a", "-k", "-x", "-o", "ClearAllForwardings=yes"]  # the host gets no SSH agent
     if request["caller"] == "manager":
         ssh += ["-i", file_in_memory(key.strip() + "\n"), "-o", "IdentitiesOnly=yes"]
         ssh += trust_only(provider["host_key"])

@@ -1,13 +1,12 @@
 //! Server side: a manager answers requests, with limits.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::NoServerSessionStorage;
@@ -16,6 +15,7 @@ use thiserror::Error;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
@@ -108,7 +108,7 @@ pub enum Rejected {
     #[error("invalid request: {0}")]
     Invalid(String),
     /// The client's address has used its share of connections.
-    #[error("more than {MAX_PER_IP} open connections")]
+    #[error("more than {MAX_PER_IP} open requests")]
     TooMany,
     /// Addresses without a reserved place have used all shared connections.
     #[error("other machines have {MAX_OPEN} open connections")]
@@ -135,7 +135,7 @@ impl Rejected {
 pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dyn JoinHandler>) {
     let [open, requests, downloads] =
         [MAX_OPEN, MAX_REQUESTS, MAX_DOWNLOADS].map(|max| Arc::new(Semaphore::new(max)));
-    let limits = Arc::new(ConnectionLimits::default());
+    let mut connections = Vec::new();
     let certificates: Arc<Path> = certificates.into();
     let cas = Arc::new(KnownCas::default());
     let mut answering = tokio::task::JoinSet::new();
@@ -151,10 +151,10 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
             continue;
         };
         let from = from.ip().to_canonical();
-        let Some(connection) = Connection::open(&limits, from) else {
+        if !make_room(&mut connections, from) {
             handler.rejected(from, Rejected::TooMany);
             continue;
-        };
+        }
         let is_reserved = handler.is_reserved(from);
         let Ok(permit) = (!is_reserved)
             .then(|| Arc::clone(&open).try_acquire_owned())
@@ -169,8 +169,10 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
             Arc::clone(&handler),
         );
         let (requests, downloads) = (Arc::clone(&requests), Arc::clone(&downloads));
-        answering.spawn(async move {
-            let _held: (Connection, Option<OwnedSemaphorePermit>) = (connection, permit);
+        let has_asked = Arc::new(AtomicBool::new(false));
+        let asked = Arc::clone(&has_asked);
+        let task = answering.spawn(async move {
+            let _held: Option<OwnedSemaphorePermit> = permit;
             let mut first = [0];
             if let Ok(Ok(0) | Err(_)) = timeout(REQUEST_WITHIN, stream.peek(&mut first)).await {
                 // A check of the port, such as Kit's own, is no request.
@@ -190,9 +192,14 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
             if is_download {
                 return program::serve(stream, &handler).await;
             }
-            if let Err(why) = answer(stream, from, &certificates, &cas, &*handler).await {
+            if let Err(why) = answer(stream, from, &certificates, &cas, &*handler, &asked).await {
                 handler.rejected(from, why);
             }
+        });
+        connections.push(Connection {
+            from,
+            task,
+            has_asked,
         });
     }
 }
@@ -203,6 +210,7 @@ async fn answer(
     certificates: &Path,
     cas: &KnownCas,
     handler: &dyn JoinHandler,
+    has_asked: &AtomicBool,
 ) -> Result<(), Rejected> {
     // Read for each connection, because Docker renews it.
     let (acceptor, own) =
@@ -217,6 +225,7 @@ async fn answer(
         let sender = NodeIdentity::from_chain(chain)
             .filter(|sender| own.is_some_and(|own| own.swarm == sender.swarm))
             .ok_or_else(|| Rejected::NoTls("not a node of this Swarm".to_owned()))?;
+        has_asked.store(true, Ordering::Relaxed);
         let request = read_until(deadline, read(&mut stream, sender.max_request_bytes())).await?;
         let answer = handler.answer_node(request, sender, from);
         // The node repeats its request anyway.
@@ -228,6 +237,7 @@ async fn answer(
         return Ok(());
     }
     let request = read_until(deadline, read_request(&mut stream)).await?;
+    has_asked.store(true, Ordering::Relaxed);
     let answer = timeout(ANSWER_WITHIN, handler.answer(request, from))
         .await
         .unwrap_or_else(|_| Answer::try_again("no-answer", "the manager timed out"));
@@ -275,40 +285,26 @@ fn acceptor(
     Ok((TlsAcceptor::from(Arc::new(config)), own))
 }
 
-/// Number of open connections of each IP address.
-#[derive(Default)]
-struct ConnectionLimits(Mutex<BTreeMap<IpAddr, usize>>);
-
-/// Open connection of an IP address. Dropping it frees its place.
+/// An open connection.
 struct Connection {
-    limits: Arc<ConnectionLimits>,
     from: IpAddr,
+    task: AbortHandle,
+    /// Set once it has sent a request.
+    has_asked: Arc<AtomicBool>,
 }
 
-impl Connection {
-    /// Returns none if the address has too many connections.
-    fn open(limits: &Arc<ConnectionLimits>, from: IpAddr) -> Option<Self> {
-        let mut open = limits.0.lock();
-        let count = open.entry(from).or_insert(0);
-        if *count >= MAX_PER_IP {
-            return None;
-        }
-        *count += 1;
-        Some(Self {
-            limits: Arc::clone(limits),
-            from,
-        })
+/// Makes room for another connection from `from`, and returns false if that is impossible. Each
+/// process of a machine has its address. So the oldest connection without a request ends: downloads
+/// and idle ones cannot keep the machine's reports out.
+fn make_room(connections: &mut Vec<Connection>, from: IpAddr) -> bool {
+    connections.retain(|other| !other.task.is_finished());
+    let is_own = |other: &&Connection| other.from == from;
+    if connections.iter().filter(is_own).count() < MAX_PER_IP {
+        return true;
     }
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        let mut open = self.limits.0.lock();
-        if let Some(count) = open.get_mut(&self.from) {
-            *count = count.saturating_sub(1);
-            if *count == 0 {
-                open.remove(&self.from);
-            }
-        }
-    }
+    let is_idle = |other: &Connection| is_own(&other) && !other.has_asked.load(Ordering::Relaxed);
+    let oldest = connections.iter().position(is_idle);
+    oldest
+        .map(|oldest| connections.remove(oldest).task.abort())
+        .is_some()
 }

@@ -393,27 +393,31 @@ async fn invalid_requests_are_rejected_in_time() {
 }
 
 #[tokio::test]
-async fn open_connections_are_limited_by_address() {
+async fn oldest_idle_connection_of_an_address_makes_room() {
+    use tokio::io::AsyncReadExt as _;
+
     let manager = Manager::with(&ca(), &MANAGER).await;
     let mut held = Vec::new();
-    for _ in 0..4 {
+    for _ in 0..MAX_PER_IP {
         held.push(TcpStream::connect(manager.at).await.unwrap());
     }
-    assert!(matches!(
-        manager.ask().await,
-        Err(JoinRequestError::Broken(_))
-    ));
-    assert_eq!(manager.rejected(1).await, ["too-many-connections"]);
-    let other = Some([127, 0, 0, 9].into());
+    assert_eq!(manager.ask().await, Ok(granted()));
+    assert_eq!(held[0].read(&mut [0]).await.unwrap(), 0);
+    assert!(
+        manager.handler.rejected.lock().unwrap().is_empty(),
+        "it did not wait for its timeout"
+    );
+}
+
+#[tokio::test]
+async fn stalled_downloads_do_not_stop_requests_of_their_own_address() {
+    let manager = Manager::with(&ca(), &MANAGER).await;
+    let _downloads = stalled_downloads(&manager, MAX_PER_IP).await;
+    let from = Some([127, 0, 1, 1].into());
     assert_eq!(
-        ask(manager.at, other, &manager.pin, &request()).await,
+        ask(manager.at, from, &manager.pin, &request()).await,
         Ok(granted())
     );
-    for mut stream in held {
-        stream.write_all(b"hello").await.unwrap();
-    }
-    manager.rejected(5).await;
-    assert_eq!(manager.ask().await, Ok(granted()));
 }
 
 /// Opens `count` connections from several addresses. Each asks for a file that is larger than the

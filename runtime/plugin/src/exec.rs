@@ -5,6 +5,7 @@ use std::process::Stdio;
 use async_trait::async_trait;
 use kit_provider::{CloudError, CloudMachine, CloudResult, Exec, Shell};
 use kit_system::process::{MAX_STDERR_BYTES, all_of, last_error_line};
+use kit_system::ssh::{NO_CREDENTIALS, NO_FORWARDINGS};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::process::Command;
 
@@ -31,15 +32,15 @@ const NO_EXEC: &str = "echo 'the listing of the plugin has no `exec` for this ma
 /// Returns a command that runs its further arguments on the machine.
 fn with_arguments(exec: Option<&Vec<String>>) -> Vec<String> {
     let shell = |script: &str| ["sh", "-c", script, "sh"].map(str::to_owned).to_vec();
-    match exec.filter(|exec| !exec.is_empty()) {
-        Some(exec) => [
-            shell(RUN_AS_ONE_LINE),
-            vec![exec.len().to_string()],
-            exec.clone(),
-        ]
-        .concat(),
-        None => shell(NO_EXEC),
+    let Some(mut exec) = exec.filter(|exec| !exec.is_empty()).cloned() else {
+        return shell(NO_EXEC);
+    };
+    // As in Kit's own logins, the machine gets none of the operator's credentials.
+    if exec[0].rsplit('/').next() == Some("ssh") {
+        let options = NO_CREDENTIALS.iter().chain(&NO_FORWARDINGS);
+        exec.splice(1..1, options.map(ToString::to_string));
     }
+    [shell(RUN_AS_ONE_LINE), vec![exec.len().to_string()], exec].concat()
 }
 
 #[async_trait]
@@ -116,6 +117,18 @@ impl Exec for Plugin {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ssh_forwards_no_credentials() {
+        let exec = ["/usr/bin/ssh", "-T", "root@10.0.0.11"]
+            .map(str::to_owned)
+            .to_vec();
+        let command = with_arguments(Some(&exec)).join(" ");
+        assert!(
+            command
+                .ends_with("8 /usr/bin/ssh -a -k -x -o ClearAllForwardings=yes -T root@10.0.0.11")
+        );
+    }
 
     #[test]
     fn arguments_reach_the_machine_unchanged() {

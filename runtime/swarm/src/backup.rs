@@ -14,8 +14,13 @@ use std::path::{Path, PathBuf};
 
 use kit_graph::{Graph, Secrets, sha256_hex};
 use kit_model::{Address, ClusterUid, Epoch, NodeId, Spec, StoreError, Timestamp};
+use rustls::crypto::ring;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use zeroize::Zeroizing;
 
 use crate::engine::EngineError;
 use crate::on_disk::{CERTIFICATE, parse_node};
@@ -149,9 +154,25 @@ pub struct Backup {
     files: Files,
 }
 
+/// Returns the private `key`, if it is that of `certificate`. Both are PEM.
+fn key_of(certificate: &[u8], key: &[u8]) -> Option<CertifiedKey> {
+    // A manager stores other keys in the headers of this file.
+    let lines = key
+        .split_inclusive(|byte| *byte == b'\n')
+        .filter(|line| !line.contains(&b':'));
+    let bare = Zeroizing::new(Vec::from_iter(lines.flatten().copied()));
+    let chain = vec![CertificateDer::from_pem_slice(certificate).ok()?];
+    CertifiedKey::from_der(
+        chain,
+        PrivateKeyDer::from_pem_slice(&bare).ok()?,
+        &ring::default_provider(),
+    )
+    .ok()
+}
+
 impl Backup {
     /// Verifies `files`: the checksums and the completeness of the Raft state, the node's
-    /// certificate and the revision.
+    /// certificate with its key, and the revision.
     fn new(origin: BackupOrigin, files: Files) -> Result<Self, BackupError> {
         if let Some(name) = files.keys().find(|name| !is_expected(name)) {
             return Err(BackupError::Unexpected(name.clone()));
@@ -163,7 +184,15 @@ impl Backup {
         };
         let damaged = |name: &str| BackupError::Damaged(name.to_owned());
         for name in NODE_FILES {
-            file(name)?;
+            let bytes = file(name)?;
+            let is_valid = match name.rsplit_once('.') {
+                Some((_, "json")) => serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok(),
+                Some((_, "crt")) => CertificateDer::from_pem_slice(bytes).is_ok(),
+                _ => true,
+            };
+            if !is_valid {
+                return Err(damaged(name));
+            }
         }
         if String::from_utf8_lossy(file(NODE_KEY)?).contains("ENCRYPTED") {
             return Err(BackupError::Autolock);
@@ -171,6 +200,7 @@ impl Backup {
         parse_node(file(CERTIFICATE)?, true)
             .filter(|found| found.is_manager && found.node == origin.node)
             .ok_or_else(|| damaged(CERTIFICATE))?;
+        key_of(file(CERTIFICATE)?, file(NODE_KEY)?).ok_or_else(|| damaged(NODE_KEY))?;
         let in_directory = |directory: &'static str| {
             let found = files.iter().filter(move |it| it.0.starts_with(directory));
             found.map(|(_, bytes)| bytes.as_slice())

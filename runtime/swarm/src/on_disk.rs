@@ -89,7 +89,11 @@ pub fn data_path_on_disk(path: &Path) -> Option<std::net::IpAddr> {
 pub(crate) mod tests {
     use super::*;
 
-    pub(crate) fn certificate(unit: &str, node: &str) -> String {
+    fn certificate(unit: &str, node: &str) -> String {
+        certificate_and_key(unit, node).0
+    }
+
+    pub(crate) fn certificate_and_key(unit: &str, node: &str) -> (String, String) {
         let mut parameters = rcgen::CertificateParams::default();
         parameters.distinguished_name = rcgen::DistinguishedName::new();
         parameters
@@ -103,7 +107,10 @@ pub(crate) mod tests {
             .push(rcgen::DnType::CommonName, node);
         parameters.not_after = rcgen::date_time_ymd(2027, 1, 2);
         let key = rcgen::KeyPair::generate().unwrap();
-        parameters.self_signed(&key).unwrap().pem()
+        (
+            parameters.self_signed(&key).unwrap().pem(),
+            key.serialize_pem(),
+        )
     }
 
     #[test]

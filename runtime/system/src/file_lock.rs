@@ -73,7 +73,8 @@ mod tests {
             .unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         drop(first);
-        FileLock::take(&path, Duration::from_millis(30))
+        // A child process of another test holds a copy until it starts its program.
+        FileLock::take(&path, Duration::from_secs(30))
             .await
             .unwrap();
     }

@@ -2,7 +2,7 @@ use std::fs;
 
 use super::copy::copy_files;
 use super::*;
-use crate::on_disk::tests::certificate;
+use crate::on_disk::tests::certificate_and_key;
 use crate::raft_log::tests::log_of_docker;
 
 const GRAPH: &str = include_str!("../../../../tests/goldens/swarm-sim.graph.json");
@@ -10,8 +10,14 @@ const WAL: &str = "swarm/raft/wal-v3-encrypted/0000000000000000-0000000000000000
 
 fn backup() -> Backup {
     let mut files = Files::from(NODE_FILES.map(|name| (name.to_owned(), b"{}".to_vec())));
+    let (certificate, key) = certificate_and_key("swarm-manager", "n1");
     let contents = [
-        (CERTIFICATE, certificate("swarm-manager", "n1").into_bytes()),
+        (NODE_FILES[2], certificate.clone().into_bytes()),
+        (CERTIFICATE, certificate.into_bytes()),
+        (
+            NODE_KEY,
+            key.replacen('\n', "\nraft-dek: AAAA\n\n", 1).into_bytes(),
+        ),
         (WAL, log_of_docker()),
         (REVISION, GRAPH.into()),
         (SETUP_SECRETS, br#"{"password":"word"}"#.into()),
@@ -83,6 +89,19 @@ fn backup_that_docker_cannot_restore_is_refused() {
     let locked = b"Proc-Type: 4,ENCRYPTED".to_vec();
     let error = error_after(|backup| drop(backup.files.insert(NODE_KEY.to_owned(), locked)));
     assert!(error.contains("autolock"), "{error}");
+}
+
+#[test]
+fn empty_file_or_key_of_another_node_is_damage() {
+    let (_, other_key) = certificate_and_key("swarm-manager", "n1");
+    let empty = NODE_FILES.map(|name| (name, Vec::new()));
+    for (name, bytes) in empty
+        .into_iter()
+        .chain([(NODE_KEY, other_key.into_bytes())])
+    {
+        let error = error_after(|backup| drop(backup.files.insert(name.to_owned(), bytes)));
+        assert_eq!(error, format!("its file {name} is damaged"));
+    }
 }
 
 #[test]

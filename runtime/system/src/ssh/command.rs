@@ -18,11 +18,11 @@ const SSH_VARIABLE: &str = "KIT_SSH";
 
 /// Options of every login, which override the configuration of ssh: a machine gets no SSH agent,
 /// Kerberos ticket or X11 display. Root on a worker could log in to the managers with them.
-pub(super) const NO_CREDENTIALS: [&str; 3] = ["-a", "-k", "-x"];
+pub const NO_CREDENTIALS: [&str; 3] = ["-a", "-k", "-x"];
 
 /// Options that turn off the `RemoteForward`s of the configuration, which can carry an agent too.
 /// They would also turn off a tunnel.
-pub(super) const NO_FORWARDINGS: [&str; 2] = ["-o", "ClearAllForwardings=yes"];
+pub const NO_FORWARDINGS: [&str; 2] = ["-o", "ClearAllForwardings=yes"];
 
 pub(super) fn ssh_program() -> OsString {
     std::env::var_os(SSH_VARIABLE).unwrap_or_else(|| "ssh".into())

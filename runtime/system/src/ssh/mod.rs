@@ -12,7 +12,7 @@ mod socket_proxy;
 mod tunnel;
 
 pub use attempts::{first_success, working_login};
-pub use command::{AS_ROOT, PinnedKey};
+pub use command::{AS_ROOT, NO_CREDENTIALS, NO_FORWARDINGS, PinnedKey};
 pub use error::SshError;
 pub use login::{InvalidLogin, SshLogin};
 pub use login_limit::limited_login;
