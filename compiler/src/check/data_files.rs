@@ -80,7 +80,8 @@ impl Decoder<'_> {
         Ok(Data::Map(Rc::new(map)))
     }
 
-    /// Keys that the type does not have are ignored: other programs read the file, too.
+    /// Keys that the type does not have are ignored, because other programs read the file, too. But
+    /// one may be meant for a field that is absent, which would silently get its default.
     fn record(
         &mut self,
         node: &Node,
@@ -102,11 +103,35 @@ impl Decoder<'_> {
             fields.push((field.name, value));
         }
         if missing.is_empty() {
+            self.check_keys(entries, record)?;
             return Ok(Data::Record(Rc::new(fields)));
         }
         let error = diagnostics::missing_fields(self.program, self.span(node), "", missing);
         // The help and the fix are in the syntax of Kit.
         Err(self.error(error.code, node, error.message))
+    }
+
+    fn check_keys(&self, entries: &[(String, Node)], record: &RecordTy) -> Decoded<()> {
+        let names = || {
+            record
+                .fields
+                .iter()
+                .map(|field| self.program.names.text(field.name))
+        };
+        let absent = names().find(|name| entries.iter().all(|(key, _)| key != name));
+        let is_unknown = |key: &str| !key.starts_with('$') && names().all(|name| name != key);
+        let Some((absent, (key, entry))) =
+            absent.zip(entries.iter().find(|(key, _)| is_unknown(key)))
+        else {
+            return Ok(());
+        };
+        let message =
+            format!("the type has no field {key:?}, and its field `{absent}` has no value here");
+        let help = "correct the key; if it is for another program, add it to the type, or give each field a value";
+        Err(Box::new(
+            self.error(codes::UNKNOWN_FIELD, entry, message)
+                .with_help(help),
+        ))
     }
 
     /// Scalars have the same notation as in a parameter file.

@@ -75,8 +75,14 @@ impl Checker<'_> {
                 } else {
                     Ty::Int
                 };
+                let errors = self.report.error_count();
                 self.check(*operand, &ty, ValueContext::Computed);
-                ty
+                // `-5s` is one mistake, also where a duration is expected.
+                if self.report.error_count() == errors {
+                    ty
+                } else {
+                    Ty::Error
+                }
             }
             Expr::Binary { op, left, right } => self.binary(expr, *op, *left, *right),
             Expr::With { base, items } => self.with(expr, *base, items),

@@ -32,6 +32,20 @@ impl<'a> Evaluator<'a> {
         Ok(self.script_of_parts(module, expr, &parts).data)
     }
 
+    /// Returns the name of a secret in `value` that the standard library reads from the operator's computer.
+    fn credential_in<'v>(&self, value: &'v Value) -> Option<&'v str> {
+        let Data::Runtime(runtime) = &value.data else {
+            return None;
+        };
+        match &**runtime {
+            RuntimeValue::Secret(name) => {
+                Some(&**name).filter(|name| self.program.is_credential(name))
+            }
+            RuntimeValue::Concat(parts) => parts.iter().find_map(|part| self.credential_in(part)),
+            RuntimeValue::Field(..) => None,
+        }
+    }
+
     fn set_variables(&mut self, script: &Script, new: ValueMap) -> Result<Rc<Script>, Value> {
         let mut variables = script.variables.clone();
         for (name, value) in new {
@@ -48,6 +62,12 @@ impl<'a> Evaluator<'a> {
                     "`{field}` cannot be a script variable: it changes when Kit replaces its machine or volume"
                 );
                 let help = "use the member's `ip`, which never changes. A script can ask its own machine for other values";
+                Some(Diagnostic::error(codes::SCRIPT_VALUE, span, message).with_help(help))
+            } else if let Some(secret) = self.credential_in(&value) {
+                let message = format!(
+                    "`{secret}` cannot be a script variable: it is the operator's credential for the provider"
+                );
+                let help = "declare a parameter of type `secret<string>`, and give it a credential of its own";
                 Some(Diagnostic::error(codes::SCRIPT_VALUE, span, message).with_help(help))
             } else if variables.len() >= MAX_VARIABLES {
                 Some(Diagnostic::error(

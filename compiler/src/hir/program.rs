@@ -326,6 +326,17 @@ impl Program {
             .any(|module| self.is_secret_entry(&module.metadata, &path))
     }
 
+    /// True for the name of a secret such as `meta.hetzner.token`. The only secrets that the standard
+    /// library reads are the operator's credentials.
+    pub(crate) fn is_credential(&self, secret: &str) -> bool {
+        let Some(path) = secret.strip_prefix("meta.") else {
+            return false;
+        };
+        let path = Vec::from_iter(path.split('.'));
+        let mut modules = self.modules.iter();
+        modules.any(|module| module.is_std && self.is_secret_entry(&module.metadata, &path))
+    }
+
     fn is_secret_entry(&self, entries: &[MetaEntry], path: &[&str]) -> bool {
         let [first, rest @ ..] = path else {
             return false;
