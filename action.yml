@@ -29,11 +29,10 @@ runs:
         DENY: ${{ inputs.deny }}
         POLICY: ${{ inputs.policy }}
         DIFF: ${{ inputs.diff }}
-        TOKEN: ${{ inputs.token }}
-        PULL_REQUEST: ${{ github.event.pull_request.number }}
         KITC: ${{ inputs.kitc }}
         SOURCE: ${{ github.action_path }}
       run: |
+        rm -f "$RUNNER_TEMP/kitc-diff.md"
         options=()
         for one in $DENY; do options+=(--deny "$one"); done
         for one in ${POLICY:-}; do options+=(--policy "$one"); done
@@ -44,22 +43,26 @@ runs:
         fi
         "$KITC" check --format github "${options[@]}" -- $FILES
         [ -n "$DIFF" ] || exit 0
-        # A refused change fails the job, but only after it is posted.
-        result=0
-        report=$("$KITC" diff --format markdown $DIFF) || result=$?
-        [ -n "$report" ] || exit "$result"
-        printf '%s\n' "$report" >>"$GITHUB_STEP_SUMMARY"
-        if [ -n "$TOKEN" ] && [ -n "$PULL_REQUEST" ]; then
-          export GH_TOKEN=$TOKEN MARKER="<!-- kitc diff: $GITHUB_JOB -->"
-          issues="repos/$GITHUB_REPOSITORY/issues"
-          post() {
-            earlier=$(gh api --paginate "$issues/$PULL_REQUEST/comments" \
-              --jq '.[] | select(.user.type == "Bot" and (.body | startswith(env.MARKER))) | .id') || return
-            request=(--method POST "$issues/$PULL_REQUEST/comments")
-            [ -z "$earlier" ] || request=(--method PATCH "$issues/comments/${earlier##*$'\n'}")
-            printf '%s\n%s\n' "$MARKER" "$report" | gh api --silent "${request[@]}" --field body=@-
-          }
-          # The token of a pull request from a fork cannot write.
-          post || echo "::warning::cannot post the comment; the summary of this job has the changes"
-        fi
-        exit "$result"
+        # A refused change fails the job, but it is posted too.
+        "$KITC" diff --format markdown $DIFF | tee "$RUNNER_TEMP/kitc-diff.md" >>"$GITHUB_STEP_SUMMARY"
+    # Only this step has the token, and it reads no file of the pull request.
+    - name: Post the changes
+      if: ${{ !cancelled() && inputs.token && github.event.pull_request.number }}
+      shell: bash
+      working-directory: ${{ runner.temp }}
+      env:
+        GH_TOKEN: ${{ inputs.token }}
+        PULL_REQUEST: ${{ github.event.pull_request.number }}
+      run: |
+        [ -s kitc-diff.md ] || exit 0
+        export MARKER="<!-- kitc diff: $GITHUB_JOB -->"
+        issues="repos/$GITHUB_REPOSITORY/issues"
+        post() {
+          earlier=$(gh api --paginate "$issues/$PULL_REQUEST/comments" \
+            --jq '.[] | select(.user.type == "Bot" and (.body | startswith(env.MARKER))) | .id') || return
+          request=(--method POST "$issues/$PULL_REQUEST/comments")
+          [ -z "$earlier" ] || request=(--method PATCH "$issues/comments/${earlier##*$'\n'}")
+          printf '%s\n%s\n' "$MARKER" "$(cat kitc-diff.md)" | gh api --silent "${request[@]}" --field body=@-
+        }
+        # The token of a pull request from a fork cannot write.
+        post || echo "::warning::cannot post the comment; the summary of this job has the changes"

@@ -10,6 +10,7 @@ pub(crate) mod remote;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -25,8 +26,8 @@ use kit_system::ssh::SshTunnel;
 use crate::cluster::committed::{Committed, CommittedLookup};
 use crate::cluster::compile::FileCluster;
 use crate::cluster::remote::ThroughManager;
-use crate::input::Input;
 use crate::input::arguments::InputArgs;
+use crate::input::{Input, environment};
 use crate::providers::PROVIDERS;
 use crate::state_directory::default_state_directory;
 use crate::{Console, Failure, codes, files};
@@ -70,7 +71,7 @@ pub(crate) struct ClusterArgs {
 /// Options that select a cluster by its file or by its name.
 #[derive(Debug, Args)]
 pub(crate) struct AnyCluster {
-    /// Cluster file; not needed if this machine has only one cluster
+    /// Cluster file or environment file; not needed if this machine has only one cluster
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -78,6 +79,35 @@ pub(crate) struct AnyCluster {
 
     #[command(flatten)]
     pub(crate) cluster_args: ClusterArgs,
+}
+
+/// Options that select the cluster of a command with other positional arguments.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterOfCommand {
+    /// The file among the arguments; see [`crate::command_line::parse`].
+    #[arg(long, hide = true)]
+    file: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(crate) args: ClusterArgs,
+}
+
+impl ClusterOfCommand {
+    /// Returns the operator for the cluster.
+    pub(crate) async fn find(&self, console: &mut Console) -> Result<Operator, Failure> {
+        let input = self
+            .file
+            .clone()
+            .map(|file| Input::new(file, InputArgs::default()));
+        self.args.operator_for(input, console).await
+    }
+
+    /// Like [`Self::find`], and prints the cluster's name.
+    pub(crate) async fn operator(&self, console: &mut Console) -> Result<Operator, Failure> {
+        let operator = self.find(console).await?;
+        writeln!(console.err(), "Cluster {}", operator.cluster())?;
+        Ok(operator)
+    }
 }
 
 impl ClusterArgs {
@@ -370,6 +400,44 @@ impl ClusterArgs {
         Ok(self.named(self.cluster.as_deref()).await??)
     }
 
+    /// Returns the operator for the cluster of `input`, or else [`Self::operator`]. The file only
+    /// identifies the cluster: other errors in it do not matter, and only the parameters that the name
+    /// depends on are needed.
+    async fn operator_for(
+        &self,
+        input: Option<Input>,
+        console: &mut Console,
+    ) -> Result<Operator, Failure> {
+        let Some(input) = input else {
+            return self.operator().await;
+        };
+        let cluster = input.cluster(self, console)?;
+        environment::check_name(&input.file, cluster.name.as_deref())?;
+        if let Some(name) = &cluster.name {
+            self.same(name)?;
+        }
+        if let Some(operator) = self.of_file(&cluster).await? {
+            return Ok(operator);
+        }
+        let file = files::quoted_path(&input.file);
+        Err(match self.cluster.as_ref().or(cluster.name.as_ref()) {
+            Some(name) if cluster.provider.is_none() => {
+                let why = format!(
+                    "cannot read the provider's settings of cluster {name}: a parameter has no value, or a data source does not answer"
+                );
+                Failure::new(NO_CLUSTER, why).with_help(format!("`kitc plan {file}` shows which"))
+            }
+            Some(name) => never_applied(name),
+            None => Failure::new(
+                NO_CLUSTER,
+                format!("the cluster name in `{file}` cannot be determined"),
+            )
+            .with_help(format!(
+                "add --cluster NAME, or name an environment file; `kitc check {file}` shows errors"
+            )),
+        })
+    }
+
     /// Returns the operator for the cluster `name`, or for the only one. The inner error explains
     /// why there is none.
     async fn named(&self, name: Option<&str>) -> Result<Result<Operator, OperatorError>, Failure> {
@@ -502,22 +570,6 @@ impl ClusterArgs {
 }
 
 impl AnyCluster {
-    /// Takes the argument in the place of the file, if it is an address such as `managers.m2`.
-    pub(crate) fn take_address(&mut self) -> Option<Address> {
-        let is_address = |path: &mut PathBuf| {
-            path.extension().is_some_and(|extension| extension != "kit")
-                && path.components().count() == 1
-                && !path.exists()
-        };
-        Some(
-            self.file
-                .take_if(is_address)?
-                .to_string_lossy()
-                .as_ref()
-                .into(),
-        )
-    }
-
     /// Opens the SSH tunnel of `--via` for a recovery, and clears the option: the cluster is then
     /// observed through its provider. Hosts need no tunnel.
     pub(crate) async fn open_tunnel(&mut self) -> Result<Option<SshTunnel>, Failure> {
@@ -542,43 +594,12 @@ impl AnyCluster {
             .transpose()?)
     }
 
-    /// Returns the operator for the cluster. The file only identifies the cluster: other errors in
-    /// it do not matter, and only the parameters that the name depends on are needed.
+    /// Returns the operator for the cluster.
     pub(crate) async fn operator(&self, console: &mut Console) -> Result<Operator, Failure> {
-        let Some(file) = self.input() else {
-            return self.cluster_args.operator().await;
-        };
-        let cluster = file.cluster(&self.cluster_args, console)?;
-        if let Some(name) = &cluster.name {
-            self.cluster_args.same(name)?;
+        if self.file.is_none() {
+            self.input_args.check_unused()?;
         }
-        if let Some(operator) = self.cluster_args.of_file(&cluster).await? {
-            return Ok(operator);
-        }
-        Err(
-            match self.cluster_args.cluster.as_ref().or(cluster.name.as_ref()) {
-                Some(name) if cluster.provider.is_none() => {
-                    let why = format!(
-                        "cannot read the provider's settings of cluster {name}: a parameter has no value, or a data source does not answer"
-                    );
-                    Failure::new(NO_CLUSTER, why).with_help(
-                        "`kitc plan FILE` shows which; add --set NAME=VALUE for a parameter",
-                    )
-                }
-                Some(name) => never_applied(name),
-                None => {
-                    let file = self
-                        .file
-                        .as_deref()
-                        .map(files::display_path)
-                        .unwrap_or_default();
-                    let why = format!("the cluster name in `{file}` cannot be determined");
-                    Failure::new(NO_CLUSTER, why).with_help(
-                    "add --cluster NAME, or give the parameters that the name depends on; `kitc check FILE` shows errors",
-                )
-                }
-            },
-        )
+        self.cluster_args.operator_for(self.input(), console).await
     }
 
     /// Completes a suggested command with the options that select the cluster, so that it works
@@ -660,11 +681,11 @@ pub(crate) async fn first_address(
     Address::new(console.moves.first(argument))
 }
 
-/// Adds a hint if `argument` is a cluster file: some subcommands take none.
+/// Adds a hint if `argument`, which should be an address, looks like a file.
 pub(crate) fn instead_of_file(failure: Failure, argument: Option<&str>) -> Failure {
-    match argument.map(Path::new) {
-        Some(argument) if argument.extension().is_some_and(|extension| extension == "kit") => {
-            failure.with_help("this command takes no file; if this machine has several clusters, add --cluster NAME")
+    match argument {
+        Some(argument) if argument.ends_with(".kit") => {
+            failure.with_help("if this is meant as the cluster's file: there is no such file")
         }
         _ => failure,
     }

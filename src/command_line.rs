@@ -3,11 +3,13 @@
 mod deferred;
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::command_line::deferred::Deferred;
+use crate::input::find_files::is_kit;
 use crate::output::console::Color;
 use crate::{Exit, commands};
 
@@ -81,18 +83,6 @@ pub(crate) enum Command {
     #[command(hide = true)]
     Conformance(Deferred<commands::conformance::Conformance>),
 
-    /// The former name of `kitc aws export`
-    #[command(hide = true)]
-    Export(Deferred<commands::aws::export::Export>),
-
-    /// The former name of `kitc aws iam`
-    #[command(hide = true)]
-    Iam(Deferred<commands::aws::iam::Iam>),
-
-    /// The former name of `kitc compile --draw`
-    #[command(hide = true)]
-    Graph(Deferred<commands::graph::Draw>),
-
     /// Show the changes that applying a file would make
     Plan(Deferred<commands::plan::Plan>),
 
@@ -163,10 +153,6 @@ pub(crate) enum Command {
     /// Show the events of a cluster's controllers
     Events(Deferred<commands::events::Events>),
 
-    /// The former name of `kitc simulate kill`, `kitc simulate status` and the others
-    #[command(hide = true)]
-    Sim(Deferred<commands::sim::Sim>),
-
     /// Simulate a cluster in virtual time, or inject faults into a running simulated one
     Simulate(Deferred<commands::simulate::SimulateOrInject>),
 
@@ -221,6 +207,22 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Providers", &["simulate", "aws"]),
 ];
 
+/// The commands with a [`crate::cluster::ClusterOfCommand`], and their other positional arguments. clap has
+/// no optional argument before these.
+const FILE_FIRST: [(&str, &str); 11] = [
+    ("drain", "<ADDRESS>"),
+    ("logs", "<[USER@]ADDRESS>"),
+    ("pause", "[MEMBER]"),
+    ("rebalance", ""),
+    ("reboot", "<GROUP|MEMBER>..."),
+    ("replace", "<ADDRESS>"),
+    ("restore", "<ADDRESS> [SNAPSHOT]"),
+    ("resume", "[ADDRESS]"),
+    ("rollback", "[REVISION]"),
+    ("scale", "<GROUP=COUNT>"),
+    ("ssh", "<[USER@]ADDRESS> [-- <COMMAND>...]"),
+];
+
 const EXAMPLES: &str = "\
 Examples:
   kitc check cluster.kit                            find all errors in a file
@@ -241,7 +243,13 @@ Exit codes: 0 success, 1 a problem in the input or the cluster, 2 wrong usage,
 
 /// Returns the definition of the command line. Help and shell completions use it too.
 pub(crate) fn definition() -> clap::Command {
-    let command = CommandLine::command();
+    let mut command = CommandLine::command();
+    for (name, arguments) in FILE_FIRST {
+        let usage = format!("kitc {name} [FILE] [OPTIONS] {arguments}");
+        command = command.mut_subcommand(name, |subcommand| {
+            subcommand.override_usage(usage.trim_end().to_owned())
+        });
+    }
     let verbs = grouped(&command);
     command.before_help(verbs).after_help(EXAMPLES)
 }
@@ -267,9 +275,34 @@ fn grouped(command: &clap::Command) -> String {
     text
 }
 
+/// Returns the position of the `.kit` file among the arguments of a command of [`FILE_FIRST`].
+fn position_of_file(arguments: &[OsString]) -> Option<usize> {
+    // The values of options are neither a command nor its file.
+    let is_value = |index: usize| {
+        ["--color", "--reason", "--file"]
+            .iter()
+            .any(|option| arguments[index - 1] == *option)
+    };
+    let mut positions = (1..arguments.len())
+        .take_while(|index| arguments[*index] != "--")
+        .filter(|index| {
+            !is_value(*index) && !arguments[*index].as_encoded_bytes().starts_with(b"-")
+        });
+    let command = &arguments[positions.next()?];
+    // `workers.kit` may be a member.
+    let is_file = |path: &Path| is_kit(path) && (path.exists() || path.components().count() > 1);
+    positions
+        .find(|index| is_file(arguments[*index].as_ref()))
+        .filter(|_| FILE_FIRST.iter().any(|(name, _)| command == name))
+}
+
 /// Parses the command line. `Err` is the exit code after `--help`, `--version` or wrong usage,
-/// whose text is printed here.
+/// whose text is printed here. A `.kit` file after a command of [`FILE_FIRST`] becomes its `--file`.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<CommandLine, Exit> {
+    let mut arguments = Vec::from_iter(arguments);
+    if let Some(position) = position_of_file(&arguments) {
+        arguments.insert(position, "--file".into());
+    }
     let parsed = definition()
         .try_get_matches_from(arguments)
         .and_then(|matches| CommandLine::from_arg_matches(&matches));

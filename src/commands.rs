@@ -46,7 +46,7 @@ use std::pin::Pin;
 
 use crate::command_line::Command;
 use crate::output::log;
-use crate::{Console, Exit, Failure};
+use crate::{Console, Exit, Failure, state_directory};
 
 /// Runs a command. Those that reach a cluster share one event loop, on this thread; those for files
 /// need none.
@@ -54,6 +54,12 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
     // These two start their log, which includes the trace.
     if !matches!(command, Command::Apply(_) | Command::Boot(_)) {
         log::start_trace();
+    }
+    if !matches!(
+        command,
+        Command::Boot(_) | Command::Host(_) | Command::Lsp(_)
+    ) {
+        state_directory::refuse_links()?;
     }
     let work: Pin<Box<dyn Future<Output = Result<Exit, Failure>>>> = match command {
         Command::Init(command) => return command.0.run(console),
@@ -63,9 +69,6 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Compile(command) => return command.0.run(console),
         Command::Diff(command) => return command.0.run(console),
         Command::Doc(command) => return command.0.run(console),
-        Command::Export(command) => return command.0.run(console),
-        Command::Graph(command) => return command.0.run(console),
-        Command::Sim(command) => return command.0.run(console),
         Command::Simulate(command) => return command.0.run(console),
         Command::Test(command) => return command.0.run(console),
         Command::Explain(command) => return command.0.run(console),
@@ -74,7 +77,6 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Metadata(command) => Box::pin(command.0.run(console)),
         Command::Import(command) => Box::pin(command.0.run(console)),
         Command::Aws(command) => Box::pin(command.0.run(console)),
-        Command::Iam(command) => Box::pin(command.0.run(console)),
         Command::Conformance(command) => Box::pin(command.0.run(console)),
         Command::Plan(command) => Box::pin(command.0.run(console)),
         Command::Apply(command) => Box::pin(command.0.run(console)),
@@ -87,8 +89,8 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Scale(command) => Box::pin(command.0.run(console)),
         Command::Drain(command) => Box::pin(command.0.run(console)),
         Command::Rebalance(command) => Box::pin(command.0.run(console)),
-        Command::Ssh(command) => Box::pin(command.0.run()),
-        Command::Logs(command) => Box::pin(command.0.run()),
+        Command::Ssh(command) => Box::pin(command.0.run(console)),
+        Command::Logs(command) => Box::pin(command.0.run(console)),
         Command::Inventory(command) => Box::pin(command.0.run(console)),
         Command::Restore(command) => Box::pin(command.0.run(console)),
         Command::Backup(command) => Box::pin(command.0.run(console)),

@@ -1,8 +1,10 @@
 //! A cluster file with its parameters, and its compilation to the resource graph.
 
 pub(crate) mod arguments;
+pub(crate) mod environment;
 pub(crate) mod find_files;
 pub(crate) mod load;
+pub(crate) mod policies;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -15,7 +17,7 @@ use kit_graph::Graph;
 use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
 
-use self::load::{load, load_program};
+use self::load::{cluster_file, cluster_file_of, load, load_program};
 use crate::data_sources::{AnswerOrigin, DataSourceResolver, PLACEHOLDER};
 use crate::files::{display_path, is_stdio};
 use crate::input::arguments::InputArgs;
@@ -26,7 +28,7 @@ use crate::{Console, Failure};
 /// A file and its inputs.
 #[derive(Debug, Args)]
 pub(crate) struct Input {
-    /// Cluster file; - reads standard input
+    /// Cluster file or environment file; - reads standard input
     pub(crate) file: PathBuf,
 
     #[command(flatten)]
@@ -37,6 +39,14 @@ impl Input {
     /// Combines a file with its inputs.
     pub(crate) fn new(file: PathBuf, input_args: InputArgs) -> Input {
         Input { file, input_args }
+    }
+
+    /// Returns the inputs, with the file itself if that is an environment file.
+    pub(crate) fn all_inputs(&self) -> InputArgs {
+        match cluster_file_of(&self.file) {
+            Some(_) => self.input_args.clone().with_environment(&self.file),
+            None => self.input_args.clone(),
+        }
     }
 
     /// Compiles the file. Prints all diagnostics.
@@ -71,7 +81,8 @@ impl Input {
 
     /// Returns a JSON Schema of the file's parameters. None if the file has errors.
     pub(crate) fn schema(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
-        let root = load_program(&self.file, findings).filter(|_| !findings.has_errors())?;
+        let root =
+            load_program(&cluster_file(&self.file), findings).filter(|_| !findings.has_errors())?;
         match kit_compiler::parameter_schema(&mut findings.sources, root) {
             // All keys are strings, so serialization cannot fail.
             Ok(schema) => Some((format!("{schema:#}\n").into_bytes(), root)),
@@ -88,7 +99,7 @@ impl Input {
             return None;
         }
         let mut sources = kit_compiler::Sources::default();
-        let (root, _) = load(&self.file, &mut sources);
+        let (root, _) = load(&cluster_file(&self.file), &mut sources);
         let source = sources.get(root)?;
         let parse = kit_lang::parse(&source.text);
         let (span, is_param) = parse.file().declarations().find_map(|one| match one {
@@ -126,16 +137,20 @@ impl Input {
         findings: &mut Findings,
         resolver: &mut DataSourceResolver,
     ) -> Option<Compiled> {
-        let (root, inputs) = self.read(findings)?;
-        self.compile_with_lookups(root, inputs, findings, resolver)
+        let (root, mut inputs) = self.read(findings)?;
+        self.compile_with_lookups(root, &mut inputs, findings, resolver)
     }
 
     /// Reads the file and its inputs. None if either has errors.
     pub(crate) fn read(&self, findings: &mut Findings) -> Option<(SourceId, Inputs)> {
-        let root = load_program(&self.file, findings);
-        let (inputs, input_errors) = self.input_args.read(&mut findings.sources);
+        let cluster = cluster_file(&self.file);
+        let root = load_program(&cluster, findings);
+        let (inputs, input_errors) = self.all_inputs().read(&mut findings.sources);
         findings.diagnostics.extend(input_errors);
         let root = root?;
+        findings
+            .diagnostics
+            .extend(self.input_args.other_environments(&cluster, root));
         if findings.has_errors() {
             // Report all other errors of the file and its inputs in the same run.
             let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
@@ -148,13 +163,13 @@ impl Input {
     pub(crate) fn compile_with_lookups(
         &self,
         root: SourceId,
-        mut inputs: Inputs,
+        inputs: &mut Inputs,
         findings: &mut Findings,
         resolver: &mut DataSourceResolver,
     ) -> Option<Compiled> {
         // One more than the rounds: the last iteration ends with a graph or an error.
         for _ in 0..=MAX_LOOKUP_ROUNDS {
-            match kit_compiler::compile(&mut findings.sources, root, &inputs) {
+            match kit_compiler::compile(&mut findings.sources, root, inputs) {
                 Step::Done(mut compiled) => {
                     findings.diagnostics.append(&mut compiled.warnings);
                     if let Some(path) = self.input_args.snapshot() {

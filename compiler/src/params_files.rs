@@ -77,7 +77,11 @@ impl Item {
 fn items(parsed: &kit_lang::Parse, source: SourceId) -> Vec<Item> {
     let text = parsed.syntax().text().to_string();
     let mut all = Vec::new();
+    let cluster_use = parsed.file().cluster_use();
     for node in parsed.syntax().children() {
+        if cluster_use.as_ref().is_some_and(|it| *it.syntax() == node) {
+            continue;
+        }
         let span = Span::new(source, node.text_range());
         let written = text.get(span.bytes()).unwrap_or_default();
         let start = span.start + to_u32(written.len() - written.trim_start().len());

@@ -2,6 +2,7 @@
 //! secrets and answers of data sources.
 
 use std::io::Write as _;
+use std::path::PathBuf;
 
 use clap::Args;
 use itertools::Itertools as _;
@@ -16,16 +17,21 @@ use serde::Serialize;
 use crate::output::printable::printable;
 use crate::{Console, Failure, codes};
 
-/// Options for values that a change does not keep from the committed revision.
+/// Options for a new revision: the values that it does not keep from the committed one, and its policies.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct RefreshArgs {
     /// Query all data sources again, instead of keeping the answers of the committed revision
-    #[arg(long)]
+    #[arg(long, requires = "file")]
     pub(crate) refresh: bool,
 
     /// Use the file's default for a parameter, instead of its committed value; may be repeated
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", requires = "file")]
     pub(crate) unset: Vec<String>,
+
+    /// Refuse a revision that breaks the rules in this file, or in the files of this directory; may
+    /// be repeated
+    #[arg(long = "policy", value_name = "FILE", requires = "file")]
+    pub(crate) policies: Vec<PathBuf>,
 }
 
 /// A committed revision.

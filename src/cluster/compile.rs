@@ -18,7 +18,8 @@ use crate::cluster::committed::{
 };
 use crate::data_sources::DataSourceResolver;
 use crate::input::Input;
-use crate::input::load::{load, load_program};
+use crate::input::load::{cluster_file, load, load_program};
+use crate::input::{environment, policies};
 use crate::output::findings::Findings;
 use crate::{Console, Failure, plugins};
 
@@ -107,7 +108,8 @@ impl Input {
         }
         let keep = RefreshArgs {
             refresh: true,
-            ..keep.clone()
+            unset: keep.unset.clone(),
+            policies: Vec::new(),
         };
         let Ok(Some(fresh)) = self
             .compile_for_cluster(cluster_args, &keep, None, &mut Findings::default())
@@ -153,21 +155,21 @@ impl Input {
         let (mut committed, mut read_error) = (stored, None);
         if asks_cluster {
             let cluster = identify(root, &inputs, &mut findings.sources, &mut resolver);
+            environment::check_name(&self.file, cluster.name.as_deref())?;
+            environment::check_unique(&self.file)?;
             match cluster_args.committed(&cluster).await? {
                 CommittedLookup::Found(revision) => committed = Some(*revision),
                 CommittedLookup::Nothing => {}
                 CommittedLookup::Unreadable(error) => read_error = Some(error),
             }
         }
+        let replaces_all = self.all_inputs().replaces_all();
         let mut committed_names = BTreeMap::new();
         if let Some(committed) = &committed {
             if !keep.refresh {
                 resolver = resolver.keeping(committed.label(), committed.graph.lookups.clone());
             }
-            let parameters = committed
-                .graph
-                .parameters()
-                .filter(|_| !self.input_args.replaces_all());
+            let parameters = committed.graph.parameters().filter(|_| !replaces_all);
             for (name, value) in parameters
                 .into_iter()
                 .flatten()
@@ -182,8 +184,8 @@ impl Input {
                 committed_names.extend(text.map(|text| (text, name)));
             }
         }
-        let built = self.compile_with_lookups(root, inputs, findings, &mut resolver);
-        if let Some(error) = read_error.filter(|_| !self.input_args.replaces_all()) {
+        let built = self.compile_with_lookups(root, &mut inputs, findings, &mut resolver);
+        if let Some(error) = read_error.filter(|_| !replaces_all) {
             explain_missing_parameters(findings, &error);
         }
         for found in &mut findings.diagnostics {
@@ -214,6 +216,13 @@ impl Input {
             .collect();
         let mut compiled = CompiledForCluster::new(built.graph, parameters, committed.as_ref());
         add_source_files(&mut compiled.graph, root, &findings.sources);
+        let policies = policies::files(&keep.policies)?;
+        if let Some(violations) = policies::apply(&policies, root, &inputs, findings) {
+            findings.add(violations);
+        }
+        if findings.has_errors() {
+            return Ok(None);
+        }
         compiled.check_unset_parameters(&keep.unset, committed.as_ref())?;
         if asks_cluster {
             compiled.graph = cluster_args
@@ -231,11 +240,21 @@ impl Input {
         console: &mut Console,
     ) -> Result<FileCluster, Failure> {
         let mut findings = Findings::default();
-        let Some(root) = load_program(&self.file, &mut findings) else {
+        let Some(root) = load_program(&cluster_file(&self.file), &mut findings) else {
             findings.show(console);
             return Err(Failure::Reported);
         };
-        let (inputs, _) = self.input_args.read(&mut findings.sources);
+        let (inputs, mut errors) = self.all_inputs().read(&mut findings.sources);
+        // Without its parameters, the file may name another cluster.
+        errors.extend(
+            self.input_args
+                .other_environments(&cluster_file(&self.file), root),
+        );
+        if !errors.is_empty() {
+            findings.diagnostics = errors;
+            findings.show(console);
+            return Err(Failure::Reported);
+        }
         Ok(identify(
             root,
             &inputs,
@@ -247,7 +266,7 @@ impl Input {
     /// Returns the provider in the file, if it is written as a provider of the standard library.
     fn provider(&self) -> Option<String> {
         let mut sources = Sources::new();
-        let (root, unreadable) = load(&self.file, &mut sources);
+        let (root, unreadable) = load(&cluster_file(&self.file), &mut sources);
         if unreadable.is_some() {
             return None;
         }

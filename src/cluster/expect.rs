@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use kit_graph::Graph;
 use kit_operator::DryRun;
+use sha2::{Digest as _, Sha256};
 
 use crate::cluster::committed::CompiledForCluster;
 use crate::input::arguments::Expected;
@@ -28,7 +29,7 @@ const DESTROYED: &str = "destroyed";
 pub(crate) struct PlanId {
     /// First digits of the committed revision, [`NEW`] or [`DESTROYED`].
     start: String,
-    /// First digits of the hash of the planned graph.
+    /// First digits of the hash of the planned graph and its files.
     target: String,
 }
 
@@ -49,7 +50,7 @@ impl PlanId {
         };
         // Before its first secret a cluster has no key, and each command makes up its own.
         let target = if compiled.has_committed_secrets() {
-            digits(&compiled.graph.hash)
+            target_of(&compiled.graph.hash, &compiled.graph)
         } else {
             digits_without_secrets(&compiled.graph)
         };
@@ -104,14 +105,24 @@ fn digits(hash: &str) -> String {
     hash.trim_start_matches("sha256:").to_owned()
 }
 
-/// Returns the hash of a graph without the fingerprints of its secrets.
+/// Returns the digits for a graph with this hash. They also cover the files that its revision
+/// stores, which the hash does not.
+fn target_of(hash: &str, graph: &Graph) -> String {
+    let all = serde_json::json!([hash, graph.source_files()]).to_string();
+    Sha256::digest(all)
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
+/// Returns [`target_of`] a graph without the fingerprints of its secrets.
 fn digits_without_secrets(graph: &Graph) -> String {
     if graph.fingerprints.is_empty() {
-        return digits(&graph.hash);
+        return target_of(&graph.hash, graph);
     }
     let mut graph = graph.clone();
     graph.fingerprints.clear();
-    digits(&graph.content_hash())
+    target_of(&graph.content_hash(), &graph)
 }
 
 impl FromStr for PlanId {

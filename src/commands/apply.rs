@@ -67,7 +67,7 @@ real clusters run it on their managers.
 
 Ctrl-C is safe at any time: run the same command again to continue.")]
 pub(crate) struct Apply {
-    /// Cluster file; - reads standard input. On a manager, --watch needs no file
+    /// Cluster file or environment file; - reads standard input. On a manager, --watch needs no file
     #[arg(required_unless_present = "watch")]
     file: Option<PathBuf>,
 
@@ -151,6 +151,7 @@ impl Apply {
         self.log.start(console.color_err());
         let listener = self.listen.bind();
         let Some(file) = self.file.clone() else {
+            self.input_args.check_unused()?;
             return self.watch_here(or_none(listener)).await;
         };
         let listener = listener?;

@@ -4,16 +4,18 @@ mod fix;
 mod policies;
 mod shell_check;
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kit_compiler::Inputs;
-use kit_lang::{Severity, SourceId, Span};
+use kit_lang::{Diagnostic, Severity, SourceId, Span};
 
 use self::policies::Policies;
 use crate::input::arguments::InputArgs;
-use crate::input::find_files::{files_of, is_kit_or_parameters};
+use crate::input::environment::{self, ONE_ENVIRONMENT};
+use crate::input::find_files::{files_of, is_kit, is_kit_or_parameters};
 use crate::input::load::{load_modules, load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
@@ -37,9 +39,8 @@ Data sources are not queried. To check with their answers, write a snapshot with
 snapshot` and pass it with --metadata; it must contain the answers of all data sources in the
 file.
 
-A parameter file is checked with the cluster file in its directory, or in the nearest one above.
-If there are several, shop.production.kit belongs to shop.kit. Parameter files are .kit files with
-only values, and files named params.toml or params.json, also with a prefix: dev.params.toml.
+An environment file, which has values and the line `use \"../cluster.kit\"`, is checked with that
+cluster file. Two environments must not name the same cluster.
 
 To allow a warning, add a comment on its line or on the line above: # allow KIT6001: the reason")]
 pub(crate) struct Check {
@@ -63,6 +64,10 @@ pub(crate) struct Check {
 
     #[command(flatten)]
     policies: Policies,
+
+    /// The first environment file of each cluster, by the cluster's name.
+    #[arg(skip)]
+    environments: RefCell<BTreeMap<String, PathBuf>>,
 }
 
 impl Check {
@@ -77,7 +82,11 @@ impl Check {
                 "save the text to a file first, or use --format json, which lists the fixes",
             ));
         }
-        let mut files = files_of(&self.files, is_kit_or_parameters)?;
+        let found = files_of(&self.files, is_kit_or_parameters)?;
+        let mut files = match self.policies.is_empty() {
+            true => found.warn(console)?,
+            false => found.all()?,
+        };
         // The files of --params are checked with each of the others.
         let identity = |path: &PathBuf| path.canonicalize().ok();
         let parameter_files = self.input_args.parameter_files().iter();
@@ -130,23 +139,26 @@ impl Check {
     /// similar to a parameter is not a mistake.
     fn inputs_of(&self, root: SourceId, findings: &mut Findings) -> InputArgs {
         let input_args = self.input_args.clone();
-        match self.files.as_slice() {
-            [file] if !file.is_dir() => input_args,
-            _ => input_args.only_variables_of(&findings.sources.parse(root).file()),
+        match self.is_of_several_files() {
+            false => input_args,
+            true => input_args.only_variables_of(&findings.sources.parse(root).file()),
         }
     }
 
     /// Checks a parameter file together with its cluster file. `source` has its text.
     fn parameters(&self, path: &Path, source: SourceId, findings: &mut Findings) {
-        let cluster = match kit_loader::cluster_file_of(path, &kit_loader::Disk) {
+        let cluster = match kit_loader::cluster_file_of(path, &kit_loader::Project::of(path)) {
             Ok(cluster) => cluster,
             Err(no_cluster) => {
+                let is_broken = is_kit(path) && findings.sources.parse(source).has_errors();
                 let text = findings.sources.text(source);
-                findings.diagnostics.extend(match self.policies.is_empty() {
-                    true => no_cluster.warning(source, text),
-                    // Otherwise an environment could evade the policies.
-                    false => Some(no_cluster.error(source)),
-                });
+                findings
+                    .diagnostics
+                    .extend(match self.policies.is_empty() && !is_broken {
+                        true => no_cluster.warning(source, text),
+                        // Otherwise an environment could evade the policies.
+                        false => Some(no_cluster.error(source)),
+                    });
                 // The file may contain secrets.
                 return findings.sources.hide_all(source);
             }
@@ -155,7 +167,7 @@ impl Check {
         let Some(root) = load_program(&cluster, findings) else {
             return;
         };
-        let input_args = self.inputs_of(root, findings).with_parameter_file(path);
+        let input_args = self.inputs_of(root, findings).with_environment(path);
         let own_diagnostics = self.judge(path, root, &input_args, findings);
         let name = files::display_path(path);
         let is_in_file = |span: Span| findings.sources.name(span.source) == name;
@@ -170,6 +182,30 @@ impl Check {
         findings.diagnostics.retain(|found| {
             index.next() >= Some(own_diagnostics) || found.severity == Severity::Error
         });
+        if self.is_of_several_files() && !findings.has_errors() {
+            let duplicate = self.duplicate(path).map(|message| {
+                Diagnostic::error(
+                    codes::WRONG_CLUSTER,
+                    Span::from_bytes(source, 0..0),
+                    message,
+                )
+                .with_help(ONE_ENVIRONMENT)
+            });
+            findings.diagnostics.extend(duplicate);
+        }
+    }
+
+    /// Returns a message if an earlier environment file names the same cluster as the one at `path`.
+    fn duplicate(&self, path: &Path) -> Option<String> {
+        let name = environment::cluster_name(path)?;
+        let mut environments = self.environments.borrow_mut();
+        let first = environments.entry(name.clone()).or_insert(path.to_owned());
+        (first.canonicalize().ok() != path.canonicalize().ok())
+            .then(|| environment::twin(first, &name))
+    }
+
+    fn is_of_several_files(&self) -> bool {
+        !matches!(self.files.as_slice(), [file] if !file.is_dir())
     }
 
     /// Checks a test file together with the file that it tests. Returns the source that the

@@ -3,7 +3,6 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_model::RevisionId;
 use kit_operator::Order;
 use kit_provider::Revision;
 
@@ -39,8 +38,8 @@ pub(crate) struct Commit {
     #[arg(long, value_name = "PLAN")]
     pub(crate) expect: Option<PlanId>,
 
-    /// Fail unless this revision is committed now; the first digits of its hash are enough
-    #[arg(long, value_name = "REVISION", hide = true)]
+    /// Hash of the revision that must be committed now.
+    #[arg(skip)]
     pub(crate) base: Option<String>,
 
     #[command(flatten)]
@@ -66,8 +65,14 @@ impl Commit {
         plan::write(&planned, &compiled.parameters, &complete, console)?;
         compiled.warn(console);
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
-        if let Some(wanted) = &self.base {
-            check_base(wanted, &base)?;
+        if self
+            .base
+            .as_ref()
+            .is_some_and(|wanted| wanted != base.as_str())
+        {
+            let why = format!("revision {} was committed in the meantime", base.short());
+            return Err(Failure::new(kit_system::codes::BASE_MOVED, why)
+                .with_help("run the same command again"));
         }
         if let Some(expected) = &self.expect {
             expected.check(&compiled, &planned)?;
@@ -119,20 +124,4 @@ impl Commit {
             .finish(&operator, paused, &self.cluster_args, console)
             .await
     }
-}
-
-/// Fails unless `wanted`, from `--base`, is the start of the hash of `base`.
-fn check_base(wanted: &str, base: &RevisionId) -> Result<(), Failure> {
-    let digits = wanted.strip_prefix("sha256:").unwrap_or(wanted);
-    let hash = base.as_str().trim_start_matches("sha256:");
-    if !digits.is_empty() && hash.starts_with(digits) {
-        return Ok(());
-    }
-    let why = format!(
-        "--base expects revision {wanted}, but revision {} is committed",
-        base.short()
-    );
-    Err(Failure::new(kit_system::codes::BASE_MOVED, why).with_help(
-        "`kitc history` lists the changes since then; run `kitc plan FILE` again before you commit",
-    ))
 }

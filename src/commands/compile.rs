@@ -95,10 +95,10 @@ impl Compile {
 
     fn graph(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
         let mut resolver = DataSourceResolver::for_file(&self.input.file);
-        let (root, inputs) = self.input.read(findings)?;
+        let (root, mut inputs) = self.input.read(findings)?;
         let Compiled { graph, bytes, .. } =
             self.input
-                .compile_with_lookups(root, inputs, findings, &mut resolver)?;
+                .compile_with_lookups(root, &mut inputs, findings, &mut resolver)?;
         let bytes = if self.pretty {
             graph.to_pretty_string().into_bytes()
         } else {

@@ -4,7 +4,8 @@ mod git;
 mod unknown;
 mod version;
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 
@@ -19,14 +20,14 @@ use crate::{Console, Exit, Failure};
 #[command(after_help = "Examples:
   kitc diff old.kit new.kit
   kitc diff main .                             all clusters and environments below this directory
-  kitc diff main envs/prod/params.kit          one environment
-  kitc diff main HEAD --format markdown        a comment for a pull request
+  kitc diff main envs/prod.kit                 one environment
+  kitc diff main . --format markdown           a comment for a pull request
   kitc diff v1:prod/cluster.kit envs/prod/cluster.kit
 
-OLD and NEW are a cluster file, a parameter file or a directory. REVISION:PATH reads it from Git,
+OLD and NEW are a cluster file, an environment file or a directory. REVISION:PATH reads it from Git,
 with its modules and parameter files. A revision alone has the path of the other side.
 
-Each parameter file of a cluster file is one environment, unless --params names the files.
+A cluster file stands for all environment files that name it, unless --params is given.
 
 The command needs no credentials and no secrets, and queries no data source. It lists what it
 assumes about them. It exits with 1 if a change would be refused.")]
@@ -71,20 +72,27 @@ impl Diff {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let (old, new) = Version::pair(&self.old, &self.new)?;
         let input_args = InputArgs::without_secrets(self.set, self.params, self.metadata);
-        let before = old.compile(&input_args, console)?;
+        let are_files = !old.is_directory() && !new.is_directory();
+        let mut before = old.compile(&input_args, console)?;
         let after = new.compile(&input_args, console)?;
+        after.check_distinct()?;
+        if let ([], [added], true) = (&before.environments[..], &after.environments[..], are_files)
+        {
+            // Another file may have defined its cluster.
+            before = old.into_directory().compile(&input_args, console)?;
+            before
+                .environments
+                .retain(|it| it.cluster().is_some() && it.cluster() == added.cluster());
+        }
         if before.environments.is_empty() && after.environments.is_empty() {
             return Err(new.has_no_cluster());
         }
-        let are_files = !old.is_directory() && !new.is_directory();
-        let mut skipped = before.skipped;
-        skipped.extend(after.skipped);
         let clusters = pairs(&before.environments, &after.environments, are_files)
             .into_iter()
-            .map(|(old, new)| cluster_diff(old, new));
+            .map(|(old, new)| cluster_diff(old, new, &after.skipped));
         let report = Report {
             clusters: clusters.collect::<Result<_, _>>()?,
-            skipped,
+            skipped: &before.skipped | &after.skipped,
         };
         match self.format {
             DiffFormat::Human => diff::write_text(&report, console)?,
@@ -131,6 +139,7 @@ fn pairs<'e>(old: &'e [Environment], new: &'e [Environment], are_files: bool) ->
 fn cluster_diff(
     old: Option<&Environment>,
     new: Option<&Environment>,
+    skipped: &BTreeSet<String>,
 ) -> Result<ClusterDiff, Failure> {
     let name = [new, old]
         .into_iter()
@@ -145,6 +154,16 @@ fn cluster_diff(
     let before = old.map(|old| old.preview.as_ref());
     let after = new.map(|new| new.preview.as_ref());
     match (before, after) {
+        // Its file still exists, without its `use`.
+        (_, None)
+            if old.is_some_and(|old| {
+                skipped
+                    .iter()
+                    .any(|path| Path::new(path).ends_with(&old.key))
+            }) =>
+        {
+            diff.verdict = Verdict::Failed
+        }
         (_, None) => diff.verdict = Verdict::Removed,
         (Some(None), _) | (_, Some(None)) => diff.verdict = Verdict::Failed,
         (before, Some(Some(after))) => unknown::compare(before.flatten(), after, &mut diff)?,

@@ -7,7 +7,7 @@ use clap::Args;
 use kit_model::Availability;
 
 use crate::cluster::change::ConsentArgs;
-use crate::cluster::{ClusterArgs, first_address, instead_of_file};
+use crate::cluster::{ClusterOfCommand, first_address, instead_of_file};
 use crate::output::plan;
 use crate::output::printable::printable_line;
 use crate::{Console, Exit, Failure};
@@ -34,7 +34,7 @@ pub(crate) struct Drain {
     timeout: Duration,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    cluster: ClusterOfCommand,
     #[command(flatten)]
     consent: ConsentArgs,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Drain {
 impl Drain {
     /// Sets the node's availability, and waits until its tasks run elsewhere.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster_args.operator().await?;
+        let operator = self.cluster.operator(console).await?;
         let address = first_address(&operator, &self.address, console).await;
         let wanted = if self.undo {
             Availability::Active
@@ -80,7 +80,7 @@ impl Drain {
             writeln!(console.out(), "{address} accepts tasks")?;
         } else {
             let quoted = shlex::try_quote(&self.address).unwrap_or_default();
-            let undo = self.cluster_args.complete(
+            let undo = self.cluster.args.complete(
                 &format!("kitc drain {quoted} --undo"),
                 operator.cluster(),
                 None,

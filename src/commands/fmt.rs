@@ -52,7 +52,7 @@ fn lines(text: &str) -> Result<(usize, usize), Expected> {
 impl Fmt {
     /// Formats all files. Continues after a file with an error.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let files = files_of(&self.files, is_kit)?;
+        let files = files_of(&self.files, is_kit)?.warn(console)?;
         if self.lines.is_some() && files.len() > 1 {
             return Err(Failure::wrong_usage(
                 codes::BAD_LINES,
@@ -96,7 +96,13 @@ impl Fmt {
             if formatted == source.text {
                 return Ok(Exit::Success);
             }
-            write_difference(&source.name, &source.text, &formatted, console)?;
+            let (name, text) = (source.name.clone(), source.text.to_string());
+            if findings.is_parameter_file(path, id) {
+                // It may contain secrets.
+                writeln!(console.out(), "{name} is not formatted")?;
+            } else {
+                write_difference(&name, &text, &formatted, console)?;
+            }
             return Ok(Exit::Problem);
         }
         if files::is_stdio(path) {

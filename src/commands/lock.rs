@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use kit_loader::{Change, Disk, Fetcher, LOCK_NAME, Limits, Locking};
+use kit_loader::{COPIES_NAME, Change, Fetcher, Files as _, LOCK_NAME, Limits, Locking, Project};
 
 use crate::failure::{CodedFailure, Failure};
 use crate::output::findings::Findings;
@@ -54,6 +54,19 @@ impl Lock {
                 "cannot write a lock file for standard input",
             ));
         }
+        let project = Project::of(&self.file);
+        // Both are read and written.
+        for path in [LOCK_NAME, COPIES_NAME].map(|name| self.file.with_file_name(name)) {
+            if let Err(error) = project.identity(&path)
+                && path.is_symlink()
+            {
+                let why = format!(
+                    "`{}` cannot be written: {error}",
+                    files::display_path(&path)
+                );
+                return Err(Failure::new(codes::NOT_WRITTEN, why));
+            }
+        }
         let mut locking = Locking::for_root(&self.file, self.fetcher()?).map_err(refused)?;
         if self.verify {
             locking = locking.verifying();
@@ -71,7 +84,7 @@ impl Lock {
                 &mut findings.sources,
                 root,
                 Some(&self.file),
-                &Disk,
+                &project,
                 &mut locking,
             );
             findings.add(found);

@@ -3,21 +3,23 @@
 use std::io::Write as _;
 
 use clap::Args;
+use kit_model::Address;
 
-use crate::cluster::{AnyCluster, first_address};
+use crate::cluster::{ClusterOfCommand, first_address};
+use crate::input::arguments::shell_word;
 use crate::{Console, Exit, Failure};
 
 /// Pause changes and repairs until `kitc resume`
 #[derive(Debug, Args)]
-#[command(
-    mut_arg("file", |file| file.value_name("MEMBER|FILE").help("Member to leave alone, such as managers.m2; or the file of the cluster to pause")),
-    after_help = "Examples:
+#[command(after_help = "Examples:
   kitc pause --reason \"network work\"                pause the whole cluster
-  kitc pause managers.m2                            leave one machine alone; `kitc resume managers.m2` ends that"
-)]
+  kitc pause managers.m2                            leave one machine alone; `kitc resume managers.m2` ends that")]
 pub(crate) struct Pause {
+    /// Member to leave alone, such as managers.m2 [default: the whole cluster]
+    member: Option<Address>,
+
     #[command(flatten)]
-    cluster: AnyCluster,
+    cluster: ClusterOfCommand,
 
     /// Reason for the pause, which `kitc status` shows
     #[arg(long, value_name = "TEXT")]
@@ -26,8 +28,8 @@ pub(crate) struct Pause {
 
 impl Pause {
     /// Updates the cluster state.
-    pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
-        let member = self.cluster.take_address();
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let member = self.member;
         let operator = self.cluster.operator(console).await?;
         let reason = self.reason.as_deref();
         let first = match &member {
@@ -35,12 +37,21 @@ impl Pause {
             None => None,
         };
         let changed = operator.pause(first.as_ref(), reason).await?;
+        let resume = |command: &str| {
+            self.cluster
+                .args
+                .complete(command, operator.cluster(), None)
+        };
         let text = match member {
-            Some(member) => {
-                format!("paused: Kit leaves {member} alone until `kitc resume {member}`")
-            }
+            Some(member) => format!(
+                "paused: Kit leaves {member} alone until `{}`",
+                resume(&format!("kitc resume {}", shell_word(member.as_str())))
+            ),
             None if changed.unchanged => "the cluster is already paused".to_owned(),
-            None => "paused: no changes or repairs until `kitc resume`".to_owned(),
+            None => format!(
+                "paused: no changes or repairs until `{}`",
+                resume("kitc resume")
+            ),
         };
         writeln!(console.out(), "{text}")?;
         Ok(Exit::Success)

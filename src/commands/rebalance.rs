@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use kit_planner::UnevenService;
 
-use crate::cluster::ClusterArgs;
+use crate::cluster::ClusterOfCommand;
 use crate::output::printable::printable_line;
 use crate::{Console, Exit, Failure};
 
@@ -30,13 +30,13 @@ pub(crate) struct Rebalance {
     timeout: Duration,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    cluster: ClusterOfCommand,
 }
 
 impl Rebalance {
     /// Restarts the uneven services, and prints a line for each.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster_args.operator().await?;
+        let operator = self.cluster.operator(console).await?;
         let (mut restarted, mut skipped) = (0, 0);
         let mut report = |uneven: &UnevenService<'_>| {
             let what = match uneven.parallelism {

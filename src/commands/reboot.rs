@@ -7,7 +7,7 @@ use kit_model::{Address, Consent, Maintenance, RebootPolicy};
 use kit_operator::Order;
 
 use crate::cluster::change::ChangeArgs;
-use crate::cluster::{ClusterArgs, instead_of_file};
+use crate::cluster::{ClusterOfCommand, instead_of_file};
 use crate::{Console, Exit, Failure};
 
 /// Patch and reboot hosts, with the drains and quorum rules of an update
@@ -39,7 +39,7 @@ pub(crate) struct Reboot {
     cancel: bool,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    cluster: ClusterOfCommand,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Reboot {
 impl Reboot {
     /// Shows the forecast, prompts and commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster_args.operator().await?;
+        let operator = self.cluster.operator(console).await?;
         let work = (!self.cancel).then_some(Maintenance {
             patch: self.patch,
             reboot: if self.if_required {
@@ -98,7 +98,7 @@ impl Reboot {
         };
         let changed = operator.order(&order, &consent).await?;
         self.change
-            .finish_order(&effect, &operator, &changed, &self.cluster_args, console)
+            .finish_order(&effect, &operator, &changed, &self.cluster.args, console)
             .await
     }
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use kit_operator::Order;
 
 use crate::cluster::change::ChangeArgs;
-use crate::cluster::{ClusterArgs, first_address};
+use crate::cluster::{ClusterOfCommand, first_address};
 use crate::{Console, Exit, Failure};
 
 /// Replace a machine, although it is up to date
@@ -22,7 +22,7 @@ pub(crate) struct Replace {
     address: String,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    cluster: ClusterOfCommand,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -30,7 +30,7 @@ pub(crate) struct Replace {
 impl Replace {
     /// Shows the forecast, prompts and commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster_args.operator().await?;
+        let operator = self.cluster.operator(console).await?;
         let address = first_address(&operator, &self.address, console).await;
         let order = Order::Replace(address, None);
         let effect = format!(
@@ -56,7 +56,7 @@ impl Replace {
         };
         let changed = operator.order(&order, &consent).await?;
         self.change
-            .finish_order(&effect, &operator, &changed, &self.cluster_args, console)
+            .finish_order(&effect, &operator, &changed, &self.cluster.args, console)
             .await
     }
 }

@@ -8,7 +8,7 @@ use kit_model::{Snapshot, Volume, VolumeSource};
 use kit_operator::Order;
 
 use crate::cluster::change::ChangeArgs;
-use crate::cluster::{ClusterArgs, first_address, instead_of_file};
+use crate::cluster::{ClusterOfCommand, first_address, instead_of_file};
 use crate::output::timestamp;
 use crate::{Console, Exit, Failure};
 
@@ -42,7 +42,7 @@ pub(crate) struct Restore {
     list: bool,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    cluster: ClusterOfCommand,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -50,7 +50,7 @@ pub(crate) struct Restore {
 impl Restore {
     /// Finds the snapshot or volume, prompts, and commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster_args.operator().await?;
+        let operator = self.cluster.operator(console).await?;
         let address = first_address(&operator, &self.address, console).await;
         let (snapshots, retired) = operator
             .restore_sources(&address)
@@ -115,7 +115,7 @@ impl Restore {
         let changed = operator.order(&order, &consent).await?;
         let effect = format!("{address} will be restored from {id}");
         self.change
-            .finish_order(&effect, &operator, &changed, &self.cluster_args, console)
+            .finish_order(&effect, &operator, &changed, &self.cluster.args, console)
             .await
     }
 

@@ -3,11 +3,12 @@
 use std::io::Write as _;
 
 use clap::Args;
+use itertools::Itertools as _;
 use kit_model::Address;
 use kit_operator::Order;
 
 use crate::cluster::change::ConsentArgs;
-use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::cluster::{ClusterOfCommand, instead_of_file, notices};
 use crate::output::plan;
 use crate::{Console, Exit, Failure};
 
@@ -26,7 +27,7 @@ pub(crate) struct Resume {
     member: Option<Address>,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    cluster: ClusterOfCommand,
 
     /// If this member's volume is lost or unusable, give it a new, empty one; the old one is kept.
     /// A healthy member keeps its volume
@@ -52,7 +53,7 @@ pub(crate) struct Resume {
 impl Resume {
     /// Updates the cluster state.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster_args.operator().await?;
+        let operator = self.cluster.operator(console).await?;
         console.moves = operator.moves().await;
         let first = |address: &Address| address.first(&console.moves);
         let what = kit_planner::Resume {
@@ -78,16 +79,22 @@ impl Resume {
                 .order(&Order::Continue, &consent.unwrap_or_default())
                 .await?
         };
-        let text = if changed.unchanged {
-            "nothing to resume"
-        } else {
-            "resumed"
+        let paused = changed.now.value.paused_members.keys();
+        let paused = paused
+            .map(|member| member.current(&console.moves))
+            .join(", ");
+        let text = match (changed.unchanged, paused.is_empty()) {
+            (true, true) => "nothing to resume".to_owned(),
+            (true, false) => {
+                format!("nothing was resumed; to end the pause of {paused}, add its address")
+            }
+            (false, _) => "resumed".to_owned(),
         };
         writeln!(console.out(), "{text}")?;
         notices::warn_if_on_hold(
             &operator,
             changed.now.value.paused.as_deref(),
-            &self.cluster_args,
+            &self.cluster.args,
             console,
         )
         .await?;

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::Committed;
-use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::cluster::{ClusterOfCommand, instead_of_file, notices};
 use crate::output::plan;
 use crate::output::progress::ProgressLine;
 use crate::{Console, Exit, Failure};
@@ -22,7 +22,7 @@ pub(crate) struct Rollback {
     to: Option<String>,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    cluster: ClusterOfCommand,
 
     #[command(flatten)]
     change: ChangeArgs,
@@ -31,7 +31,7 @@ pub(crate) struct Rollback {
 impl Rollback {
     /// Shows the plan, prompts and commits the revision.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster_args.operator().await?;
+        let operator = self.cluster.find(console).await?;
         let target = operator
             .rollback_target(self.to.as_deref())
             .await
@@ -39,7 +39,7 @@ impl Rollback {
         let older = operator.stored_revision(&target).await?;
         let former_parameters = Committed::read(&older)?.parameters();
         let planned = operator.dry_run(&older).await?;
-        let complete = |command: &str| self.cluster_args.complete(command, &planned.cluster, None);
+        let complete = |command: &str| self.cluster.args.complete(command, &planned.cluster, None);
         plan::write(&planned, &former_parameters, &complete, console)?;
         plan::check_allowed(&planned)?;
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
@@ -71,7 +71,7 @@ impl Rollback {
             .finish(
                 &operator,
                 planned.paused.as_deref(),
-                &self.cluster_args,
+                &self.cluster.args,
                 console,
             )
             .await

@@ -11,25 +11,29 @@ use crate::cluster::ClusterArgs;
 use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
 use crate::commands::commit::Commit;
+use crate::files::quoted_path;
 use crate::input::Input;
 use crate::input::arguments::InputArgs;
+use crate::input::load::cluster_file_of;
 use crate::{Console, Exit, Failure, codes};
 
 /// Change the number of machines in a group
 #[derive(Debug, Args)]
 #[command(
     after_help = "Commits a new value of the parameter that sets the group's `count`. The file's rules apply.
+For an environment, edit its file instead.
 
 Examples:
   kitc scale workers=9
-  kitc scale workers=9 cluster.kit --yes"
+  kitc scale cluster.kit workers=9 --yes"
 )]
 pub(crate) struct Scale {
     /// Group and its new number of machines
     #[arg(value_name = "GROUP=COUNT", value_parser = group_and_count)]
     wanted: (String, u32),
 
-    /// Cluster file; by default, the one that was last applied on this machine
+    /// By default, the file that was last applied on this machine.
+    #[arg(long, hide = true)]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -70,6 +74,15 @@ impl Scale {
                         .with_help("add the file to the command")
                 })?,
         };
+        if cluster_file_of(&file).is_some() {
+            let file = quoted_path(&file);
+            return Err(cannot(format!(
+                "the next `kitc apply` would restore the values of {file}"
+            ))
+            .with_help(format!(
+                "change the count or its parameter in the files, then run `kitc apply {file}`"
+            )));
+        }
         let unchanged = Input::new(file.clone(), InputArgs::default());
         let now = unchanged
             .for_cluster(&cluster_args, &RefreshArgs::default(), console)

@@ -1,4 +1,4 @@
-//! `kitc simulate kill` and its siblings, formerly `kitc sim`: injects faults into a running
+//! `kitc simulate kill` and its siblings: injects faults into a running
 //! simulated cluster, and shows its actual state.
 
 use std::io::Write as _;

@@ -7,9 +7,9 @@ use std::process::Command;
 
 use clap::Args;
 
-use crate::cluster::ClusterArgs;
+use crate::cluster::ClusterOfCommand;
 use crate::cluster::hosts::{Access, Hosts};
-use crate::{Exit, Failure, codes};
+use crate::{Console, Exit, Failure, codes};
 
 /// Open a shell on a machine, or run a command there
 #[derive(Debug, Args)]
@@ -54,19 +54,19 @@ struct Target {
     address: String,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    cluster: ClusterOfCommand,
 }
 
 impl Target {
     /// Returns the access to the machine, and closes the connection to the manager.
-    async fn access(self) -> Result<Access, Failure> {
+    async fn access(self, console: &mut Console) -> Result<Access, Failure> {
         let (user, address) = self
             .address
             .split_once('@')
             .map_or((None, &*self.address), |(a, b)| (Some(a), b));
-        let operator = self.cluster_args.operator().await?.for_display();
+        let operator = self.cluster.find(console).await?.for_display();
         let (hosts, cluster) = (
-            Hosts::of(&operator, &self.cluster_args, user, Some(address)).await?,
+            Hosts::of(&operator, &self.cluster.args, user, Some(address)).await?,
             operator.cluster(),
         );
         if hosts
@@ -80,7 +80,7 @@ impl Target {
             )
             .with_help(format!(
                 "`{}` shows what the controllers did",
-                self.cluster_args.complete("kitc events", cluster, None)
+                self.cluster.args.complete("kitc events", cluster, None)
             )));
         }
         let found = hosts.running.into_iter().next();
@@ -102,7 +102,7 @@ impl Target {
                     Vec::from_iter(examples.take(3)).join(" or ")
                 ));
             }
-            let status = self.cluster_args.complete("kitc status", cluster, None);
+            let status = self.cluster.args.complete("kitc status", cluster, None);
             Failure::new(
                 kit_system::codes::NO_SUCH_MEMBER,
                 format!("{address} has no running machine"),
@@ -114,9 +114,9 @@ impl Target {
 
 impl Ssh {
     /// Replaces this process by the shell or the command.
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let line = (!self.command.is_empty()).then(|| self.command.join(" "));
-        Err(match self.target.access().await? {
+        Err(match self.target.access(console).await? {
             Access::Ssh(login) => exec(login.command().args(line)),
             Access::Shell(shell) => {
                 let is_interactive = line.is_none() && std::io::stdin().is_terminal();
@@ -136,14 +136,14 @@ impl Ssh {
 
 impl Logs {
     /// Replaces this process by the program that shows the logs.
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let (lines, follow) = (self.lines.to_string(), self.follow.then_some("-f"));
         let units = "-u kit -u 'kit-*' -u docker -u 'cloud-*'";
         let journal = format!(
             "journalctl --no-pager {units} -n {lines} {}",
             follow.unwrap_or_default()
         );
-        Err(match self.target.access().await? {
+        Err(match self.target.access(console).await? {
             Access::Ssh(login) => exec(&mut login.as_root(&journal)),
             Access::Shell(shell) => match shell.logs {
                 Some(logs) => exec(command(&logs).args(["-n", &lines]).args(follow)),

@@ -82,7 +82,8 @@ struct TestTotals {
 impl Test {
     /// Runs the tests of all files in parallel and prints the results.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let units = test_files::units(&self.files)?;
+        let (units, skipped) = test_files::units(&self.files)?;
+        skipped.warn(console)?;
         let mut tally = TestTotals::default();
         for ran in self.all(&units) {
             self.print_results(ran, &mut tally, console)?;

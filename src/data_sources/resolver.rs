@@ -16,6 +16,7 @@ use crate::data_sources::{
     DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, argument,
     query,
 };
+use crate::input::load::cluster_file;
 use crate::output::timestamp::now_rfc3339;
 use crate::providers::PROVIDERS;
 use crate::state_directory::default_state_directory;
@@ -63,6 +64,7 @@ impl DataSourceResolver {
     /// Creates the sources for the file at `file`. `clusters` is the directory for the state of
     /// clusters.
     pub(crate) fn new(file: &Path, clusters: &Path) -> Self {
+        let file = cluster_file(file);
         let directory = file.parent().unwrap_or(Path::new(""));
         let mut sources: Vec<Arc<dyn MetadataSource>> = vec![
             Arc::new(SimSource),

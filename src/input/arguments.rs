@@ -15,8 +15,8 @@ use kit_graph::parse_duration;
 use kit_lang::ast::{self, Decl};
 use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, SourceId, Span};
 
-use crate::input::load::load;
-use crate::{codes, files};
+use crate::input::load::{cluster_file_of, load};
+use crate::{Failure, codes, files};
 
 /// Prefix of the environment variables that set parameters.
 const VARIABLE_PREFIX: &str = "KIT_PARAM_";
@@ -33,8 +33,8 @@ pub(crate) struct InputArgs {
     /// Read parameters from a file: .kit (lines such as `size = 6`), .toml or .json; may be
     /// repeated
     ///
-    /// Precedence, highest first: --secret, --set, environment variables KIT_PARAM_NAME, --params.
-    /// Later files override earlier ones. A file with secrets must be readable only by its owner.
+    /// Precedence, highest first: --secret, --set, environment variables KIT_PARAM_NAME, --params,
+    /// the environment file. Later files override earlier ones. A file with secrets must be readable only by its owner.
     /// Environment variables for unknown parameters are ignored.
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     params: Vec<PathBuf>,
@@ -88,11 +88,45 @@ impl InputArgs {
 
     /// Returns true if neither an option nor an environment variable gives an input.
     pub(crate) fn is_empty(&self) -> bool {
-        self.set.is_empty()
-            && self.secret.is_empty()
-            && self.params.is_empty()
-            && self.metadata.is_none()
-            && self.variables().next().is_none()
+        self.first_option().is_none() && self.variables().next().is_none()
+    }
+
+    fn first_option(&self) -> Option<&'static str> {
+        let options = [
+            ("--params", self.params.is_empty()),
+            ("--set", self.set.is_empty()),
+            ("--secret", self.secret.is_empty()),
+            ("--metadata", self.metadata.is_none()),
+        ];
+        options
+            .into_iter()
+            .find_map(|(name, is_empty)| (!is_empty).then_some(name))
+    }
+
+    /// Fails if an option gives an input to a command without a file. It would select no cluster.
+    pub(crate) fn check_unused(&self) -> Result<(), Failure> {
+        let Some(option) = self.first_option() else {
+            return Ok(());
+        };
+        let failure = Failure::wrong_usage(codes::WRONG_CLUSTER, format!("{option} needs a file"));
+        Err(failure.with_help("name the cluster file or the environment file after the command"))
+    }
+
+    /// Returns an error for each file of `--params` that names another cluster file than `cluster`,
+    /// whose source is `root`.
+    pub(crate) fn other_environments(&self, cluster: &Path, root: SourceId) -> Vec<Diagnostic> {
+        let error = |path: &PathBuf| {
+            let own = cluster_file_of(path)
+                .filter(|own| own.canonicalize().ok() != cluster.canonicalize().ok())?;
+            let [path, own] = [path, &own].map(|path| files::display_path(path));
+            let message = format!("{path} is an environment of {own}, and not of this file");
+            Some(Diagnostic::error(
+                codes::WRONG_CLUSTER,
+                Span::from_bytes(root, 0..0),
+                message,
+            ))
+        };
+        self.params.iter().filter_map(error).collect()
     }
 
     /// Returns the inputs without the environment variables for parameters that `file` does not
@@ -118,9 +152,9 @@ impl InputArgs {
         &self.params
     }
 
-    /// Returns the inputs with one more parameter file, which overrides the others.
-    pub(crate) fn with_parameter_file(mut self, path: &Path) -> Self {
-        self.params.push(path.to_owned());
+    /// Returns the inputs with an environment file, which all others override.
+    pub(crate) fn with_environment(mut self, path: &Path) -> Self {
+        self.params.insert(0, path.to_owned());
         self
     }
 

@@ -1,11 +1,11 @@
 //! Finds `.kit` files in directories.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use crate::{Failure, codes, files};
+use crate::{Console, Failure, codes, files};
 
 /// Maximum number of files in a directory tree. A repository has some hundred.
 const MAX_FILES: usize = 10_000;
@@ -13,20 +13,54 @@ const MAX_FILES: usize = 10_000;
 /// Maximum depth of a directory tree.
 pub(crate) const MAX_DEPTH: usize = 16;
 
+/// Result of a search.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    pub(crate) files: Vec<PathBuf>,
+    /// Symbolic links to directories. They are not followed, because they may form a cycle.
+    pub(crate) links: Vec<PathBuf>,
+}
+
+impl Found {
+    /// Returns the files, after a warning for each link.
+    pub(crate) fn warn(self, console: &mut Console) -> Result<Vec<PathBuf>, Failure> {
+        for link in &self.links {
+            writeln!(console.err(), "warning: {}", skipped(link))?;
+        }
+        Ok(self.files)
+    }
+
+    /// Returns the files, for a command that must skip none.
+    pub(crate) fn all(self) -> Result<Vec<PathBuf>, Failure> {
+        match self.links.first() {
+            Some(link) => Err(
+                Failure::new(codes::TOO_MANY_FILES, skipped(link)).with_help(
+                    "--policy must skip nothing: replace the link, or name the other directories",
+                ),
+            ),
+            None => Ok(self.files),
+        }
+    }
+}
+
+fn skipped(link: &Path) -> String {
+    format!(
+        "`{}` is not searched: it is a symbolic link to a directory",
+        files::display_path(link)
+    )
+}
+
 /// Returns the files in `named`, in their order. Directories are replaced by the files in them
 /// that `keep` accepts.
-pub(crate) fn files_of(
-    named: &[PathBuf],
-    keep: fn(&Path) -> bool,
-) -> Result<Vec<PathBuf>, Failure> {
-    let mut all = Vec::with_capacity(named.len());
+pub(crate) fn files_of(named: &[PathBuf], keep: fn(&Path) -> bool) -> Result<Found, Failure> {
+    let mut all = Found::default();
     for path in named {
         if files::is_stdio(path) || !path.is_dir() {
-            all.push(path.clone());
+            all.files.push(path.clone());
             continue;
         }
         let found = below(path, keep)?;
-        if found.is_empty() {
+        if found.files.is_empty() {
             let what = format!(
                 "directory `{}` contains no `.kit` files",
                 files::display_path(path)
@@ -34,7 +68,8 @@ pub(crate) fn files_of(
             return Err(Failure::new(codes::NOTHING_THERE, what)
                 .with_help("name the directory or the files of your clusters"));
         }
-        all.extend(found);
+        all.files.extend(found.files);
+        all.links.extend(found.links);
     }
     Ok(all)
 }
@@ -55,13 +90,12 @@ pub(crate) fn is_skipped(name: &OsStr) -> bool {
 }
 
 /// Returns the files in a directory tree that `keep` accepts, sorted by name.
-pub(crate) fn below(
-    directory: &Path,
-    keep: fn(&Path) -> bool,
-) -> Result<BTreeSet<PathBuf>, Failure> {
-    let mut found = BTreeSet::new();
+pub(crate) fn below(directory: &Path, keep: fn(&Path) -> bool) -> Result<Found, Failure> {
+    let mut found = Found::default();
     let mut left = MAX_FILES;
     walk(directory, keep, 0, &mut left, &mut found)?;
+    found.files.sort();
+    found.links.sort();
     Ok(found)
 }
 
@@ -70,7 +104,7 @@ fn walk(
     keep: fn(&Path) -> bool,
     depth: usize,
     left: &mut usize,
-    found: &mut BTreeSet<PathBuf>,
+    found: &mut Found,
 ) -> Result<(), Failure> {
     let too_many = |what: String| {
         Failure::new(codes::TOO_MANY_FILES, what)
@@ -107,15 +141,11 @@ fn walk(
                 )));
             }
             walk(&path, keep, depth + 1, left, found)?;
-        } else if keep(&path) && (kind.is_file() || leads_to_no_directory(&path)) {
-            found.insert(path);
+        } else if kind.is_symlink() && path.is_dir() {
+            found.links.push(path);
+        } else if keep(&path) && (kind.is_file() || kind.is_symlink()) {
+            found.files.push(path);
         }
     }
     Ok(())
-}
-
-/// Returns true for a symbolic link that is not a directory. Links to directories are not followed,
-/// because they may form a cycle; a broken link is reported when the file is read.
-fn leads_to_no_directory(path: &Path) -> bool {
-    path.is_symlink() && !path.is_dir()
 }

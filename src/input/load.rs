@@ -7,7 +7,7 @@ use std::sync::{Once, OnceLock};
 
 use kit_compiler::{Sources, stdlib};
 use kit_lang::{Diagnostic, MAX_SOURCE_BYTES, SourceId, Span};
-use kit_loader::{Files, Joined};
+use kit_loader::{Files, Joined, Locked, Project};
 
 use crate::codes;
 use crate::failure::CodedFailure;
@@ -78,7 +78,7 @@ impl Findings {
                 path,
                 self.sources.text(source),
                 &parsed,
-                &kit_loader::Disk,
+                &Project::of(path),
             )
         } else {
             kit_loader::is_named_as_parameters(path)
@@ -108,24 +108,39 @@ fn parse_standard_modules(text: &str) {
 /// itself could not be read, or is a parameter file.
 pub(crate) fn load_program(path: &Path, findings: &mut Findings) -> Option<SourceId> {
     let root = findings.load(path)?;
-    if findings.is_parameter_file(path, root)
-        && let Ok(cluster) = kit_loader::cluster_file_of(path, &kit_loader::Disk)
-    {
+    if findings.is_parameter_file(path, root) {
         // It may contain secrets.
         findings.sources.hide_all(root);
-        let [path, cluster] = [path, &cluster].map(display_path);
-        let message = format!("expected a file with declarations, found values for {cluster}");
-        let error = Diagnostic::error(
-            kit_compiler::NO_CLUSTER_BLOCK,
-            Span::from_bytes(root, 0..0),
-            message,
+        findings.diagnostics.push(
+            match kit_loader::cluster_file_of(path, &Project::of(path)) {
+                Err(no_cluster) => no_cluster.error(root),
+                Ok(cluster) => {
+                    let message = format!(
+                        "expected a file with declarations, found values for {}",
+                        display_path(&cluster)
+                    );
+                    Diagnostic::error(
+                        kit_compiler::NO_CLUSTER_BLOCK,
+                        Span::from_bytes(root, 0..0),
+                        message,
+                    )
+                }
+            },
         );
-        let help = format!("name both files: `{cluster} --params {path}`");
-        findings.diagnostics.push(error.with_help(help));
         return None;
     }
     load_modules(path, root, findings);
     Some(root)
+}
+
+/// Returns the cluster file that `path` names, if that is an environment file.
+pub(crate) fn cluster_file_of(path: &Path) -> Option<PathBuf> {
+    kit_loader::environment_of(path, &Project::of(path))?.ok()
+}
+
+/// Returns [`cluster_file_of`], or else `path` itself.
+pub(crate) fn cluster_file(path: &Path) -> PathBuf {
+    cluster_file_of(path).unwrap_or_else(|| path.to_owned())
 }
 
 /// Reads a test file and joins it with the file that it tests and all modules. `text` replaces the
@@ -176,13 +191,9 @@ pub(crate) fn load_tests(
 /// Reads all modules that a file uses.
 pub(crate) fn load_modules(path: &Path, root: SourceId, findings: &mut Findings) {
     let on_disk = Some(path).filter(|path| !is_stdio(path));
-    let found = kit_loader::load(
-        &mut findings.sources,
-        root,
-        on_disk,
-        &kit_loader::Disk,
-        &mut kit_loader::Locked::for_root(on_disk),
-    );
+    let project = Project::of(path);
+    let mut remotes = Locked::in_files(&project, on_disk);
+    let found = kit_loader::load(&mut findings.sources, root, on_disk, &project, &mut remotes);
     findings.add(found);
 }
 
@@ -203,6 +214,12 @@ fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
                 .map_err(failed)?;
         }
         return Ok(READ.get_or_init(|| bytes).clone());
+    }
+    // The user may have named it by a directory or a pattern, without knowing of a link. But a shell
+    // passes pipes as links, and Kubernetes mounts files of parameters so.
+    let project = Project::of(path);
+    if is_kit(path) || project.is_repository() {
+        project.identity(path).map_err(failed)?;
     }
     let file = File::open(path).map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;

@@ -10,7 +10,7 @@ use kit_system::OperatorError;
 use serde::Serialize;
 
 use crate::output::plan::{
-    change_line, changed, counts, write_list, write_missing_moves, write_moves,
+    change_line, counts, write_changed_values, write_list, write_missing_moves, write_moves,
 };
 use crate::output::printable::printable_line;
 use crate::{Console, Failure};
@@ -22,7 +22,7 @@ const MAX_DETAIL_BYTES: usize = 50_000;
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     pub(crate) clusters: Vec<ClusterDiff>,
-    /// Parameter files that belong to no cluster file.
+    /// Parameter files that name no cluster file.
     pub(crate) skipped: BTreeSet<String>,
 }
 
@@ -125,10 +125,7 @@ impl ClusterDiff {
                 writeln!(out, "  help: {}", printable_line(help))?;
             }
         }
-        if !self.values.is_empty() {
-            writeln!(out, "Changed values:")?;
-            write_list(out, &self.values, changed)?;
-        }
+        write_changed_values(&self.values, out)?;
         write_moves(&self.moves, out)?;
         if !self.changes.is_empty() {
             writeln!(out, "Changes:")?;
@@ -170,10 +167,7 @@ fn write_skipped(report: &Report, out: &mut impl Write) -> Result<(), Failure> {
     if report.skipped.is_empty() {
         return Ok(());
     }
-    writeln!(
-        out,
-        "Skipped, because they belong to no cluster file [KIT6025]:"
-    )?;
+    writeln!(out, "Skipped, because they name no cluster file [KIT6025]:")?;
     let paths = Vec::from_iter(&report.skipped);
     write_list(out, &paths, |path| printable_line(path).into_owned())
 }

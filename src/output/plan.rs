@@ -138,9 +138,19 @@ fn write_values(
         writeln!(out, "Parameters:")?;
         write_list(out, parameters, given)?;
     }
-    if !plan.values.is_empty() {
+    write_changed_values(&plan.values, out)
+}
+
+/// Prints all of them: any one may be a script, a firewall rule or the receiver of a secret.
+pub(crate) fn write_changed_values(
+    values: &[ChangedValue],
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    if !values.is_empty() {
         writeln!(out, "Changed values:")?;
-        write_list(out, &plan.values, changed)?;
+    }
+    for value in values {
+        writeln!(out, "  {}", changed(value))?;
     }
     Ok(())
 }

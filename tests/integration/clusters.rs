@@ -551,7 +551,13 @@ fn commit_scale_update_pause_and_rollback() {
         "an IP never changes"
     );
     assert_eq!(
-        cluster.refused(&["commit", FILE, "--base", "0000", "--yes"]),
+        cluster.refused(&[
+            "commit",
+            FILE,
+            "--expect",
+            "000000000000..000000000000",
+            "--yes"
+        ]),
         "KIT8006",
         "the base moved"
     );
@@ -1512,7 +1518,7 @@ fn scale_commits_only_the_parameter_of_the_group() {
         "size",
     );
     assert_eq!(
-        cluster.refused(&["scale", "workers=5", "edited.kit", "--yes"]),
+        cluster.refused(&["scale", "edited.kit", "workers=5", "--yes"]),
         "KIT0018"
     );
 }
@@ -1585,7 +1591,7 @@ fn hook_scales_workers_and_apply_keeps_them() {
     assert!(!cluster.ok(&["plan", "range.kit"]).contains("workers.3"));
     cluster.ok(&["apply", "wider.kit", "--yes"]);
     assert_eq!(
-        cluster.refused(&["scale", "workers=2", "wider.kit", "--yes"]),
+        cluster.refused(&["scale", "wider.kit", "workers=2", "--yes"]),
         "KIT0018"
     );
     cluster.ok(&["rollback", "--yes"]);

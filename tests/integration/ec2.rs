@@ -452,7 +452,7 @@ fn offline(arguments: &[&str], file: &str) -> serde_json::Value {
 
 #[test]
 fn stack_parameters_give_the_graph_of_the_file() {
-    let template = offline(&["export", "cloudformation"], EXAMPLE);
+    let template = offline(&["aws", "export"], EXAMPLE);
     let parts = template["Resources"]["Seed"]["Properties"]["UserData"]["Fn::Base64"]["Fn::Join"]
         [1]
     .as_array();
@@ -494,7 +494,7 @@ fn stack_parameters_give_the_graph_of_the_file() {
 #[test]
 fn stack_offers_no_value_with_other_effects() {
     let file = EXAMPLE.replace("25%", "if size > 6 then 10% else 25%") + "output key = ssh_key\n";
-    let parameters = &offline(&["export", "cloudformation"], &file)["Parameters"];
+    let parameters = &offline(&["aws", "export"], &file)["Parameters"];
     assert_eq!(
         parameters["Size"]["AllowedValues"],
         serde_json::json!(["4", "5", "6"])

@@ -279,7 +279,7 @@ fn page_data_matches_status() {
         .as_str()
         .expect("a leader")
         .to_owned();
-    cluster.ok(&["sim", "kill", "leader"]);
+    cluster.ok(&["simulate", "kill", "leader"]);
     let down = until("a cluster that needs attention", || {
         Some(watch.live()).filter(|live| live["state"]["needs_attention"] == true)
     });
@@ -351,7 +351,13 @@ fn lost_quorum_is_unhealthy() {
     let cluster = Cluster::new();
     let watch = cluster.watch(&["--yes", "--pace", PACE]);
     watch.healthy();
-    cluster.ok(&["sim", "kill", "managers.m1", "managers.m2", "managers.m3"]);
+    cluster.ok(&[
+        "simulate",
+        "kill",
+        "managers.m1",
+        "managers.m2",
+        "managers.m3",
+    ]);
     let health = until("a lost quorum", || {
         Some(watch.get("/healthz")).filter(|health| health.status == 503)
     })
@@ -572,7 +578,7 @@ fn invalid_and_slow_clients_are_harmless() {
         .as_str()
         .expect("a leader")
         .to_owned();
-    cluster.ok(&["sim", "kill", "leader"]);
+    cluster.ok(&["simulate", "kill", "leader"]);
     until("repair with slow clients", || {
         let status = cluster.status();
         (status["converged"] == true && status["leader"] != leader.as_str()).then_some(())
@@ -680,7 +686,7 @@ fn frozen_controller_is_unhealthy() {
         health["leads"], health["controllers"][0]["leads"],
         "{health}"
     );
-    cluster.ok(&["sim", "freeze", "managers.m1"]);
+    cluster.ok(&["simulate", "freeze", "managers.m1"]);
     let frozen = until("a frozen controller", || {
         Some(watch.get("/healthz")).filter(|health| health.status == 503)
     });
@@ -705,7 +711,7 @@ fn frozen_controller_is_unhealthy() {
         watch.live()["controller_error"].is_string(),
         "the page shows the error too"
     );
-    cluster.ok(&["sim", "thaw", "managers.m1"]);
+    cluster.ok(&["simulate", "thaw", "managers.m1"]);
     until("a running controller", || {
         (watch.get("/healthz").status == 200).then_some(())
     });
@@ -838,7 +844,7 @@ fn status_page_follows_the_cluster() {
     title("a healthy cluster in the title", &|title| {
         title.starts_with("✓ demo: Healthy")
     });
-    cluster.ok(&["sim", "kill", "leader"]);
+    cluster.ok(&["simulate", "kill", "leader"]);
     title("an unhealthy cluster in the title", &|title| {
         title.starts_with("✕ demo: ")
     });

@@ -188,7 +188,7 @@ fn simulate_graph_and_explain_send_nothing() {
     project.write("demo.kit", &asking_for(&sizes, "meta.http.size()"));
     for arguments in [
         &["simulate", "demo.kit"][..],
-        &["graph", "demo.kit"],
+        &["compile", "demo.kit", "--draw", "dot"],
         &["explain", "workers.count", "demo.kit"],
     ] {
         let text = project.ok(arguments);

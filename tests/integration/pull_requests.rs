@@ -48,8 +48,8 @@ impl Repository {
         };
         repository.write("lib/base.kit", "let image = \"debian-13\"\n");
         repository.write("cluster.kit", CLUSTER);
-        repository.write("envs/dev.kit", "name = \"dev\"\n");
-        repository.write("envs/prod.params.toml", "name = \"prod\"\nsize = 3\n");
+        repository.environment("dev", "name = \"dev\"\n");
+        repository.environment("prod", "name = \"prod\"\nsize = 3\n");
         repository.git(&["init", "--initial-branch=main"]);
         repository.commit();
         repository
@@ -63,6 +63,18 @@ impl Repository {
         let path = self.path().join(name);
         fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         fs::write(path, text).expect("written");
+    }
+
+    /// Writes `envs/NAME.kit` for `cluster.kit`.
+    fn environment(&self, name: &str, values: &str) {
+        self.write(
+            &format!("envs/{name}.kit"),
+            &format!("{values}use \"../cluster.kit\"\n"),
+        );
+    }
+
+    fn link(&self, name: &str, target: impl AsRef<Path>) {
+        std::os::unix::fs::symlink(target, self.path().join(name)).expect("a link");
     }
 
     fn edit(&self, name: &str, old: &str, new: &str) {
@@ -122,11 +134,11 @@ fn check_covers_each_parameter_file() {
     let repository = Repository::new();
     assert_eq!(repository.kitc("check ."), (0, "no errors\n".to_owned()));
 
-    repository.write("envs/dev.kit", "size = \"two\"\n");
-    repository.write("envs/prod.params.toml", "spare = 2\n");
+    repository.environment("dev", "size = \"two\"\n");
+    repository.environment("prod", "spare = 2\n");
     let errors = [
         "envs/dev.kit:1:8",
-        "more spare machines than machines (with envs/prod.params.toml)",
+        "more spare machines than machines (with envs/prod.kit)",
         "2 errors",
     ];
     assert_outcome(repository.kitc("check ."), 1, &errors);
@@ -137,25 +149,20 @@ fn check_covers_each_parameter_file() {
 #[test]
 fn check_warns_about_a_parameter_file_without_a_cluster_file() {
     let repository = Repository::new();
-    repository.write("other.kit", CLUSTER);
-    repository.write("envs/dev.kit", "token = \"hunter2\"\n");
-    let (code, text) = repository.kitc("check envs/dev.kit");
+    repository.write("envs/other.kit", "token = \"hunter2\"\n");
+    let (code, text) = repository.kitc("check envs/other.kit");
     assert!(!text.contains("hunter2"), "{text}");
-    assert_outcome((code, text), 0, &["KIT6025", "cluster.kit or other.kit"]);
+    assert_outcome((code, text), 0, &["KIT6025", "`use \"../cluster.kit\"`"]);
 
-    repository.write("envs/dev.kit", "# allow KIT6025: for both\nsize = 1\n");
-    assert_outcome(
-        repository.kitc("check envs/dev.kit --deny warnings"),
-        0,
-        &[],
-    );
+    repository.write("envs/other.kit", "# allow KIT6025: for both\nsize = 1\n");
+    assert_outcome(repository.kitc("check . --deny warnings"), 0, &[]);
 }
 
 #[test]
 fn malformed_parameter_file_is_never_quoted() {
     let repository = Repository::new();
     for content in ["token: \"hunter2\"\n", "token = \"hunter2\n"] {
-        repository.write("envs/dev.kit", content);
+        repository.environment("dev", content);
         for command in ["check .", "fmt --check .", "compile envs/dev.kit"] {
             let (code, text) = repository.kitc(command);
             assert!(!text.contains("hunter2"), "{command}: {text}");
@@ -165,10 +172,80 @@ fn malformed_parameter_file_is_never_quoted() {
 }
 
 #[test]
-fn parameter_file_in_place_of_the_cluster_file_is_one_error() {
-    let outcome = Repository::new().kitc("compile envs/dev.kit");
-    assert!(!outcome.1.contains("KIT4017"), "{}", outcome.1);
-    assert_outcome(outcome, 1, &["`cluster.kit --params envs/dev.kit`"]);
+fn environment_is_refused_for_another_cluster_file() {
+    let repository = Repository::new();
+    repository.write("other.kit", CLUSTER);
+    for command in ["plan", "status"] {
+        let outcome = repository.kitc(&format!("{command} other.kit --params envs/dev.kit"));
+        assert_outcome(
+            outcome,
+            1,
+            &["envs/dev.kit is an environment of cluster.kit"],
+        );
+    }
+}
+
+#[test]
+fn two_environments_of_one_cluster_are_an_error() {
+    let repository = Repository::new();
+    repository.environment("qa", "name = \"prod\"\nsize = 1\n");
+    assert_outcome(
+        repository.kitc("apply envs/qa.kit --yes"),
+        1,
+        &["envs/prod.kit is an environment of cluster prod, too"],
+    );
+    assert_outcome(
+        repository.kitc("check ."),
+        1,
+        &["envs/prod.kit is an environment of cluster prod, too"],
+    );
+    assert_outcome(
+        repository.kitc("diff main ."),
+        1,
+        &["both define cluster prod"],
+    );
+    assert_outcome(
+        repository.kitc("diff main envs/qa.kit"),
+        0,
+        &["Cluster prod: 2 to delete"],
+    );
+}
+
+#[test]
+fn command_never_acts_on_the_cluster_of_another_environment() {
+    let repository = Repository::with_cluster();
+    for command in [
+        "pause",
+        "resume",
+        "status",
+        "rollback",
+        "rebalance",
+        "history",
+        "destroy",
+    ] {
+        let outcome = repository.kitc(&format!("{command} envs/prod.kit"));
+        assert_outcome(outcome, 1, &["cluster prod does not exist"]);
+    }
+    for command in ["replace", "drain", "reboot", "restore", "ssh", "logs"] {
+        let outcome = repository.kitc(&format!("{command} envs/prod.kit workers.1"));
+        assert_outcome(outcome, 1, &["cluster prod does not exist"]);
+    }
+    let late = repository.kitc("--color never pause --reason x envs/prod.kit");
+    assert_outcome(late, 1, &["cluster prod does not exist"]);
+    for command in ["pause envs/prod.kit", "plan envs/prod.kit"] {
+        let renamed = outcome(repository.command(command).env("KIT_PARAM_NAME", "dev"));
+        assert_outcome(renamed, 2, &["other inputs name cluster dev"]);
+    }
+    assert_outcome(
+        repository.kitc("status --params envs/prod.kit"),
+        2,
+        &["--params needs a file"],
+    );
+    assert_outcome(
+        repository.kitc("pause envs/dev.kit"),
+        0,
+        &["Cluster dev", "paused"],
+    );
 }
 
 #[test]
@@ -192,7 +269,7 @@ fn check_ignores_variables_for_other_files() {
 }
 
 /// File and options of the environment `dev`.
-const DEV: &str = "cluster.kit --params envs/dev.kit --secret token=@token";
+const DEV: &str = "envs/dev.kit --secret token=@token";
 
 impl Repository {
     /// Returns the value of `--expect` for a plan of `dev`.
@@ -301,7 +378,7 @@ fn changes(plan: &serde_json::Value) -> Vec<String> {
 #[test]
 fn diff_agrees_with_the_plan_of_a_running_cluster() {
     let repository = Repository::with_cluster();
-    repository.write("envs/dev.kit", "name = \"dev\"\nsize = 1\n");
+    repository.environment("dev", "name = \"dev\"\nsize = 1\n");
     repository.commit();
     for (file, old, new) in [
         ("lib/base.kit", "debian-13", "debian-14"),
@@ -347,10 +424,10 @@ fn diff_compares_each_environment() {
     assert_outcome(repository.kitc("diff main . --exit-code"), 0, &unchanged);
 
     repository.git(&["switch", "--create", "change"]);
-    repository.git(&["mv", "envs/prod.params.toml", "envs/live.params.toml"]);
-    repository.edit("envs/live.params.toml", "size = 3", "size = 2");
+    repository.git(&["mv", "envs/prod.kit", "envs/live.kit"]);
+    repository.edit("envs/live.kit", "size = 3", "size = 2");
     repository.git(&["rm", "envs/dev.kit"]);
-    repository.write("envs/test.kit", "name = \"test\"\n");
+    repository.environment("test", "name = \"test\"\n");
     repository.commit();
     let summaries = [
         "Cluster prod: 1 to delete",
@@ -375,10 +452,10 @@ fn diff_compares_each_environment() {
 fn diff_reads_links_and_parameter_files_of_the_revision_from_any_directory() {
     let repository = Repository::new();
     repository.git(&["mv", "lib", "library"]);
-    std::os::unix::fs::symlink("library", repository.path().join("lib")).expect("a link");
+    repository.link("lib", "library");
     repository.commit();
     repository.edit("library/base.kit", "debian-13", "debian-14");
-    repository.write("envs/dev.kit", "name = \"dev\"\nsize = 3\n");
+    repository.environment("dev", "name = \"dev\"\nsize = 3\n");
     for arguments in [
         "diff main dev.kit",
         "diff main:./dev.kit dev.kit",
@@ -462,7 +539,7 @@ fn diff_reports_bad_arguments_and_errors_of_one_environment() {
         &["KIT0001"],
     );
     assert_outcome(repository.kitc("diff main lib"), 1, &["KIT0027"]);
-    repository.write("envs/dev.kit", "name = 1\n");
+    repository.environment("dev", "name = 1\n");
     let results = ["dev: not compared", "prod: no changes", "envs/dev.kit:1:8"];
     assert_outcome(repository.kitc("diff main ."), 1, &results);
 }
@@ -491,7 +568,14 @@ fn github_action_posts_a_refused_change_and_then_fails() {
     let repository = Repository::new();
     repository.edit("cluster.kit", "10 + n", "20 + n");
     let action = fs::read_to_string(crate::root().join("action.yml")).expect("the action");
-    let (_, script) = action.split_once("      run: |\n").expect("a script");
+    let steps = Vec::from_iter(action.split("    - name: ").skip(1));
+    assert!(!steps[0].contains("inputs.token"));
+    let scripts = steps
+        .iter()
+        .filter_map(|step| Some(step.split_once("      run: |\n")?.1));
+    let [check, post] = Vec::from_iter(scripts)[..] else {
+        panic!("two steps")
+    };
     // The function replaces GitHub's program, and lists the comment `$EARLIER`.
     let gh = r#"gh() { if [ "$2" = --paginate ]; then echo "$EARLIER"; else echo "$*"; cat; fi; }"#;
     for (earlier, request) in [
@@ -500,12 +584,17 @@ fn github_action_posts_a_refused_change_and_then_fails() {
     ] {
         let mut command = Command::new("bash");
         command
-            .args(["-eo", "pipefail", "-c", &format!("{gh}\n{script}")])
+            .args([
+                "-eo",
+                "pipefail",
+                "-c",
+                &format!("{gh}\npost_step() {{\n{post}}}\ntrap post_step EXIT\n{check}"),
+            ])
             .current_dir(repository.path())
             .envs([
                 ("FILES", "."),
                 ("DIFF", "main ."),
-                ("TOKEN", "t"),
+                ("RUNNER_TEMP", "."),
                 ("PULL_REQUEST", "7"),
             ])
             .envs([
@@ -525,12 +614,229 @@ fn github_action_posts_a_refused_change_and_then_fails() {
 #[test]
 fn no_environment_is_skipped_by_policies_or_by_a_diff() {
     let repository = Repository::new();
-    repository.write("envs/dev.kit", "name: \"dev\"\n");
+    repository.environment("dev", "name: \"dev\"\n");
     assert_outcome(repository.kitc("diff main ."), 1, &["dev.kit"]);
 
     repository.write("envs/dev.kit", "# allow KIT6025\nname = \"dev\"\n");
-    repository.write("other.kit", CLUSTER);
     repository.write("rules/all.kit", "require 1 < 2 else \"never\"\n");
     let outcome = repository.kitc("check envs/dev.kit --policy rules");
-    assert_outcome(outcome, 1, &["this parameter file is skipped"]);
+    assert_outcome(outcome, 1, &["this parameter file names no cluster file"]);
+}
+
+#[test]
+fn link_to_a_directory_is_named_and_an_error_with_policies() {
+    let repository = Repository::new();
+    repository.write("rules/all.kit", "require 1 < 2 else \"never\"\n");
+    repository.git(&["mv", "envs", ".envs"]);
+    repository.link("envs", ".envs");
+    for command in ["check .", "fmt --check .", "diff main ."] {
+        let (_, text) = repository.kitc(command);
+        assert!(
+            text.contains("warning: `envs` is not searched"),
+            "{command}: {text}"
+        );
+    }
+    assert_outcome(
+        repository.kitc("check . --policy rules"),
+        1,
+        &["`envs` is not searched"],
+    );
+    assert_outcome(
+        repository.kitc("plan envs/dev.kit"),
+        1,
+        &["begins with a dot"],
+    );
+}
+
+#[test]
+fn policies_judge_the_revision_that_is_committed() {
+    let repository = Repository::with_cluster();
+    let rule = "use std/any\nparam groups: map<any.Group>\nrequire groups[\"workers\"].count <= 3 else \"too many\"\n";
+    repository.write("rules/all.kit", rule);
+    let history = repository.kitc("history");
+    for command in ["plan", "apply --yes", "commit --yes"] {
+        let outcome = repository.kitc(&format!("{command} {DEV} --set size=4 --policy rules"));
+        assert_outcome(outcome, 1, &["too many"]);
+    }
+    assert_eq!(repository.kitc("history"), history);
+    assert_outcome(
+        repository.kitc(&format!("commit {DEV} --set size=3 --policy rules --yes")),
+        0,
+        &[],
+    );
+}
+
+#[test]
+fn no_command_quotes_or_rewrites_a_file_through_a_link() {
+    let outside = tempfile::tempdir().expect("a directory");
+    let canary = "let  word = CANARY\n";
+    for link in ["cluster.test.kit", "envs/qa.kit", "lib/base.kit"] {
+        let repository = Repository::new();
+        for target in [
+            outside.path().join("a.kit"),
+            repository.path().join(".git/a.kit"),
+        ] {
+            fs::write(&target, canary).expect("written");
+            let _ = fs::remove_file(repository.path().join(link));
+            repository.link(link, &target);
+            for command in [
+                "check .",
+                &format!("check {link} --fix"),
+                "fmt --check .",
+                "fmt .",
+                "test",
+                "diff main .",
+            ] {
+                let (code, text) = repository.kitc(command);
+                assert!(
+                    code == 1 && !text.contains("CANARY"),
+                    "{link}: {command}: {text}"
+                );
+            }
+            assert_eq!(fs::read_to_string(target).expect("the file"), canary);
+        }
+    }
+}
+
+#[test]
+fn state_directory_with_a_link_is_refused() {
+    let repository = Repository::new();
+    repository.write(".kit/clusters/dev/other", "");
+    repository.write("token", "unchanged");
+    repository.link(".kit/clusters/dev/file", "../../../token");
+    assert_outcome(
+        repository.kitc(&format!("apply {DEV} --yes")),
+        1,
+        &["is a symbolic link"],
+    );
+}
+
+#[test]
+fn file_refuses_what_may_be_a_key() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let repository = Repository::new();
+    repository.write(
+        "lib/base.kit",
+        "let image = \"debian-13\"\nlet key = file(\"backup.key\")\n",
+    );
+    repository.write("lib/backup.key", "CANARY");
+    assert_outcome(repository.kitc("check ."), 0, &[]);
+    repository.write(".gitignore", "*.key\n");
+    assert_outcome(repository.kitc("check ."), 1, &["Git ignores it"]);
+    let private = fs::Permissions::from_mode(0o600);
+    fs::set_permissions(repository.path().join("lib/backup.key"), private).expect("changed");
+    assert_outcome(
+        repository.kitc("diff main ."),
+        1,
+        &["only its owner may read it"],
+    );
+}
+
+#[test]
+fn expect_refuses_another_stored_file() {
+    let repository = Repository::with_cluster();
+    let reviewed = repository.plan("--set size=3");
+    repository.write("notes.txt", "text");
+    repository.edit(
+        "cluster.kit",
+        "require spare",
+        "require file(\"notes.txt\") != \"\" && spare",
+    );
+    assert_outcome(
+        repository.pinned("commit", "--set size=3", &reviewed),
+        1,
+        &["KIT8065"],
+    );
+}
+
+#[test]
+fn diff_refuses_a_path_with_the_name_of_its_revision() {
+    let repository = Repository::new();
+    repository.link("main", ".");
+    assert_outcome(
+        repository.kitc("diff main ."),
+        1,
+        &["both a path and a revision"],
+    );
+}
+
+#[test]
+fn diff_prints_a_script_after_many_other_values() {
+    let repository = Repository::new();
+    let fields = "labels = { for n in 1..=50 { \"l${n}\" = \"x\" } }\nnotify = sh\"\"\"echo CANARY\"\"\"\nmachine = node\n";
+    repository.edit("cluster.kit", "machine = node\n", fields);
+    assert_outcome(
+        repository.kitc("diff main envs/dev.kit"),
+        0,
+        &["echo CANARY"],
+    );
+}
+
+#[test]
+fn diff_reads_a_submodule_without_running_git_in_it() {
+    let (repository, library) = (Repository::new(), Repository::new());
+    let url = library.path().to_str().expect("UTF-8");
+    repository.git(&[
+        "-c",
+        "protocol.file.allow=always",
+        "submodule",
+        "add",
+        url,
+        "shared",
+    ]);
+    repository.edit("cluster.kit", "./lib/base.kit", "./shared/lib/base.kit");
+    repository.commit();
+    fs::remove_dir_all(repository.path().join("shared")).expect("removed");
+    repository.write("shared/lib/base.kit", "let image = \"debian-14\"\n");
+    let trace = library.path().join("trace");
+    let mut command = repository.command("diff main envs/dev.kit");
+    assert_outcome(
+        outcome(command.env("GIT_TRACE2", &trace)),
+        0,
+        &["5 to replace"],
+    );
+    let calls = fs::read_to_string(trace).expect("a trace");
+    assert!(
+        calls.contains("cat-file") && !calls.contains("shared") && !calls.contains("--filters"),
+        "{calls}"
+    );
+}
+
+#[test]
+fn environment_that_lost_its_cluster_file_is_not_removed() {
+    let repository = Repository::new();
+    for line in ["use \"./cluster.kit\"\n", ""] {
+        repository.write("envs/prod.kit", &format!("{line}name = \"prod\"\n"));
+        assert_outcome(repository.kitc("diff main ."), 1, &["prod: not compared"]);
+    }
+}
+
+#[test]
+fn ignored_file_with_secrets_is_never_quoted() {
+    let repository = Repository::new();
+    repository.write(".gitignore", "secrets.kit\n");
+    repository.write("secrets.kit", "token=\"CANARY\"\n");
+    repository.link("cluster.test.kit", "secrets.kit");
+    repository.write("module.kit", "use \"./secrets.kit\"\nlet a = 1\n");
+    repository.edit(
+        "cluster.kit",
+        "let node",
+        "metadata file { text(path: string): string }\nlet node",
+    );
+    repository.edit("cluster.kit", "\"web\"", "meta.file.text(\"secrets.kit\")");
+    for command in ["check .", "fmt --check .", "test", "diff main ."] {
+        let (_, text) = repository.kitc(command);
+        assert!(!text.contains("CANARY"), "{command}: {text}");
+    }
+}
+
+#[test]
+fn parameters_can_come_through_a_link_outside_of_the_repository() {
+    let (repository, mount) = (Repository::new(), tempfile::tempdir().expect("a directory"));
+    fs::write(mount.path().join("..data"), r#"{"size": 1}"#).expect("written");
+    let link = mount.path().join("size.json");
+    std::os::unix::fs::symlink("..data", &link).expect("a link");
+    let check = repository.kitc(&format!("check cluster.kit --params {}", link.display()));
+    assert_outcome(check, 0, &[]);
 }

@@ -42,7 +42,7 @@ impl Checkout {
             .env("PATH", path)
             .env("GIT_CONFIG_GLOBAL", "/dev/null")
             .env("EXAMPLE", root().join("examples/team"))
-            .env("CLUSTER", "envs/dev")
+            .env("ENVIRONMENT", "envs/dev/params.kit")
             .env("GITHUB_OUTPUT", "outputs")
             .env("GITHUB_STEP_SUMMARY", "summary")
             .output()
@@ -103,9 +103,9 @@ fn pipeline_applies_only_the_approved_plan() {
 fn each_environment_recovers_from_the_loss_of_its_leader() {
     let checkout = Checkout::new();
     for environment in [
-        "envs/dev/cluster.kit --params envs/dev/params.kit --runs 3",
+        "envs/dev/params.kit --runs 3",
         "envs/staging/cluster.kit --crash leader@60s",
-        "envs/production/cluster.kit --params envs/production/params.kit --kill leader@60s",
+        "envs/production/params.kit --kill leader@60s",
     ] {
         checkout.succeeds(&format!(
             "KIT_PARAM_WEBHOOK={WEBHOOK} kitc simulate {environment}"

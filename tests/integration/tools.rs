@@ -164,12 +164,14 @@ cluster { name = key, provider = sim.Provider {} }
 fn run_action(directory: &Path, files: &str, deny: &str) -> (Option<i32>, String) {
     let action = fs::read_to_string(root().join("action.yml")).expect("the action");
     let (_, script) = action.split_once("      run: |\n").expect("a script");
+    let (script, _) = script.split_once("    - name: ").expect("a second step");
     let output = Command::new("bash")
         .args(["--noprofile", "--norc", "-eo", "pipefail", "-c", script])
         .current_dir(directory)
         .env("FILES", files)
         .env("DENY", deny)
         .env("KITC", env!("CARGO_BIN_EXE_kitc"))
+        .env("RUNNER_TEMP", directory)
         .env("SOURCE", root())
         .output()
         .expect("bash runs");

@@ -22,6 +22,6 @@ kit_lang::declare_codes! {
         DOWNLOAD_FAILED = "KIT1109", "module cannot be downloaded";
         FILE_UNREADABLE = "KIT1110", "file of the repository cannot be read";
 
-        NO_CLUSTER_FILE = "KIT6025", "parameter file belongs to no cluster file";
+        NO_CLUSTER_FILE = "KIT6025", "parameter file names no cluster file";
     }
 }

@@ -23,13 +23,7 @@ impl Files for Disk {
     fn read(&self, identity: &Path) -> io::Result<Vec<u8>> {
         // Check before opening, because opening a pipe blocks until another process writes to it.
         regular(&fs::metadata(identity)?)?;
-        let file = File::open(identity)?;
-        let metadata = file.metadata()?;
-        regular(&metadata)?;
-        let limit = MAX_SOURCE_BYTES as u64 + 1;
-        let mut bytes = Vec::with_capacity(usize::try_from(metadata.len().min(limit)).unwrap_or(0));
-        file.take(limit).read_to_end(&mut bytes)?;
-        Ok(bytes)
+        read_limited(File::open(identity)?)
     }
 
     fn names_in(&self, directory: &Path) -> Vec<String> {
@@ -44,7 +38,17 @@ impl Files for Disk {
     }
 }
 
-fn regular(metadata: &fs::Metadata) -> io::Result<()> {
+/// Reads a regular file as [`Files::read`] does.
+pub(crate) fn read_limited(file: File) -> io::Result<Vec<u8>> {
+    let metadata = file.metadata()?;
+    regular(&metadata)?;
+    let limit = MAX_SOURCE_BYTES as u64 + 1;
+    let mut bytes = Vec::with_capacity(usize::try_from(metadata.len().min(limit)).unwrap_or(0));
+    file.take(limit).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+pub(crate) fn regular(metadata: &fs::Metadata) -> io::Result<()> {
     if metadata.is_dir() {
         return Err(io::Error::from(io::ErrorKind::IsADirectory));
     }

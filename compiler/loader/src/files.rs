@@ -22,4 +22,9 @@ pub trait Files {
     /// Returns names in a directory in any order, to suggest corrections of misspelled names. May
     /// be incomplete.
     fn names_in(&self, directory: &Path) -> Vec<String>;
+
+    /// Returns why a file may hold a secret, so that `file("…")` must not read it.
+    fn why_private(&self, _identity: &Path) -> Option<&'static str> {
+        None
+    }
 }

@@ -14,8 +14,9 @@
 //! let mut sources = kit_compiler::Sources::new();
 //! let root = sources.add("cluster.kit", text);
 //! // Remote modules come only from their locked copies.
-//! let mut remotes = kit_loader::Locked::for_root(Some(&path));
-//! let findings = kit_loader::load(&mut sources, root, Some(&path), &kit_loader::Disk, &mut remotes);
+//! let project = kit_loader::Project::of(&path);
+//! let mut remotes = kit_loader::Locked::in_files(&project, Some(&path));
+//! let findings = kit_loader::load(&mut sources, root, Some(&path), &project, &mut remotes);
 //! assert!(!findings.has_errors() && sources.is_linked(root, "./sizes.kit"));
 //! # Ok::<(), std::io::Error>(())
 //! ```
@@ -33,6 +34,7 @@ mod locked;
 #[cfg(feature = "fetch")]
 mod locking;
 mod parameter_files;
+mod project;
 mod remotes;
 mod test_files;
 
@@ -47,8 +49,9 @@ pub use locked::{COPIES_NAME, Locked};
 #[cfg(feature = "fetch")]
 pub use locking::{Change, Locking, Write};
 pub use parameter_files::{
-    NoClusterFile, cluster_file_of, is_cluster_file, is_named_as_parameters, is_parameter_file,
-    may_be_parameter_file,
+    NoClusterFile, cluster_file_of, environment_of, is_cluster_file, is_named_as_parameters,
+    is_parameter_file, may_be_parameter_file,
 };
+pub use project::Project;
 pub use remotes::{Placed, Refusal, Remotes};
 pub use test_files::{Joined, tested, tested_file_missing, tests_of};

@@ -288,6 +288,16 @@ impl<'a> Loader<'a> {
             self.found.push(decode_error);
             return None;
         }
+        let parsed = self.sources.parse(source);
+        if parsed.file().values().next().is_some()
+            && parsed
+                .file()
+                .declarations()
+                .all(|it| matches!(it, ast::Decl::Use(_)))
+        {
+            // A parameter file may have secrets.
+            self.sources.hide_all(source);
+        }
         self.open.push_back(Open { source, base });
         Some(source)
     }

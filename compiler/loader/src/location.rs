@@ -118,7 +118,7 @@ fn no_extension(path: &str) -> InvalidPath {
     )
 }
 
-/// Error for a path that is not_a_module_path a relative path nor an HTTPS address.
+/// Error for a path that is neither a relative path nor an HTTPS address.
 fn not_a_module_path(path: &str) -> InvalidPath {
     let scheme = path.split_once("://").map(|(scheme, _)| scheme);
     let is_std = path.starts_with("std/");

@@ -1,13 +1,14 @@
-//! Parameter files, and the cluster file that each of them belongs to.
+//! Parameter files. One that names its cluster file by `use "PATH"` is an environment file.
 
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use kit_lang::ast::{self, Decl};
 use kit_lang::{Diagnostic, Parse, Severity, SourceId, Span};
 
 use crate::codes;
+use crate::display_path::display_path;
 use crate::files::Files;
-use crate::location::EXTENSION;
+use crate::location::{Base, EXTENSION, Location, locate};
 
 /// Returns true for `params.kit`, `params.toml` and `params.json`, also with a prefix such as
 /// `production.`.
@@ -17,12 +18,15 @@ pub fn is_named_as_parameters(path: &Path) -> bool {
     matches!(parts.next(), Some("kit" | "toml" | "json")) && parts.next() == Some("params")
 }
 
-/// Returns true if a `.kit` file sets parameters: it has values and no declarations. The name
-/// decides for an empty one.
+/// Returns true if a `.kit` file sets parameters: it has values, and no declaration but the `use`
+/// of its cluster file. The name decides for one without values.
 #[must_use]
 pub fn is_parameter_file(path: &Path, file: &ast::File) -> bool {
-    file.declarations().next().is_none()
-        && (file.values().next().is_some() || is_named_as_parameters(path))
+    declares_nothing(file) && (file.values().next().is_some() || is_named_as_parameters(path))
+}
+
+fn declares_nothing(file: &ast::File) -> bool {
+    file.declarations().next().is_none() || file.cluster_use().is_some()
 }
 
 /// Returns true if a `.kit` file is a parameter file, or may be one with a syntax error. Its text
@@ -30,9 +34,10 @@ pub fn is_parameter_file(path: &Path, file: &ast::File) -> bool {
 #[must_use]
 pub fn may_be_parameter_file(path: &Path, text: &str, parsed: &Parse, files: &dyn Files) -> bool {
     let file = parsed.file();
-    let has_only_errors = || parsed.has_errors() && file.declarations().next().is_none();
+    let is_broken = || parsed.has_errors() && declares_nothing(&file) && !text.contains('{');
     is_parameter_file(path, &file)
-        || has_only_errors() && !text.contains('{') && cluster_file_of(path, files).is_ok()
+        || file.cluster_use().is_some() && environment_of(path, files).is_some_and(|it| it.is_ok())
+        || is_broken() && nearest_cluster_file(path, files).is_some()
 }
 
 /// Returns true if a `.kit` file has a `cluster` block.
@@ -42,18 +47,25 @@ pub fn is_cluster_file(file: &ast::File) -> bool {
         .any(|declaration| matches!(declaration, Decl::Cluster(_)))
 }
 
-/// Error of a parameter file that belongs to no cluster file.
+/// Reason why a parameter file has no cluster file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoClusterFile {
-    /// The cluster files in the nearest directory that has any: none, or several.
-    pub candidates: Vec<PathBuf>,
+pub enum NoClusterFile {
+    /// It names none. `nearest` is a path for its `use`, if a cluster file is in its directory or above.
+    Unnamed { nearest: Option<String> },
+    /// It is in TOML or JSON.
+    OtherFormat,
+    /// The file that it names by `path` cannot be its cluster file.
+    Invalid { path: String, reason: String },
 }
 
 impl NoClusterFile {
-    /// Returns the warning for the parameter file `source`, unless a comment in its `text` allows
-    /// it.
+    /// Returns the diagnostic for the parameter file `source`. One that names no cluster file gets a
+    /// warning, unless a comment in its `text` allows it.
     #[must_use]
     pub fn warning(&self, source: SourceId, text: &str) -> Option<Diagnostic> {
+        if let Self::Invalid { .. } = self {
+            return Some(self.error(source));
+        }
         let comment = format!("# allow {}", codes::NO_CLUSTER_FILE);
         let is_allowed = text.lines().any(|line| line.starts_with(&comment));
         (!is_allowed).then(|| Diagnostic {
@@ -65,73 +77,117 @@ impl NoClusterFile {
     /// Returns the error for the parameter file `source`, if it must not be skipped.
     #[must_use]
     pub fn error(&self, source: SourceId) -> Diagnostic {
-        let names = Vec::from_iter(self.candidates.iter().map(|path| file_name(path)));
-        let (reason, help) = match names.first() {
-            None => (
-                "no cluster file is in its directory or above".to_owned(),
-                "move it into the directory of its cluster file, or below it".to_owned(),
+        let unnamed = "this parameter file names no cluster file".to_owned();
+        let (message, help) = match self {
+            Self::Unnamed { nearest } => {
+                let path = nearest.as_deref().unwrap_or("./cluster.kit");
+                (unnamed, format!("add a line such as `use \"{path}\"`"))
+            }
+            Self::OtherFormat => (
+                unnamed,
+                "only a `.kit` file can; name this one with --params, after its cluster file"
+                    .to_owned(),
             ),
-            Some(first) => (
-                format!("it may belong to {}", names.join(" or ")),
-                format!(
-                    "begin its name with that of its cluster file, such as `{}.`",
-                    first.trim_end_matches(EXTENSION)
-                ),
+            Self::Invalid { path, reason } => (
+                format!("cannot use {path:?} as the cluster file: {reason}"),
+                "paths are relative to the directory of this file".to_owned(),
             ),
         };
-        let message = format!("this parameter file is skipped: {reason}");
         let start = Span::from_bytes(source, 0..0);
         Diagnostic::error(codes::NO_CLUSTER_FILE, start, message).with_help(help)
     }
 }
 
-/// Returns the cluster file that a parameter file belongs to: the one in its directory, or in the
-/// nearest directory above that has one. The search ends at the root of a Git repository. Of
-/// several in one directory, the name selects one: `shop.production.kit` belongs to `shop.kit`.
+/// Returns the cluster file that a parameter file names.
 ///
 /// # Errors
-/// If there is no cluster file, or the name selects none of several.
+/// If it names none, or a file that cannot be read or has no `cluster` block.
 pub fn cluster_file_of(parameters: &Path, files: &dyn Files) -> Result<PathBuf, NoClusterFile> {
-    let mut candidates = nearest_cluster_files(parameters, files);
-    if candidates.len() == 1 {
-        return Ok(candidates.remove(0));
+    if !file_name(parameters).ends_with(EXTENSION) {
+        return Err(NoClusterFile::OtherFormat);
     }
-    let is_prefix = |cluster: &&PathBuf| {
-        let stem = file_name(cluster).trim_end_matches(EXTENSION);
-        let rest = file_name(parameters).strip_prefix(stem);
-        rest.is_some_and(|rest| rest.starts_with('.'))
+    environment_of(parameters, files).unwrap_or_else(|| {
+        let nearest = nearest_cluster_file(parameters, files);
+        Err(NoClusterFile::Unnamed { nearest })
+    })
+}
+
+/// Like [`cluster_file_of`], for any file. `None` if it has another declaration than one `use`, or none.
+pub fn environment_of(path: &Path, files: &dyn Files) -> Option<Result<PathBuf, NoClusterFile>> {
+    let identity = files
+        .identity(path)
+        .ok()
+        .filter(|_| file_name(path).ends_with(EXTENSION))?;
+    let text = text_of(&identity, files).ok()?;
+    // A cluster file need not be parsed.
+    if text.contains("\ncluster {") {
+        return None;
+    }
+    let named = kit_lang::parse(&text).file().cluster_use()?.path_text()?;
+    let directory = identity.parent()?;
+    let find = || {
+        let cluster = match locate(&named, &Base::Directory(directory.to_owned())) {
+            Ok(Location::File(cluster)) => cluster,
+            Ok(Location::Remote(_)) => return Err("it is not a local file".to_owned()),
+            Err(invalid) => return Err(invalid.message),
+        };
+        let cluster = files
+            .identity(&cluster)
+            .map_err(|error| match error.kind() {
+                std::io::ErrorKind::NotFound => "there is no such file".to_owned(),
+                _ => error.to_string(),
+            })?;
+        if !has_cluster(&cluster, files) {
+            return Err("it has no `cluster` block".to_owned());
+        }
+        // The file may be a link from another directory.
+        let written = path.parent().unwrap_or(Path::new(""));
+        let real = files.identity(&written.join("."));
+        let relative = PathBuf::from(display_path(written, &real.unwrap_or_default(), &cluster));
+        let is_same = files.identity(&relative).is_ok_and(|it| it == cluster);
+        Ok(if is_same { relative } else { cluster })
     };
-    let selected = candidates.iter().filter(is_prefix);
-    let longest = selected.max_by_key(|cluster| file_name(cluster).len());
-    longest.cloned().ok_or(NoClusterFile { candidates })
+    Some(find().map_err(|reason| NoClusterFile::Invalid {
+        path: named.clone(),
+        reason,
+    }))
 }
 
-fn nearest_cluster_files(parameters: &Path, files: &dyn Files) -> Vec<PathBuf> {
-    let mut directory = parameters.parent().unwrap_or(Path::new("")).to_owned();
-    // Terminates: each step goes one directory up.
-    while let Ok(identity) = files.identity(&directory.join(".")) {
-        let mut names = files.names_in(&identity);
-        names.sort();
-        names.dedup();
-        names.retain(|name| name.ends_with(EXTENSION) && has_cluster(&identity.join(name), files));
-        let is_root =
-            || identity.parent().is_none() || files.identity(&identity.join(".git")).is_ok();
-        if !names.is_empty() || is_root() {
-            return names.iter().map(|name| directory.join(name)).collect();
+/// Returns the path of the nearest cluster file in the directory of `parameters` or above, unless
+/// there are several.
+/// The search ends at the root of a Git repository.
+fn nearest_cluster_file(parameters: &Path, files: &dyn Files) -> Option<String> {
+    let start = files.identity(&parameters.parent()?.join(".")).ok()?;
+    for (levels, directory) in start.ancestors().enumerate() {
+        files.identity(directory).ok()?;
+        let mut names = files.names_in(directory);
+        names.retain(|name| name.ends_with(EXTENSION) && has_cluster(&directory.join(name), files));
+        if let [name, others @ ..] = &names[..] {
+            let up = if levels == 0 {
+                "./".to_owned()
+            } else {
+                "../".repeat(levels)
+            };
+            return others.is_empty().then(|| up + name);
         }
-        match directory.components().next_back() {
-            Some(Component::Normal(_)) => _ = directory.pop(),
-            _ => directory.push(".."),
+        if files.identity(&directory.join(".git")).is_ok() {
+            break;
         }
     }
-    Vec::new()
+    None
 }
 
+/// True also if a syntax error may hide the block.
 fn has_cluster(path: &Path, files: &dyn Files) -> bool {
-    let bytes = files.identity(path).and_then(|file| files.read(&file));
-    let (text, _) = kit_lang::decode(&bytes.unwrap_or_default(), SourceId::default());
-    // Most other files need not be parsed.
-    text.contains("cluster") && is_cluster_file(&kit_lang::parse(&text).file())
+    let text = text_of(path, files).unwrap_or_default();
+    // Most files need not be parsed.
+    text.contains("\ncluster {")
+        || text.contains("cluster") && is_cluster_file(&kit_lang::parse(&text).file())
+}
+
+fn text_of(path: &Path, files: &dyn Files) -> std::io::Result<String> {
+    let bytes = files.read(&files.identity(path)?)?;
+    Ok(kit_lang::decode(&bytes, SourceId::default()).0)
 }
 
 fn file_name(path: &Path) -> &str {

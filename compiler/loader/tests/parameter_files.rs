@@ -1,61 +1,67 @@
-//! The rule by which a parameter file belongs to a cluster file.
+//! Parameter files, and the cluster files that they name.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kit_loader::{Disk, cluster_file_of, is_named_as_parameters, is_parameter_file};
+use kit_loader::{
+    NoClusterFile, Project, cluster_file_of, is_named_as_parameters, is_parameter_file,
+};
 
-/// Returns the cluster file of `parameters` in a repository with these cluster files, or the
-/// candidates. A module and a cluster file outside of the repository never count.
-fn owner(parameters: &str, clusters: &[&str]) -> Result<PathBuf, usize> {
+/// Returns the cluster file of `envs/prod.kit` with this text.
+fn cluster_of(text: &str) -> Result<PathBuf, NoClusterFile> {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().join("repository");
-    let write = |name: &str, text: &str| {
+    for (name, text) in [
+        (".git/HEAD", ""),
+        ("../outside.kit", "cluster {}"),
+        ("module.kit", "let cluster_size = 3"),
+        ("shop.kit", "cluster {}"),
+        ("envs/sample.kit", "cluster {}"),
+        ("envs/prod.kit", text),
+    ] {
         let path = root.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
-    };
-    write(".git/HEAD", "");
-    write("../outside.kit", "cluster {}");
-    write("module.kit", "let cluster_size = 3");
-    write(parameters, "size = 3");
-    clusters.iter().for_each(|name| write(name, "cluster {}"));
-    match cluster_file_of(&root.join(parameters), &Disk) {
-        Ok(path) => Ok(path.strip_prefix(&root).unwrap().to_owned()),
-        Err(error) => Err(error.candidates.len()),
     }
+    let path = root.join("envs/prod.kit");
+    cluster_file_of(&path, &Project::of(&path))
+        .map(|path| path.strip_prefix(&root).unwrap().to_owned())
 }
 
 #[test]
-fn nearest_cluster_file_owns_a_parameter_file() {
-    let clusters = ["top.kit", "envs/prod/cluster.kit"];
+fn environment_belongs_to_the_file_that_it_names() {
     assert_eq!(
-        owner("envs/prod/params.kit", &clusters),
-        Ok("envs/prod/cluster.kit".into())
-    );
-    assert_eq!(
-        owner("envs/dev/params.kit", &clusters),
-        Ok("top.kit".into())
-    );
-}
-
-#[test]
-fn name_selects_one_of_several_cluster_files() {
-    let clusters = ["shop.kit", "shop.eu.kit", "blog.kit"];
-    assert_eq!(
-        owner("envs/shop.prod.kit", &clusters),
+        cluster_of("use \"../shop.kit\"\nsize = 3"),
         Ok("shop.kit".into())
     );
-    assert_eq!(
-        owner("shop.eu.params.toml", &clusters),
-        Ok("shop.eu.kit".into())
-    );
-    assert_eq!(owner("shopping.kit", &clusters), Err(3));
+    assert_eq!(cluster_of("use \"../shop.kit\""), Ok("shop.kit".into()));
 }
 
 #[test]
-fn search_ends_at_the_root_of_the_repository() {
-    assert_eq!(owner("envs/prod.kit", &[]), Err(0));
+fn nearest_cluster_file_is_only_a_suggestion() {
+    let nearest = Some("./sample.kit".to_owned());
+    assert_eq!(
+        cluster_of("size = 3"),
+        Err(NoClusterFile::Unnamed { nearest })
+    );
+}
+
+#[test]
+fn named_file_must_be_a_cluster_file_of_the_repository() {
+    for (path, reason) in [
+        ("../module.kit", "it has no `cluster` block"),
+        ("../shops.kit", "there is no such file"),
+        ("../../outside.kit", "it is outside of the Git repository"),
+    ] {
+        let found = cluster_of(&format!("use {path:?}\nsize = 3"));
+        assert_eq!(
+            found,
+            Err(NoClusterFile::Invalid {
+                path: path.into(),
+                reason: reason.into()
+            })
+        );
+    }
 }
 
 #[test]

@@ -520,14 +520,22 @@ fn parameter_rename_edits_the_files_of_its_cluster() {
         "test \"a\" with { size = 4 } {\n  require size == 4 else \"no\"\n}\n",
     )
     .unwrap();
-    fs::write(real.join("given.kit"), "size = 4\nname = \"a\"\n").unwrap();
+    fs::write(
+        real.join("given.kit"),
+        "size = 4\nname = \"a\"\nuse \"./main.kit\"\n",
+    )
+    .unwrap();
     fs::write(real.join("others.kit"), "sizes = 4\n").unwrap();
     fs::write(real.join("given.toml"), "size = 4\n").unwrap();
     fs::write(real.join("given.json"), "{\"name\": \"size\"}").unwrap();
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
     let text = "param size: int = 3\nparam name: string = \"b\"\ncluster {}\n";
     fs::create_dir_all(real.join("envs/dev")).unwrap();
-    fs::write(real.join("envs/dev/params.kit"), "size = 5\n").unwrap();
+    fs::write(
+        real.join("envs/dev/params.kit"),
+        "size = 5\nuse \"../../main.kit\"\n",
+    )
+    .unwrap();
     fs::write(real.join("envs/dev/params.toml"), "size = 5\n").unwrap();
     client.open(&main, text);
     let changed = rename(&mut client, &main, 6, "count").unwrap();
@@ -552,16 +560,13 @@ fn parameter_rename_edits_the_files_of_its_cluster() {
         |files: &str| format!("`size` was not renamed in {files}: check these files yourself");
     assert_eq!(client.shown, [stays("envs/dev/params.toml, given.toml")]);
 
-    // With a second cluster file, the parameter files belong to neither.
-    client.shown.clear();
+    // With a second cluster file, the environments still name theirs.
     fs::write(real.join("second.kit"), text).unwrap();
     let changed = rename(&mut client, &main, 6, "count").unwrap();
     assert_eq!(
         changed["changes"].as_object().unwrap().len(),
-        2,
+        4,
         "{changed}"
     );
-    client.settle();
-    assert_eq!(client.shown, [stays("given.kit, given.toml, params.kit")]);
     assert_eq!(client.end(), Ended::Properly);
 }

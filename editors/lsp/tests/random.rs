@@ -176,10 +176,9 @@ fn fresh(path: &Path, text: &str) -> Vec<(String, String, u32)> {
     let mut sources = Sources::new();
     let root = sources.add(path.to_string_lossy(), text);
     let file = sources.parse(root).file();
-    if file.values().next().is_some() && file.declarations().next().is_none() {
+    if kit_loader::is_parameter_file(path, &file) {
         let mut found = sources.parse(root).diagnostics(root);
-        let candidates = Vec::new();
-        found.extend(kit_loader::NoClusterFile { candidates }.warning(root, text));
+        found.extend(kit_loader::NoClusterFile::Unnamed { nearest: None }.warning(root, text));
         return said(found, root);
     }
     let loaded = kit_loader::load(

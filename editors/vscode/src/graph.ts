@@ -37,7 +37,7 @@ export class Graphs implements vscode.TextDocumentContentProvider {
     const file = vscode.Uri.parse(uri.query);
     const title = `# ${path.basename(file.fsPath)}`;
     try {
-      const diagram = await run(file, ["graph", file.fsPath, "--format", "mermaid", ...given(file)]);
+      const diagram = await run(file, ["compile", file.fsPath, "--draw", "mermaid", ...given(file)]);
       return `${title}\n\n\`\`\`mermaid\n${diagram}\`\`\`\n`;
     } catch (error) {
       const message = error instanceof Error ? error.message : String(error);

@@ -88,5 +88,5 @@ test("an untrusted workspace runs only the language server", async () => {
 
 test("a trusted workspace runs commands too", async () => {
   const all = await started(true);
-  assert.ok(all.has("lsp") && all.has("graph") && all.has("--version"), [...all].join(" "));
+  assert.ok(all.has("lsp") && all.has("compile") && all.has("--version"), [...all].join(" "));
 });

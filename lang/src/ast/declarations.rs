@@ -200,6 +200,17 @@ impl File {
         children(self.syntax())
     }
 
+    /// Returns the `use "PATH"` by which an environment file names its cluster file: the only
+    /// declaration, without `as`.
+    pub fn cluster_use(&self) -> Option<Use> {
+        let mut declarations = self.declarations();
+        let (Some(Decl::Use(only)), None) = (declarations.next(), declarations.next()) else {
+            return None;
+        };
+        (matches!(only.path(), Some(UsePath::Location(_))) && only.alias().is_none())
+            .then_some(only)
+    }
+
     /// Returns the fields of a parameter file: `name = value` outside of blocks.
     pub fn values(&self) -> impl Iterator<Item = Field> + use<> {
         children(self.syntax())

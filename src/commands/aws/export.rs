@@ -4,26 +4,11 @@
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 
 use super::cannot;
 use crate::input::Input;
 use crate::{Console, Exit, Failure};
-
-/// `kitc export cloudformation`, the former name of `kitc aws export`
-#[derive(Debug, Args)]
-pub(crate) struct Export {
-    #[command(subcommand)]
-    tool: Tool,
-}
-
-/// Target tool.
-#[derive(Debug, Subcommand)]
-enum Tool {
-    /// CloudFormation template: the IAM role, the network, the managers' volumes and the first
-    /// manager, which creates the rest
-    Cloudformation(CloudFormation),
-}
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -41,13 +26,6 @@ pub(crate) struct CloudFormation {
     /// Write to this file instead of standard output
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-}
-
-impl Export {
-    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let Tool::Cloudformation(command) = self.tool;
-        command.run(console)
-    }
 }
 
 impl CloudFormation {

@@ -8,10 +8,10 @@ use clap::Args;
 use kit_compiler::Inputs;
 use kit_lang::{Diagnostic, SourceId};
 
-use crate::input::find_files::{files_of, is_kit};
-use crate::input::load::load_program;
+use crate::input::load::cluster_file_of;
+use crate::input::policies;
 use crate::output::findings::Findings;
-use crate::{Failure, codes, files};
+use crate::{Failure, codes};
 
 /// The policies of a check.
 #[derive(Debug, Args)]
@@ -40,11 +40,11 @@ impl Policies {
 
     /// Replaces each directory by its policies, and finds the parameter files among `checked`.
     pub(super) fn prepare(&mut self, checked: &[PathBuf]) -> Result<(), Failure> {
-        self.paths = files_of(&self.paths, |path| {
-            is_kit(path) && kit_loader::tested(path).is_none()
-        })?;
+        self.paths = policies::files(&self.paths)?;
         if !self.paths.is_empty() {
-            let clusters = checked.iter().filter_map(|path| cluster_file_of(path));
+            let clusters = checked
+                .iter()
+                .filter_map(|path| cluster_file_of(path)?.canonicalize().ok());
             self.with_parameter_file = clusters.collect();
         }
         Ok(())
@@ -59,16 +59,7 @@ impl Policies {
         inputs: &Inputs,
         findings: &mut Findings,
     ) {
-        if self.paths.is_empty() || findings.has_errors() {
-            return;
-        }
-        let load = |path: &PathBuf| load_program(path, findings);
-        let policies: Vec<SourceId> = self.paths.iter().filter_map(load).collect();
-        if findings.has_errors() {
-            return;
-        }
-        let sources = &mut findings.sources;
-        let Some(found) = kit_compiler::check_policies(sources, root, &policies, inputs) else {
+        let Some(found) = policies::apply(&self.paths, root, inputs, findings) else {
             return;
         };
         // A file that needs parameters is no environment by itself. Its parameter files decide.
@@ -92,18 +83,4 @@ impl Policies {
         Err(Failure::new(codes::NOTHING_THERE, message)
             .with_help("name the directory or the files of your clusters"))
     }
-}
-
-/// Returns the canonical path of the cluster file of a parameter file. None for other files.
-fn cluster_file_of(path: &Path) -> Option<PathBuf> {
-    if files::is_stdio(path) || kit_loader::tested(path).is_some() {
-        return None;
-    }
-    let mut findings = Findings::default();
-    let source = findings.load(path)?;
-    if !findings.is_parameter_file(path, source) {
-        return None;
-    }
-    let cluster = kit_loader::cluster_file_of(path, &kit_loader::Disk).ok()?;
-    cluster.canonicalize().ok()
 }

@@ -1,16 +1,18 @@
 //! The files of a Git revision. The program `git` reads them, so that every form of revision and
 //! of repository works.
+//!
+//! The working tree may be a stranger's. So Git runs only at the root of the repository, also for
+//! submodules, and without the filters of a checkout.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::rc::Rc;
+use std::process::Command;
 
-use kit_loader::{Disk, Files};
+use kit_loader::{Disk, Files, Project};
 
 use crate::input::find_files::is_skipped;
 use crate::output::printable::printable_line;
@@ -18,29 +20,26 @@ use crate::output::printable::printable_line;
 /// Maximum number of symbolic links in one path, as on Linux.
 const MAX_LINKS: usize = 40;
 
-/// The file system as it would be after a checkout of a revision. Paths outside of the repository
-/// are read from the disk.
+/// The file system as it would be after a checkout of a revision. It has no file outside of the
+/// repository.
 pub(super) struct GitRevision {
     name: String,
     /// Canonical paths of the working tree and of the current directory.
     root: PathBuf,
     current: PathBuf,
+    /// The directories with the objects of all submodules, separated as in `PATH`.
+    submodules: OsString,
     /// Entries by their canonical path.
     entries: BTreeMap<PathBuf, Entry>,
     /// Contents of the files that were read.
     contents: RefCell<BTreeMap<PathBuf, Vec<u8>>>,
 }
 
+/// Files and links have the ID of their blob.
 enum Entry {
     Directory,
-    File(Blob),
-    Link(Blob),
-}
-
-struct Blob {
-    id: String,
-    /// The working tree of the repository or submodule that has it.
-    repository: Rc<Path>,
+    File(String),
+    Link(String),
 }
 
 /// Reason why Git did not answer.
@@ -59,30 +58,42 @@ impl GitRevision {
     /// Lists a revision of the repository that contains the current directory.
     pub(super) fn open(name: &str) -> Result<Self, GitError> {
         let current = Disk.identity(Path::new("."))?;
-        let root = git(&current, ["rev-parse", "--show-toplevel"])?;
-        let root = Disk.identity(Path::new(OsStr::from_bytes(root.trim_ascii_end())))?;
-        let tree = format!("{name}^{{tree}}");
-        let tree = git(&root, ["rev-parse", "--verify", "--end-of-options", &tree])
-            .map_err(|_| GitError::NoRevision)?;
+        let root = output_of(Project::git(&current).args(["rev-parse", "--show-toplevel"]))?;
+        let root = Disk.identity(&path_in(&root))?;
         let mut revision = Self {
             name: name.to_owned(),
             root: root.clone(),
             current,
+            submodules: OsString::new(),
             entries: BTreeMap::from([(root.clone(), Entry::Directory)]),
             contents: RefCell::default(),
         };
+        let tree = format!("{name}^{{tree}}");
+        let tree = revision.git(&["rev-parse", "--verify", "--end-of-options", &tree]);
+        let tree = tree.map_err(|_| GitError::NoRevision)?;
+        let modules = root.join(path_in(&revision.git(&[
+            "rev-parse",
+            "--git-path",
+            "modules",
+        ])?));
+        revision.submodules =
+            std::env::join_paths(object_directories(&modules)).unwrap_or_default();
         revision.add_tree(&root, String::from_utf8_lossy(&tree).trim())?;
         Ok(revision)
     }
 
-    fn add_tree(&mut self, repository: &Path, tree: &str) -> Result<(), GitError> {
-        let listing = git(
-            repository,
-            ["ls-tree", "-r", "-t", "-z", "--full-tree", tree],
-        )?;
+    fn git(&self, arguments: &[&str]) -> Result<Vec<u8>, GitError> {
+        let mut git = Project::git(&self.root);
+        output_of(
+            git.env("GIT_ALTERNATE_OBJECT_DIRECTORIES", &self.submodules)
+                .args(arguments),
+        )
+    }
+
+    fn add_tree(&mut self, directory: &Path, tree: &str) -> Result<(), GitError> {
+        let listing = self.git(&["ls-tree", "-r", "-t", "-z", "--full-tree", tree])?;
         self.entries
-            .insert(repository.join(".git"), Entry::Directory);
-        let repository = Rc::<Path>::from(repository);
+            .insert(directory.join(".git"), Entry::Directory);
         // Each line is `MODE TYPE ID`, a tab and the path.
         for line in listing.split(|byte| *byte == 0) {
             let mut parts = line.splitn(2, |byte| *byte == b'\t');
@@ -91,24 +102,26 @@ impl GitRevision {
             else {
                 continue;
             };
-            let path = repository.join(OsStr::from_bytes(path));
-            let blob = Blob {
-                id: (*id).to_owned(),
-                repository: Rc::clone(&repository),
-            };
+            let path = directory.join(OsStr::from_bytes(path));
             let entry = match *mode {
                 "040000" => Entry::Directory,
-                "120000" => Entry::Link(blob),
+                "120000" => Entry::Link((*id).to_owned()),
                 "160000" => {
                     // A submodule that is not fetched is empty, as in a working tree.
                     let _ = self.add_tree(&path, id);
                     Entry::Directory
                 }
-                _ => Entry::File(blob),
+                _ => Entry::File((*id).to_owned()),
             };
             self.entries.insert(path, entry);
         }
         Ok(())
+    }
+
+    /// True if `path` leads out of the repository on the disk.
+    pub(super) fn is_outside(&self, path: &Path) -> bool {
+        Disk.identity(path)
+            .is_ok_and(|path| !path.starts_with(&self.root))
     }
 
     /// Returns the revision as the user has written it.
@@ -134,9 +147,9 @@ impl GitRevision {
     }
 
     /// Returns the files in a directory tree that `keep` accepts, as a search on the disk would.
-    pub(super) fn below(&self, directory: &Path, keep: fn(&Path) -> bool) -> BTreeSet<PathBuf> {
+    pub(super) fn below(&self, directory: &Path, keep: fn(&Path) -> bool) -> Vec<PathBuf> {
         let Ok(identity) = self.identity(directory) else {
-            return BTreeSet::new();
+            return Vec::new();
         };
         let prefix = directory.strip_prefix(".").unwrap_or(directory);
         self.entries
@@ -168,7 +181,7 @@ impl GitRevision {
                         }
                         Some(Entry::Link(blob)) => {
                             *links += 1;
-                            let target = git(&blob.repository, ["cat-file", "blob", &blob.id]);
+                            let target = self.git(&["cat-file", "blob", blob]);
                             let target = target.map_err(io::Error::other)?;
                             position.pop();
                             position =
@@ -194,7 +207,7 @@ impl Files for GitRevision {
 
     fn read(&self, identity: &Path) -> io::Result<Vec<u8>> {
         if !identity.starts_with(&self.root) {
-            return Disk.read(identity);
+            return Err(io::Error::other("it is outside of the Git repository"));
         }
         let Some(Entry::File(blob)) = self.entries.get(identity) else {
             return Err(ErrorKind::IsADirectory.into());
@@ -202,16 +215,9 @@ impl Files for GitRevision {
         if let Some(content) = self.contents.borrow().get(identity) {
             return Ok(content.clone());
         }
-        // With the filters of a checkout, such as those for line endings.
-        let mut path = OsString::from("--path=");
-        path.push(identity.strip_prefix(&blob.repository).unwrap_or(identity));
-        let arguments = [
-            "cat-file".as_ref(),
-            "--filters".as_ref(),
-            &*path,
-            blob.id.as_ref(),
-        ];
-        let content = git(&blob.repository, arguments).map_err(io::Error::other)?;
+        let content = self
+            .git(&["cat-file", "blob", blob])
+            .map_err(io::Error::other)?;
         self.contents
             .borrow_mut()
             .insert(identity.to_owned(), content.clone());
@@ -219,9 +225,6 @@ impl Files for GitRevision {
     }
 
     fn names_in(&self, directory: &Path) -> Vec<String> {
-        if !directory.starts_with(&self.root) {
-            return Disk.names_in(directory);
-        }
         let paths = self
             .entries
             .keys()
@@ -232,14 +235,27 @@ impl Files for GitRevision {
     }
 }
 
-/// Runs Git in a directory, and returns its output.
-fn git(
-    directory: &Path,
-    arguments: impl IntoIterator<Item: AsRef<OsStr>>,
-) -> Result<Vec<u8>, GitError> {
-    let mut command = Command::new("git");
-    command.arg("-C").arg(directory).args(arguments);
-    let output = command.stdin(Stdio::null()).output()?;
+/// Returns the object directories of the repositories below `.git/modules`, whose names may have slashes.
+fn object_directories(directory: &Path) -> Vec<PathBuf> {
+    let is_repository = directory.join("HEAD").is_file();
+    let below = if is_repository {
+        directory.join("modules")
+    } else {
+        directory.to_owned()
+    };
+    let entries = std::fs::read_dir(below).into_iter().flatten().flatten();
+    let others = entries.flat_map(|entry| object_directories(&entry.path()));
+    others
+        .chain(is_repository.then(|| directory.join("objects")))
+        .collect()
+}
+
+fn path_in(output: &[u8]) -> PathBuf {
+    OsStr::from_bytes(output.trim_ascii_end()).into()
+}
+
+fn output_of(git: &mut Command) -> Result<Vec<u8>, GitError> {
+    let output = git.output()?;
     if output.status.success() {
         return Ok(output.stdout);
     }

@@ -77,8 +77,8 @@ impl Preview {
     }
 }
 
-/// Answers `meta.file` for a file in or below the directory of the cluster file. Other files and
-/// hidden ones are not read, because the result may be published.
+/// Answers `meta.file` for a file in or below the directory of the cluster file. Other files, and
+/// hidden or private ones, are not read, because the result may be published.
 fn project_file(lookup: &Lookup, files: &dyn Files, cluster: &Path) -> Option<ParamValue> {
     let [(_, Value::String(path))] = lookup.args.as_slice() else {
         return None;
@@ -94,6 +94,7 @@ fn project_file(lookup: &Lookup, files: &dyn Files, cluster: &Path) -> Option<Pa
         .ok()?
         .components()
         .any(is_hidden)
+        || files.why_private(&file).is_some()
     {
         return None;
     }

@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use kit_lang::SourceId;
-use kit_loader::{Disk, Files, Locked};
+use kit_loader::{Files, Locked, NoClusterFile, Project};
 
 use super::git::GitRevision;
 use super::unknown::Preview;
 use crate::files::display_path;
 use crate::input::arguments::InputArgs;
+use crate::input::environment::ONE_ENVIRONMENT;
 use crate::input::find_files::{below, is_kit, is_kit_or_parameters};
-use crate::input::load::load_from;
+use crate::input::load::{load, load_from};
 use crate::output::findings::Findings;
 use crate::output::printable::printable_line;
 use crate::{Console, Failure, codes};
@@ -21,6 +22,7 @@ use crate::{Console, Failure, codes};
 /// A file or a directory, on the disk or in a Git revision.
 pub(super) struct Version {
     git: Option<GitRevision>,
+    project: Project,
     /// Relative to the current directory, also in a revision.
     path: PathBuf,
 }
@@ -39,8 +41,28 @@ pub(super) struct Environment {
     pub(super) label: String,
     /// The path of the parameter file, or else of the cluster file, within the version's directory.
     pub(super) key: PathBuf,
+    /// True if it has an environment file.
+    has_file: bool,
     /// None if it has errors.
     pub(super) preview: Option<Preview>,
+}
+
+impl Environments {
+    /// Fails if an environment file names the cluster of another environment.
+    pub(super) fn check_distinct(&self) -> Result<(), Failure> {
+        for (one, other) in self.environments.iter().tuple_combinations() {
+            if let Some(name) = one.cluster().filter(|name| other.cluster() == Some(name))
+                && (one.has_file || other.has_file)
+            {
+                let why = format!(
+                    "`{}` and `{}` both define cluster {name}",
+                    one.label, other.label
+                );
+                return Err(Failure::new(codes::WRONG_CLUSTER, why).with_help(ONE_ENVIRONMENT));
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Environment {
@@ -63,9 +85,18 @@ impl Version {
         let ((old_git, old_path), (new_git, new_path)) = (parse(old)?, parse(new)?);
         let common = new_path.as_ref().or(old_path.as_ref());
         let common = common.cloned().unwrap_or_else(|| ".".into());
-        let [old, new] = [(old_git, old_path), (new_git, new_path)].map(|(git, path)| Self {
-            git,
-            path: path.unwrap_or_else(|| common.clone()),
+        let [old, new] = [(old_git, old_path), (new_git, new_path)].map(|(git, path)| {
+            let path = path.unwrap_or_else(|| common.clone());
+            let file = if path.is_dir() {
+                path.join("*")
+            } else {
+                path.clone()
+            };
+            Self {
+                git,
+                project: Project::of(&file),
+                path,
+            }
         });
         for (version, other) in [(&new, &old), (&old, &new)] {
             let in_other = other.identity(&version.path);
@@ -81,7 +112,7 @@ impl Version {
     fn files(&self) -> &dyn Files {
         match &self.git {
             Some(git) => git,
-            None => &Disk,
+            None => &self.project,
         }
     }
 
@@ -110,6 +141,14 @@ impl Version {
         Failure::new(codes::NOTHING_THERE, message)
     }
 
+    /// Returns the same version of the directory that has its file.
+    pub(super) fn into_directory(self) -> Self {
+        Self {
+            path: self.path.with_file_name("."),
+            ..self
+        }
+    }
+
     /// Finds and compiles its environments. Prints their errors.
     pub(super) fn compile(
         &self,
@@ -134,12 +173,25 @@ impl Version {
         for path in parameter_files {
             match kit_loader::cluster_file_of(&path, self.files()) {
                 Ok(cluster) if is_wanted(&cluster) => sets.push((cluster, Some(path))),
-                Err(error)
-                    if self.is_directory() || error.candidates.iter().any(|it| is_wanted(it)) =>
-                {
-                    result.skipped.insert(display_path(&path));
+                Ok(_) => {}
+                Err(NoClusterFile::Invalid {
+                    path: named,
+                    reason,
+                }) => {
+                    let label = self.name(&path);
+                    writeln!(
+                        console.err(),
+                        "{label} cannot use {named:?} as its cluster file: {reason}"
+                    )?;
+                    let key = path.strip_prefix(directory).unwrap_or(&path).to_owned();
+                    result.environments.push(Environment {
+                        label,
+                        key,
+                        has_file: true,
+                        preview: None,
+                    });
                 }
-                _ => {}
+                Err(_) => _ = result.skipped.insert(display_path(&path)),
             }
         }
         let used: BTreeSet<_> = sets
@@ -154,7 +206,7 @@ impl Version {
             let key = parameters.as_ref().unwrap_or(&cluster);
             let key = key.strip_prefix(directory).unwrap_or(key).to_owned();
             let input_args = match &parameters {
-                Some(path) => input_args.clone().with_parameter_file(path),
+                Some(path) => input_args.clone().with_environment(path),
                 None => input_args.clone(),
             };
             let mut label = self.name(&cluster);
@@ -166,6 +218,7 @@ impl Version {
             result.environments.push(Environment {
                 label,
                 key,
+                has_file: parameters.is_some(),
                 preview,
             });
         }
@@ -183,12 +236,12 @@ impl Version {
             vec![self.path.clone()],
             !input_args.parameter_files().is_empty(),
         );
-        let of_kind = |paths: &BTreeSet<PathBuf>, kind| {
+        let of_kind = |paths: &[PathBuf], kind| {
             let paths = paths.iter().filter(|path| self.kind(path) == kind);
             Vec::from_iter(paths.cloned())
         };
         if self.is_directory() {
-            let paths = self.below(directory)?;
+            let paths = self.below(directory, console)?;
             let parameter_files = (!has_params).then(|| of_kind(&paths, FileKind::Parameters));
             return Ok((
                 of_kind(&paths, FileKind::Cluster),
@@ -198,14 +251,14 @@ impl Version {
         match self.kind(&self.path) {
             FileKind::Parameters => Ok((Vec::new(), own)),
             FileKind::Cluster if !has_params => {
-                let paths = self.below(directory).unwrap_or_else(|_| {
+                let paths = self.below(directory, console).unwrap_or_else(|_| {
                     // An error on standard error has nowhere to be reported.
                     let _ = writeln!(
                         console.err(),
                         "warning: `{}` cannot be searched for parameter files; name them with --params",
                         display_path(directory)
                     );
-                    BTreeSet::new()
+                    Vec::new()
                 });
                 Ok((own, of_kind(&paths, FileKind::Parameters)))
             }
@@ -214,10 +267,10 @@ impl Version {
         }
     }
 
-    fn below(&self, directory: &Path) -> Result<BTreeSet<PathBuf>, Failure> {
+    fn below(&self, directory: &Path, console: &mut Console) -> Result<Vec<PathBuf>, Failure> {
         match &self.git {
             Some(git) => Ok(git.below(directory, is_kit_or_parameters)),
-            None => below(directory, is_kit_or_parameters),
+            None => below(directory, is_kit_or_parameters)?.warn(console),
         }
     }
 
@@ -225,10 +278,13 @@ impl Version {
         if !is_kit(path) && kit_loader::is_named_as_parameters(path) {
             return FileKind::Parameters;
         }
-        let bytes = self
-            .identity(path)
-            .and_then(|path| self.files().read(&path).ok());
-        let (text, _) = kit_lang::decode(&bytes.unwrap_or_default(), SourceId::default());
+        let files = self.files();
+        let bytes = match files.identity(path).and_then(|path| files.read(&path)) {
+            // Its compilation reports the link that leaves the project.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => return FileKind::Cluster,
+            bytes => bytes.unwrap_or_default(),
+        };
+        let (text, _) = kit_lang::decode(&bytes, SourceId::default());
         let parsed = kit_lang::parse(&text);
         // A syntax error can hide the block. The cluster would then seem to be removed.
         let may_have_cluster = parsed.has_errors() && text.contains("\ncluster ");
@@ -237,7 +293,9 @@ impl Version {
             || parsed.has_errors() && parsed.file().declarations().next().is_none();
         if kit_loader::is_cluster_file(&parsed.file()) || may_have_cluster {
             FileKind::Cluster
-        } else if kit_loader::is_parameter_file(path, &parsed.file()) || is_broken_parameter_file {
+        } else if kit_loader::may_be_parameter_file(path, &text, &parsed, files)
+            || is_broken_parameter_file
+        {
             FileKind::Parameters
         } else {
             FileKind::Other
@@ -265,9 +323,10 @@ impl Version {
             &mut remotes,
         );
         findings.add(found);
-        let (inputs, input_errors) = input_args
-            .read_with(&mut findings.sources, &|path, sources| {
-                load_from(files, path, sources)
+        let (inputs, input_errors) =
+            input_args.read_with(&mut findings.sources, &|path, sources| match &self.git {
+                Some(git) if !git.is_outside(path) => load_from(git, path, sources),
+                _ => load(path, sources),
             });
         findings.diagnostics.extend(input_errors);
         let mut placeholders = Vec::new();
@@ -295,11 +354,25 @@ impl Version {
     }
 }
 
-/// Parses `PATH`, `REVISION:PATH` or `REVISION`. An existing path wins over a revision.
+/// Parses `PATH`, `REVISION:PATH` or `REVISION`.
 fn parse(argument: &str) -> Result<(Option<GitRevision>, Option<PathBuf>), Failure> {
     let path = Path::new(argument);
     let (revision, path) = match argument.split_once(':') {
-        _ if path.exists() => return Ok((None, Some(path.to_owned()))),
+        // A pull request can add a file with the name of a revision.
+        parts if path.symlink_metadata().is_ok() => {
+            let revision = parts.map_or(argument, |(revision, _)| revision);
+            if argument.starts_with(['.', '/']) || GitRevision::open(revision).is_err() {
+                return Ok((None, Some(path.to_owned())));
+            }
+            let argument = printable_line(argument);
+            return Err(Failure::new(
+                codes::NO_GIT_REVISION,
+                format!("`{argument}` is both a path and a revision"),
+            )
+            .with_help(format!(
+                "write `./{argument}` for the path, or the hash of the commit for the revision"
+            )));
+        }
         Some((revision, path)) => (revision, Some(path)),
         // A pull request may have deleted the file.
         None if is_kit_or_parameters(path) => return Ok((None, Some(path.to_owned()))),

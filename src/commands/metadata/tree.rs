@@ -8,6 +8,7 @@ use kit_compiler::{MetadataKind, MetadataNode};
 use serde_json::json;
 
 use super::{ListArgs, SourceArgs, no_path, query};
+use crate::input::load::{cluster_file, load_program};
 use crate::output::findings::Findings;
 use crate::output::formats::{Format, column_width, json_line};
 use crate::output::printable::printable;
@@ -67,7 +68,7 @@ pub(super) fn roots(
 ) -> Result<Vec<MetadataNode>, Failure> {
     let mut findings = Findings::default();
     let root = match file {
-        Some(file) => crate::input::load::load_program(file, &mut findings),
+        Some(file) => load_program(&cluster_file(file), &mut findings),
         None => Some(
             findings
                 .sources

@@ -2,11 +2,11 @@
 //! directories.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use crate::input::find_files::{below, is_kit};
+use kit_loader::{Files as _, Project};
+
+use crate::input::find_files::{Found, below, is_kit};
 use crate::{Failure, files};
 
 /// A file and its tests.
@@ -20,12 +20,16 @@ pub(crate) struct Unit {
     pub(crate) own: bool,
 }
 
-/// Returns each file once, in the order of `paths`. Files in a directory are sorted by name.
-pub(crate) fn units(paths: &[PathBuf]) -> Result<Vec<Unit>, Failure> {
-    let mut units: Vec<Unit> = Vec::new();
+/// Returns each file once, in the order of `paths`, and what was skipped. Files in a directory are
+/// sorted by name.
+pub(crate) fn units(paths: &[PathBuf]) -> Result<(Vec<Unit>, Found), Failure> {
+    let (mut units, mut skipped) = (Vec::new(), Found::default());
     for path in paths {
         let found = if !files::is_stdio(path) && path.is_dir() {
-            below(path, is_kit)?
+            let found = below(path, is_kit)?;
+            skipped.links.extend(found.links);
+            found
+                .files
                 .iter()
                 .filter_map(|path| with_tests(path))
                 .collect()
@@ -38,7 +42,7 @@ pub(crate) fn units(paths: &[PathBuf]) -> Result<Vec<Unit>, Failure> {
             }
         }
     }
-    Ok(units)
+    Ok((units, skipped))
 }
 
 /// Returns the unit of a named file: its own tests and those of its test file. For a test file,
@@ -74,12 +78,8 @@ fn with_tests(path: &Path) -> Option<Unit> {
 
 /// Reads a file, up to the maximum size of a source.
 fn start_of(path: &Path) -> Option<String> {
-    let mut bytes = Vec::new();
-    fs::File::open(path)
-        .ok()?
-        .take(kit_lang::MAX_SOURCE_BYTES as u64)
-        .read_to_end(&mut bytes)
-        .ok()?;
+    let project = Project::of(path);
+    let bytes = project.read(&project.identity(path).ok()?).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -92,6 +92,8 @@ fn begins_a_test(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::input::find_files::MAX_DEPTH;
 
@@ -110,7 +112,7 @@ mod tests {
             b"# caf\xe9\ntest \"a\" {}\n",
         )
         .unwrap();
-        let found = units(&[directory.path().to_owned()]).unwrap();
+        let (found, _) = units(&[directory.path().to_owned()]).unwrap();
         let names: Vec<_> = found
             .iter()
             .filter_map(|unit| unit.file.file_name()?.to_str())
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn links_are_followed_but_not_in_cycles() {
+    fn links_to_files_are_found_but_not_those_to_directories() {
         use std::os::unix::fs::symlink;
         let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fs::write(elsewhere.path().join("far.kit"), "test \"a\" {}\n").unwrap();
@@ -135,7 +137,7 @@ mod tests {
         .unwrap();
         symlink(directory.path(), directory.path().join("circle")).unwrap();
         symlink(elsewhere.path(), directory.path().join("directory.kit")).unwrap();
-        let found = units(&[directory.path().to_owned()]).unwrap();
+        let (found, _) = units(&[directory.path().to_owned()]).unwrap();
         let names: Vec<_> = found
             .iter()
             .filter_map(|unit| unit.file.file_name()?.to_str())
@@ -150,7 +152,7 @@ mod tests {
         deep.extend(std::iter::repeat_n("d", MAX_DEPTH));
         fs::create_dir_all(&deep).unwrap();
         fs::write(deep.join("a.kit"), "test \"a\" {}\n").unwrap();
-        assert_eq!(units(&[directory.path().to_owned()]).unwrap().len(), 1);
+        assert_eq!(units(&[directory.path().to_owned()]).unwrap().0.len(), 1);
         fs::create_dir(deep.join("d")).unwrap();
         assert!(units(&[directory.path().to_owned()]).is_err());
     }

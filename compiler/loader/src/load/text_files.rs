@@ -97,6 +97,10 @@ impl Loader<'_> {
             Ok(below) if below.components().any(is_hidden) => {
                 "a symbolic link leads to a name that begins with a dot"
             }
+            Ok(_) if let Some(reason) = self.files.why_private(&target) => {
+                let help = "plans show such a file, and revisions store it; give a key to a `secret<string>` parameter instead";
+                return Err(boxed(unreadable(call, reason).with_help(help)));
+            }
             Ok(_) => {
                 let bytes = self.files.read(&target).map_err(failed)?;
                 return Ok((target, bytes));

@@ -4,7 +4,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::files::TrackedFiles;
 use crate::state::State;
 use crate::workspace::{DeclarationSite, files_where};
 
@@ -16,7 +15,7 @@ const MAX_BYTES: u64 = 64 << 10;
 const MAX_DATA_FILES: usize = 200;
 
 /// Returns the names of the files that seem to set the parameter `key`, declared at `place`: the
-/// parameter files of its cluster file, and other files in the same directory.
+/// parameter files below the directory of its cluster file, and other files in that.
 pub(super) fn with_key(state: &State, place: &DeclarationSite, key: &str) -> Vec<String> {
     let Some(cluster) = state.path_of(&place.url) else {
         return Vec::new();
@@ -24,12 +23,11 @@ pub(super) fn with_key(state: &State, place: &DeclarationSite, key: &str) -> Vec
     let mut paths = files_where(state, |name| {
         !name.ends_with(".kit") && kit_loader::is_named_as_parameters(Path::new(name))
     });
-    let files = TrackedFiles::new(&state.open);
-    paths.retain(|path| kit_loader::cluster_file_of(path, &files).as_ref() == Ok(&cluster));
+    let directory = cluster.parent().unwrap_or(&cluster);
+    paths.retain(|path| path.starts_with(directory));
     paths.extend(nearby_data_files(&cluster));
     paths.sort();
     paths.dedup();
-    let directory = cluster.parent().unwrap_or(&cluster);
     let with_key = paths.iter().filter(|path| has_key(path, key));
     with_key
         .filter_map(|path| Some(path.strip_prefix(directory).ok()?.display().to_string()))

@@ -9,7 +9,7 @@ defaults:
   run:
     shell: bash # with pipefail
 env:
-  CLUSTER: envs/production
+  ENVIRONMENT: envs/production/params.kit
 jobs:
   # Needs neither credentials nor secrets. The variable KITC_URL names a release of kitc, and KITC_SHA256 has its hash.
   check:
@@ -45,7 +45,7 @@ jobs:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
       - id: plan
         run: |
-          kitc plan "$CLUSTER/cluster.kit" --params "$CLUSTER/params.kit" | tee plan.txt
+          kitc plan "$ENVIRONMENT" --policy policies | tee plan.txt
           sed -n 's/.*--expect /expect=/p' plan.txt >>"$GITHUB_OUTPUT"
 
   # Give the environment `production` required reviewers. They read the plan, and apply refuses any other one.
@@ -59,4 +59,4 @@ jobs:
       EXPECT: ${{ needs.plan.outputs.expect }}
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
-      - run: kitc apply "$CLUSTER/cluster.kit" --params "$CLUSTER/params.kit" --expect "$EXPECT" --yes
+      - run: kitc apply "$ENVIRONMENT" --policy policies --expect "$EXPECT" --yes
