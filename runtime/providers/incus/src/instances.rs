@@ -218,6 +218,12 @@ impl Incus {
             .await
         {
             Err(CloudError::Refused(error)) if error.message.contains(is_done) => Ok(()),
+            // Incus 6.0 says so if a shutdown ends during the request.
+            Err(CloudError::Refused(error))
+                if power == Power::Off && error.message.contains("is not running") =>
+            {
+                Ok(())
+            }
             result => result,
         }
     }
