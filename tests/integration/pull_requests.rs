@@ -668,7 +668,8 @@ fn policies_judge_the_revision_that_is_committed() {
 
 #[test]
 fn no_command_quotes_or_rewrites_a_file_through_a_link() {
-    let outside = tempfile::tempdir().expect("a directory");
+    // The default name begins with a dot, which another rule refuses.
+    let outside = tempfile::TempDir::with_prefix("outside").expect("a directory");
     let canary = "let  word = CANARY\n";
     for link in ["cluster.test.kit", "envs/qa.kit", "lib/base.kit"] {
         let repository = Repository::new();

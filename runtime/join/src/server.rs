@@ -170,7 +170,7 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
         );
         let (requests, downloads) = (Arc::clone(&requests), Arc::clone(&downloads));
         let has_asked = Arc::new(AtomicBool::new(false));
-        let asked = Arc::clone(&has_asked);
+        let connection_has_asked = Arc::clone(&has_asked);
         let task = answering.spawn(async move {
             let _held: Option<OwnedSemaphorePermit> = permit;
             let mut first = [0];
@@ -192,7 +192,16 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
             if is_download {
                 return program::serve(stream, &handler).await;
             }
-            if let Err(why) = answer(stream, from, &certificates, &cas, &*handler, &asked).await {
+            if let Err(why) = answer(
+                stream,
+                from,
+                &certificates,
+                &cas,
+                &*handler,
+                &connection_has_asked,
+            )
+            .await
+            {
                 handler.rejected(from, why);
             }
         });
