@@ -53,24 +53,19 @@ fn entries(directory: &str) -> io::Result<BTreeMap<String, PathBuf>> {
     Ok(paths)
 }
 
-/// Returns the type and the name of each field whose doc comment says that it changes in place.
+/// Returns the type and the name of each `mutable` field. The schemas are formatted, and a test of
+/// the compiler compares the result with their syntax trees.
 fn fields_in_place(provider: &str, schema: &str) -> Vec<(String, String)> {
-    let (mut kind, mut comment, mut fields) = (None, String::new(), Vec::new());
+    let (mut kind, mut fields) = ("", Vec::new());
     for line in schema.lines() {
-        if let Some(text) = line.strip_prefix("  ##") {
-            comment.push_str(&text.to_lowercase());
-            continue;
-        }
         if let Some(declaration) = line.strip_prefix("extern resource ") {
-            kind = declaration.split(' ').next();
-        } else if line.starts_with('}') {
-            kind = None;
-        } else if let Some((kind, (field, _))) = kind.zip(line.trim().split_once(':'))
-            && comment.contains("changes in place")
+            kind = declaration.split(' ').next().unwrap_or_default();
+        } else if let Some((field, _)) = line
+            .strip_prefix("  mutable ")
+            .and_then(|rest| rest.split_once(':'))
         {
             fields.push((format!("{provider}.{kind}"), field.to_owned()));
         }
-        comment.clear();
     }
     fields
 }

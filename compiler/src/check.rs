@@ -212,6 +212,8 @@ pub(crate) struct Checker<'a> {
     open: Vec<(DefRef, Option<Span>)>,
     /// Groups whose machine is being checked.
     open_groups: Vec<DefRef>,
+    /// Constants that are only encoded as JSON. They are found at the first need.
+    documents: Option<BTreeSet<DefRef>>,
     open_components: Vec<DefRef>,
     /// Declared volumes of members, each with the module of its expression.
     paired: Vec<(u16, ExprId, Span)>,
@@ -250,6 +252,7 @@ impl<'a> Checker<'a> {
             matched: Vec::new(),
             open: Vec::new(),
             open_groups: Vec::new(),
+            documents: None,
             open_components: Vec::new(),
             paired: Vec::new(),
             decoded_files: BTreeMap::new(),
@@ -548,7 +551,7 @@ impl Checker<'_> {
             return info.clone();
         }
         let program = self.program;
-        let DefKind::Group { role, items } = &program.def(def).kind else {
+        let DefKind::Group { role, items, .. } = &program.def(def).kind else {
             return Rc::default();
         };
         let mut info = GroupInfo::default();
@@ -623,10 +626,21 @@ impl Checker<'_> {
     fn machine_type(&mut self, def: DefRef, machine: ExprId) -> Ty {
         self.open_groups.push(def);
         let outer = self.enter_body(def, None);
-        let ty = self.infer(machine);
+        let conditions = self.program.group_conditions(def);
+        let ty = self.assuming_all(conditions, |checker| checker.infer(machine));
         self.leave_body(outer);
         self.open_groups.pop();
         ty
+    }
+
+    /// Runs `check` where all conditions are true.
+    fn assuming_all<R>(&mut self, conditions: &[ExprId], check: impl FnOnce(&mut Self) -> R) -> R {
+        match conditions.split_first() {
+            Some((first, rest)) => {
+                self.assuming(*first, true, |checker| checker.assuming_all(rest, check))
+            }
+            None => check(self),
+        }
     }
 
     fn member_info(&self, module: u16, member: &MemberDecl) -> MemberInfo {
@@ -709,7 +723,7 @@ impl Checker<'_> {
         let info = self.group_with_machine(def);
         for item in items {
             let Item::Field { name, span, value } = item else {
-                self.group_item(item, &info);
+                self.group_item(def, item, &info);
                 continue;
             };
             let schema = role.map(|role| (role, program.schema(role)));
@@ -766,7 +780,7 @@ impl Checker<'_> {
         }
     }
 
-    fn group_item(&mut self, item: &Item, info: &GroupInfo) {
+    fn group_item(&mut self, group: DefRef, item: &Item, info: &GroupInfo) {
         self.each_item(
             std::slice::from_ref(item),
             "in the `for` or `if` of a group",
@@ -777,7 +791,10 @@ impl Checker<'_> {
                     }
                     checker.paired_volume(&member.items);
                     match info.machine {
-                        Some(machine) => checker.config_fields(&member.items, machine),
+                        Some(machine) => {
+                            let schema = checker.program.schema(machine);
+                            checker.fields(&member.items, schema, Owner::Member { group, machine });
+                        }
                         None => {
                             for item in &member.items {
                                 if let Item::Field { value, .. } = item {

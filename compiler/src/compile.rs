@@ -113,10 +113,14 @@ pub fn check_cluster(sources: &mut Sources, root: SourceId) -> Findings {
         .defs
         .iter()
         .any(|def| matches!(def.kind, DefKind::Group { .. }));
-    if let Some(cluster) = cluster.filter(|_| has_machines && !found.has_errors()) {
+    let has_managers = program
+        .defs(0)
+        .any(|(group, _)| program.is_manager_group(group));
+    if let Some(cluster) = cluster.filter(|_| has_machines && !has_managers && !found.has_errors())
+    {
         let missing =
             diagnostics::missing_cluster_field(program.span(0, cluster.keyword), "leader");
-        let help = "managers of a Swarm keep all machines of a cluster: write `leader = managers`, with a group of `swarm.Manager`";
+        let help = "managers of a Swarm keep all machines of a cluster: add a group of `swarm.Manager`, or name the one in a component as `leader`";
         found.diagnostics.push(missing.with_help(help));
     }
     found

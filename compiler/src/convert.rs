@@ -178,7 +178,7 @@ fn read_literal(text: &str, ty: &Ty) -> Option<Data> {
 }
 
 fn script(text: &str) -> Result<Data, Problems> {
-    match kit_graph::shell_of(text) {
+    match kit_graph::check_script(text) {
         Ok(_) => Ok(Data::Script(Rc::new(Script::new(text.into())))),
         Err(reason) => Err(Problems::new(reason.to_string(), None)),
     }

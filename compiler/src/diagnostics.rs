@@ -488,18 +488,13 @@ pub(crate) fn not_scalar(span: Span, place: &str, found: &str) -> Diagnostic {
 }
 
 pub(crate) fn not_iterable(span: Span, found: &str, is_pair: bool) -> Diagnostic {
-    let (wanted, other) = match is_pair {
-        true => (
-            "a map for two variables",
-            "a list has one variable: `for x in …`",
-        ),
-        false => (
-            "a list or a range",
-            "a map has two variables: `for key, value in …`",
-        ),
+    let wanted = if is_pair {
+        "a list or a map"
+    } else {
+        "a list or a range"
     };
-    let is_other = found.starts_with(if is_pair { "list" } else { "map" });
-    mismatch(span, "", wanted, found).maybe_help(is_other.then(|| other.to_owned()))
+    let help = "a map has two variables: `for key, value in …`";
+    mismatch(span, "", wanted, found).maybe_help(found.starts_with("map").then(|| help.to_owned()))
 }
 
 pub(crate) fn not_indexable(span: Span, found: &str) -> Diagnostic {

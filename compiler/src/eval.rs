@@ -135,6 +135,8 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) groups: FxIndexMap<DefRef, GroupState<'a>>,
     /// Fields of roles that were needed before the rest of their group.
     role_fields: FxIndexMap<(DefRef, Name), Value>,
+    /// Whether each group inside of an `if` exists.
+    existence: FxIndexMap<DefRef, Slot<Result<bool, Value>>>,
     /// Variables. Those of the current body begin at `base`.
     pub(crate) stack: Vec<Value>,
     pub(crate) base: usize,
@@ -216,6 +218,7 @@ impl<'a> Evaluator<'a> {
             slots,
             groups: FxIndexMap::default(),
             role_fields: FxIndexMap::default(),
+            existence: FxIndexMap::default(),
             stack: Vec::new(),
             base: 0,
             defaults: FxIndexMap::default(),

@@ -242,6 +242,8 @@ pub(crate) enum DefKind {
     Group {
         role: Option<DefRef>,
         items: Vec<Item>,
+        /// Conditions of the `if`s around it, the outermost first.
+        conditions: Vec<ExprId>,
     },
     ExternResource {
         schema: RecordTy,
@@ -465,7 +467,7 @@ pub(crate) struct RequireDecl {
 /// `for x in xs if c { … }`.
 #[derive(Debug)]
 pub(crate) struct ForItem {
-    /// The slot of the variable. In a pair, it is the key, and the value has the next slot.
+    /// The slot of the variable. In a pair, it is the key or the index, and the value has the next slot.
     pub(crate) slot: u32,
     /// `for key, value in map`
     pub(crate) pair: bool,

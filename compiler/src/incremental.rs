@@ -41,10 +41,9 @@ impl IncrementalCheck {
         let modules: Vec<String> = others.map(|source| source.text.clone()).collect();
         let parsed = sources.parse(root);
         let declarations: Vec<Decl> = parsed.file().declarations().collect();
-        let baseline = self
-            .baseline
-            .as_ref()
-            .filter(|baseline| baseline.modules == modules);
+        let baseline = self.baseline.as_ref().filter(|baseline| {
+            baseline.modules == modules && !has_conditional_groups(&declarations)
+        });
         if let Some(edit) =
             baseline.and_then(|baseline| baseline.compare(sources.text(root), &declarations))
         {
@@ -72,6 +71,13 @@ impl IncrementalCheck {
     pub const fn skipped(&self) -> usize {
         self.skipped
     }
+}
+
+/// True if a file has a group inside of an `if`, whose name is not that of a declaration.
+fn has_conditional_groups(declarations: &[Decl]) -> bool {
+    declarations
+        .iter()
+        .any(|declaration| !declaration.conditional_groups().is_empty())
 }
 
 /// A version of the file without errors. Declarations and words are referred to by their indexes.
@@ -139,6 +145,7 @@ impl Baseline {
         let has_moves = program.modules.iter().any(|it| !it.moves.is_empty());
         if !may_be_skipped.contains(&true)
             || has_moves
+            || has_conditional_groups(all)
             || !is_local
             || allows_elsewhere
             || !is_complete

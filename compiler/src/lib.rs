@@ -45,6 +45,7 @@ mod schema;
 mod snapshot;
 mod sources;
 pub mod stdlib;
+mod toml_params;
 mod types;
 mod value;
 mod walk;

@@ -28,8 +28,6 @@ pub struct Lookup {
     pub secret: bool,
     /// True if the value can be `none`.
     pub optional: bool,
-    /// The name of the cluster, if it is known.
-    pub cluster: Option<String>,
     /// The provider to query. None if it is not needed, or if its settings need other lookups.
     pub provider: Option<Instance>,
     /// A value of the declared type, for commands that query nothing.
@@ -123,7 +121,6 @@ pub(crate) fn missing_in_snapshot(inputs: &Inputs, needed: &[Lookup], report: &m
 pub(crate) fn needed(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Vec<Lookup> {
     let program = evaluator.program;
     let provider = provider_of(evaluator, expanded);
-    let cluster = name_of(expanded);
     evaluator
         .lookups
         .iter()
@@ -142,7 +139,6 @@ pub(crate) fn needed(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Vec<Look
                 ambient,
                 secret: program.is_secret(ty),
                 optional: program.is_optional(program.strip_secret(ty)),
-                cluster: cluster.clone(),
                 provider: provider.clone().filter(|_| !ambient),
                 placeholder: examples::placeholder(program, ty, &path),
                 path,

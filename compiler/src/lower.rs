@@ -357,6 +357,14 @@ impl<'l, 'a> Lowering<'l, 'a> {
 
     fn group(&mut self, def: DefRef, role: Option<DefRef>) -> Option<Group> {
         let role = role?;
+        match self.evaluator.group_exists(def) {
+            Ok(true) => {}
+            Ok(false) => return None,
+            Err(other) => {
+                self.evaluator.expect_error(other.origin);
+                return None;
+            }
+        }
         let name = self.program.path_of(def);
         let machine = self.evaluator.group_machine(def);
         let Data::Config(config) = &machine.data else {

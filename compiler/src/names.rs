@@ -19,7 +19,7 @@ pub const BUILT_IN_TYPES: &[&str] = &[
 ];
 
 /// Data sources that the file of a cluster declares. The standard library declares all others.
-pub(crate) const DECLARED_BY_FILES: [&str; 5] = ["env", "file", "http", "terraform", "vars"];
+pub(crate) const DECLARED_BY_FILES: [&str; 4] = ["env", "file", "http", "terraform"];
 
 /// An interned name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,14 +29,16 @@ pub(crate) struct Name(u32);
 pub(crate) mod own {
     use super::Name;
 
-    pub(crate) const ALL: [&str; 8] = [
-        "count", "id", "ip", "it", "machine", "members", "name", "volume",
+    pub(crate) const ALL: [&str; 10] = [
+        "count", "id", "ip", "it", "machine", "members", "name", "volume", "node", "nodes",
     ];
     pub(crate) const COUNT: Name = Name(0);
     pub(crate) const ID: Name = Name(1);
     pub(crate) const IP: Name = Name(2);
     pub(crate) const MACHINE: Name = Name(4);
     pub(crate) const VOLUME: Name = Name(7);
+    pub(crate) const NODE: Name = Name(8);
+    pub(crate) const NODES: Name = Name(9);
 }
 
 /// All interned names.

@@ -61,6 +61,8 @@ struct Resolver<'a> {
     depth: u32,
     /// End of the last string without quotes that was reported.
     bare_string_end: u32,
+    /// The condition of each `if` of declarations.
+    conditions: FxIndexMap<TextSpan, ExprId>,
 }
 
 /// A module that a file uses: its name there, the module, and the place of its path.
@@ -165,6 +167,7 @@ impl<'a> Resolver<'a> {
             outer: None,
             depth: 0,
             bare_string_end: 0,
+            conditions: FxIndexMap::default(),
         }
     }
 }
@@ -203,6 +206,9 @@ impl Resolver<'_> {
 
     /// Resolves the declarations of a file or a component into its module.
     fn resolve(mut self, declarations: &[ast::Decl]) -> Module {
+        // They come last: the others keep their positions, and the conditions are resolved before.
+        let conditional = declarations.iter().flat_map(ast::Decl::conditional_groups);
+        let declarations = &Vec::from_iter(declarations.iter().cloned().chain(conditional));
         self.built.by_name.reserve(declarations.len());
         self.program.names.reserve(declarations.len());
         let bound: Vec<Option<u32>> = declarations

@@ -4,6 +4,7 @@ mod allowances;
 mod cluster_tests;
 mod conditions;
 mod scripts;
+mod swarm;
 mod texts;
 mod unused;
 
@@ -52,6 +53,7 @@ pub(crate) fn find(program: &Program, sources: &Sources, report: &mut Report) {
         unused::find(program, module, &source.text, !is_module, report);
         let number = u16::try_from(index).unwrap_or(u16::MAX);
         conditions::find(program, number, report);
+        swarm::find(program, number, report);
         scripts::find(program, number, &variables, report);
         report.extend(
             module

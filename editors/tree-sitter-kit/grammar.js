@@ -25,7 +25,10 @@ const PREC = {
 
 // Keywords that are also valid as field names. Only keywords that are valid in the same parser state as a field name
 // need to be listed; elsewhere the lexer returns them as identifiers.
-const FIELD_WORDS = ["require", "prefer", "for", "if", "member", "let", "live", "ambient"];
+const FIELD_WORDS = ["require", "prefer", "for", "if", "member", "let", "live", "mutable", "ambient", "group"];
+
+// The same for the values of a parameter file.
+const VALUE_WORDS = ["use", "param", "let", "type", "fn", "cluster", "resource", "group", "component", "metadata", "output", "moved", "test"];
 
 const ADDRESS_PART = /[A-Za-z_][A-Za-z0-9_]*(-+[A-Za-z0-9_]+)*/;
 
@@ -84,11 +87,28 @@ module.exports = grammar({
         $.extern_role,
         alias($.require, $.require),
         alias($._for_fields, $.for),
-        alias($._if_fields, $.if),
+        alias($._if_declarations, $.if),
+      ),
+
+    _if_declarations: ($) => seq("if", field("condition", $._expression), field("body", alias($._if_block, $.block))),
+    _if_block: ($) => seq("{", items($, $._if_item), "}"),
+    _if_item: ($) =>
+      choice(
+        $.field,
+        $.group_declaration,
+        $.require,
+        alias($._prefer, $.require),
+        alias($._for_fields, $.for),
+        alias($._if_declarations, $.if),
       ),
 
     // An entry of a parameter file.
-    _given: ($) => seq(field("name", choice($._name, $.string)), "=", field("value", $._expression)),
+    _given: ($) =>
+      seq(
+        field("name", choice($._name, $.string, ...VALUE_WORDS.map((word) => alias(/** @type {any} */ (word), $.identifier)))),
+        "=",
+        field("value", $._expression),
+      ),
 
     use_declaration: ($) =>
       seq("use", field("module", choice($.string, $.module_path)), optional(seq("as", field("alias", $._name)))),
@@ -159,7 +179,8 @@ module.exports = grammar({
       ),
 
     extern_resource: ($) => seq("extern", "resource", field("name", $._name), field("body", $.field_decls)),
-    extern_role: ($) => seq("extern", "role", field("name", $._name), field("body", $.field_decls)),
+    extern_role: ($) =>
+      seq("extern", "role", field("name", $._name), optional(seq(":", field("base", $.type_path))), field("body", $.field_decls)),
 
     require: ($) => $._require,
     _require: ($) =>
@@ -229,7 +250,7 @@ module.exports = grammar({
       ),
     field_decl: ($) =>
       seq(
-        optional("live"),
+        optional(choice("live", "mutable")),
         field("name", $._field_name),
         ":",
         field("type", $._type),

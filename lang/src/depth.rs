@@ -15,6 +15,15 @@ pub(crate) fn first_too_deep(text: &str) -> Option<usize> {
 /// The number of brackets that are open at the end, or the position of the first one that is too
 /// deep.
 pub(crate) fn open_brackets(text: &str) -> Result<usize, usize> {
+    scan(text, true)
+}
+
+/// True if a text closes all its brackets, and none is too deep, whatever its indentation.
+pub(crate) fn is_balanced(text: &str) -> bool {
+    scan(text, false) == Ok(0)
+}
+
+fn scan(text: &str, declarations_close: bool) -> Result<usize, usize> {
     let bytes = text.as_bytes();
     let mut frames: Vec<u8> = Vec::new();
     // Types in types without a bracket between them: `list<list<`.
@@ -61,7 +70,9 @@ pub(crate) fn open_brackets(text: &str) -> Result<usize, usize> {
             b']' => close(&mut frames, b"["),
             b'}' => close(&mut frames, b"{$"),
             // A declaration ends all open brackets, except for those of a component.
-            b'\n' if crate::reparse::begins_declaration(&text[at + 1..]) => frames.truncate(1),
+            b'\n' if declarations_close && crate::reparse::begins_declaration(&text[at + 1..]) => {
+                frames.truncate(1)
+            }
             _ => {}
         }
         if frames.len().max(angles) > MAX_DEPTH {

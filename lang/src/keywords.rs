@@ -75,6 +75,7 @@ keywords! {
     "prefer" PREFER_KW Part "warns if a condition is false, in the standard library",
     "role" ROLE_KW Part "declares a role of machines, in the standard library",
     "live" LIVE_KW Part "a field that is known once the resource exists",
+    "mutable" MUTABLE_KW Part "a field that changes in place, in the standard library",
     "ambient" AMBIENT_KW Part "a data source of the machine that runs kitc",
 
     "for" FOR_KW Control "repeats for each element",

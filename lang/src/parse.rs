@@ -27,6 +27,8 @@ use grammar::{Grammar, Rule};
 pub struct Parse {
     pub(crate) green: rowan::GreenNode,
     pub(crate) errors: SyntaxErrors,
+    /// True if a declaration at the start of a line is inside of brackets.
+    pub(crate) ignores_indentation: bool,
 }
 
 impl Parse {
@@ -76,9 +78,39 @@ impl Parse {
 
 /// Parses a text. Every text has a tree.
 pub fn parse(text: &str) -> Parse {
+    let parsed = parse_as(Rule::file, text);
+    if !parsed.may_need_indentation(text) {
+        return parsed;
+    }
+    let balanced = parse_as(Rule::balanced_file, text);
+    match balanced.has_open_bracket() || balanced.errors.count >= parsed.errors.count {
+        true => parsed,
+        false => balanced,
+    }
+}
+
+impl Parse {
+    fn has_open_bracket(&self) -> bool {
+        let mut problems = self.errors.kept.iter().map(|error| &error.problem);
+        problems.any(|problem| matches!(problem, Problem::Unclosed { .. }))
+    }
+
+    /// True if `text` closes all brackets, but not before the next declaration that is not indented.
+    pub(crate) fn may_need_indentation(&self, text: &str) -> bool {
+        // The parts of a merge conflict are not read as they are written.
+        self.has_open_bracket() && !text.contains("<<<<<<<") && depth::is_balanced(text)
+    }
+}
+
+fn parse_as(rule: Rule, text: &str) -> Parse {
+    let ignores_indentation = rule == Rule::balanced_file;
     let refused = |at: usize| {
         let (green, errors) = unparsed(text, Problem::TooDeep, at);
-        Parse { green, errors }
+        Parse {
+            green,
+            errors,
+            ignores_indentation,
+        }
     };
     let (hidden, conflicts) = merge_conflict::hide(text).unwrap_or_default();
     let read = if conflicts.is_empty() { text } else { &hidden };
@@ -86,7 +118,7 @@ pub fn parse(text: &str) -> Parse {
         return refused(at);
     }
     // pest fails only if it runs out of stack, which the limit above prevents.
-    let Ok(pairs) = Grammar::parse(Rule::file, read) else {
+    let Ok(pairs) = Grammar::parse(rule, read) else {
         return refused(0);
     };
     let mut builder = TreeBuilder::new(read, text);
@@ -105,7 +137,11 @@ pub fn parse(text: &str) -> Parse {
     conflicts
         .into_iter()
         .for_each(|at| errors.push(Problem::MergeConflict, at, at + "<<<<<<<".len()));
-    Parse { green, errors }
+    Parse {
+        green,
+        errors,
+        ignores_indentation,
+    }
 }
 
 /// The meaning of a captured rule for the tree.
@@ -188,11 +224,11 @@ fn node_kind(rule: Rule) -> Option<SyntaxKind> {
         Rule::field_decls => FIELD_DECLS,
         Rule::field_decl => FIELD_DECL,
         Rule::where_clause => REFINEMENT,
-        Rule::block | Rule::group_block | Rule::test_block => BLOCK,
+        Rule::block | Rule::group_block | Rule::test_block | Rule::if_block => BLOCK,
         Rule::field | Rule::half_field => FIELD,
         Rule::member => MEMBER,
         Rule::for_fields | Rule::for_group | Rule::for_elements | Rule::for_wide => FOR,
-        Rule::if_fields | Rule::if_group => IF,
+        Rule::if_fields | Rule::if_group | Rule::if_decl => IF,
         Rule::constant => LITERAL_EXPR,
         Rule::string => STRING,
         Rule::interpolation => INTERPOLATION,

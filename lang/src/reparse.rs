@@ -41,11 +41,14 @@ pub fn reparse(old: &Parse, old_text: &str, new_text: &str, change: Change) -> P
     if new_text.len() < SMALL {
         return parse(new_text);
     }
-    part(old, old_text, new_text, change).unwrap_or_else(|| parse(new_text))
+    let again = part(old, old_text, new_text, change);
+    again
+        .filter(|again| !again.may_need_indentation(new_text))
+        .unwrap_or_else(|| parse(new_text))
 }
 
 fn part(old: &Parse, old_text: &str, new_text: &str, change: Change) -> Option<Parse> {
-    if is_refused(&old.errors) {
+    if is_refused(&old.errors) || old.ignores_indentation {
         return None;
     }
     // Merge conflicts and comments of other languages can span declarations.
@@ -85,6 +88,7 @@ fn member(old: &Parse, old_text: &str, new_text: &str, change: Change) -> Option
     let new = member_at(&again, GROUP.len() + range.start - line.len())?;
     if usize::from(new.text_range().end()) != GROUP.len() + now.len()
         || !has_all_errors(&again, &new)
+        || again.ignores_indentation
     {
         return None;
     }
@@ -95,6 +99,7 @@ fn member(old: &Parse, old_text: &str, new_text: &str, change: Change) -> Option
         .map(|error| error.moved(GROUP.len(), line.len()))
         .collect();
     Some(Parse {
+        ignores_indentation: false,
         green: member.replace_with(new.green().into_owned()),
         errors: SyntaxErrors {
             kept: moved_errors,
@@ -183,7 +188,7 @@ fn declarations(old: &Parse, old_text: &str, new_text: &str, change: Change) -> 
     }
     let is_last = end == old_text.len();
     let again = parse(&format!("{now}{}", if is_last { "" } else { BEHIND }));
-    if is_refused(&again.errors) {
+    if is_refused(&again.errors) || again.ignores_indentation {
         return None;
     }
     let mut children: Vec<_> = again
@@ -209,6 +214,7 @@ fn declarations(old: &Parse, old_text: &str, new_text: &str, change: Change) -> 
     let errors: Vec<SyntaxError> = above.chain(within).chain(below).collect();
     let count = errors.len();
     (count <= crate::MAX_DIAGNOSTICS).then(|| Parse {
+        ignores_indentation: false,
         green: old.green.splice_children(first..last, children),
         errors: SyntaxErrors {
             kept: errors,

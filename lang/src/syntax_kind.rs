@@ -75,6 +75,7 @@ syntax_kinds! {
     EXTERN_KW,
     ROLE_KW,
     LIVE_KW,
+    MUTABLE_KW,
     AMBIENT_KW,
     MEMBER_KW,
     FOR_KW,

@@ -36,6 +36,7 @@ const PIECES: &[&str] = &[
     "with ",
     "match ",
     "live ",
+    "mutable ",
     "ambient ",
     "true",
     "false",

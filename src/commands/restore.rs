@@ -1,176 +1,128 @@
-//! `kitc restore`: gives a member a new volume with the data of a snapshot, or one of its retired
-//! volumes.
+//! `kitc recover --from-backup`: restores a cluster whose managers have all lost their Swarm state.
 
 use std::io::Write as _;
 
-use clap::Args;
-use kit_model::{Snapshot, Volume, VolumeSource};
-use kit_operator::Order;
+use kit_graph::Graph;
+use kit_model::Spec;
+use kit_operator::{Operator, RestoreStage};
+use kit_provider::Revision;
+use kit_swarm::Backup;
+use kit_system::codes;
 
 use crate::cluster::change::ChangeArgs;
-use crate::cluster::{ClusterOfCommand, first_address, instead_of_file};
-use crate::output::timestamp;
-use crate::{Console, Exit, Failure};
+use crate::cluster::committed::{Committed, RefreshArgs};
+use crate::cluster::{AnyCluster, notices};
+use crate::commands::backup::describe;
+use crate::commands::commit::Commit;
+use crate::output::confirm;
+use crate::output::progress::ProgressLine;
+use crate::{Console, Exit, Failure, interrupt};
 
-/// Restore a member's volume from a snapshot
-#[derive(Debug, Args)]
-#[command(
-    after_help = "The member gets a new machine and a new volume with the data of the snapshot. Its present volume is retired: it
-is kept, but no longer used. Snapshots are taken if the volume in the file has `snapshots`. All managers need this
-version of kitc: see `kitc upgrade`.
-
-Examples:
-  kitc restore db.a --list              show the snapshots and the retired volumes
-  kitc restore db.a                     restore the last snapshot
-  kitc restore db.a/data                restore the last one of its data volume
-  kitc restore db.a snap-0123456789     restore this one
-  kitc restore db.a --volume vol-0123   give the member this retired volume back"
-)]
-pub(crate) struct Restore {
-    /// Member to restore, such as db.a
-    address: String,
-
-    /// Snapshot to restore [default: the last complete one]
-    snapshot: Option<String>,
-
-    /// Give the member this retired volume back, instead of restoring a snapshot
-    #[arg(long, value_name = "ID", conflicts_with = "snapshot")]
-    volume: Option<String>,
-
-    /// Show the member's snapshots and retired volumes, and change nothing
-    #[arg(long, conflicts_with_all = ["snapshot", "volume"])]
-    list: bool,
-
-    #[command(flatten)]
-    cluster: ClusterOfCommand,
-    #[command(flatten)]
-    change: ChangeArgs,
+/// Starts the Swarm from `backup`, commits the cluster's file if one is given, and lets the other
+/// machines join.
+pub(super) async fn restore(
+    backup: &Backup,
+    mut cluster: AnyCluster,
+    yes: bool,
+    console: &mut Console,
+) -> Result<Exit, Failure> {
+    let (origin, name) = (&backup.origin, &backup.graph.cluster.name);
+    let stored = Revision::of(&backup.graph)?;
+    let graph = match cluster.input() {
+        Some(file) => {
+            let committed = Committed::read(&stored)?;
+            file.graph_after(committed, &cluster.cluster_args, console)
+                .await?
+        }
+        None => backup.graph.clone(),
+    };
+    let spec = Revision::of(&graph)?.spec;
+    console.moves.clone_from(&spec.moves);
+    check_same_cluster(backup, &stored.spec, &spec, cluster.cluster_args.selected())?;
+    let operator = open(&cluster, &graph)?;
+    writeln!(console.out(), "the backup is intact: {}", describe(backup))?;
+    if operator.check_restore(origin, &spec).await? == RestoreStage::Needed {
+        writeln!(
+            console.out(),
+            "Services, secrets and configs return to that time. Services that were created later are stopped.\n\
+             All tasks that are newer than the backup stop at once, also those of unchanged services; Docker starts others.\n\
+             {} starts the Swarm. The other managers, and workers that joined later, join as new nodes.",
+            origin.member.current(&spec.moves)
+        )?;
+        confirm::confirm(console, &format!("Restore {name}?"), yes)?;
+        let progress = ProgressLine::new(&console.moves);
+        let restored = interrupt::or_fail(operator.restore_swarm(backup, &spec, &progress)).await;
+        progress.finish();
+        restored??;
+    }
+    writeln!(console.out(), "the Swarm runs again, with new join tokens")?;
+    cluster.cluster_args.select(name.clone());
+    cluster.cluster_args.clusters().create(&graph)?;
+    if let Some(input) = cluster.input() {
+        writeln!(
+            console.out(),
+            "committing the file; this command then ends the pause, and orders the repair of the other nodes"
+        )?;
+        let commit = Commit {
+            input,
+            cluster_args: cluster.cluster_args.reopened(),
+            keep: RefreshArgs::default(),
+            expect: None,
+            base: None,
+            change: ChangeArgs::with_yes(yes),
+        };
+        commit.run(console).await?;
+    }
+    let operator = cluster.cluster_args.reopened().operator().await?;
+    let progress = ProgressLine::new(&console.moves);
+    let rejoining = interrupt::or_fail(operator.finish_restore(origin, &progress)).await;
+    progress.finish();
+    for address in rejoining?? {
+        writeln!(console.out(), "{address} joins as a new node")?;
+    }
+    writeln!(
+        console.out(),
+        "{name} is restored; its controller brings the other nodes back\n  Run: {}",
+        cluster.complete("kitc status", name)
+    )?;
+    let paused = origin.paused.as_deref();
+    notices::warn_if_on_hold(&operator, paused, &cluster.cluster_args, console).await?;
+    Ok(Exit::Success)
 }
 
-impl Restore {
-    /// Finds the snapshot or volume, prompts, and commits the order.
-    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?;
-        let address = first_address(&operator, &self.address, console).await;
-        let (snapshots, retired) = operator
-            .restore_sources(&address)
-            .await
-            .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
-        if self.list {
-            for snapshot in &snapshots {
-                let (id, at) = (&snapshot.id, timestamp::date_and_second(snapshot.at));
-                let state = if snapshot.complete {
-                    ""
-                } else {
-                    ", not complete yet"
-                };
-                writeln!(
-                    console.out(),
-                    "{id}  {at}  of volume {}{state}",
-                    snapshot.volume
-                )?;
-            }
-            for volume in &retired {
-                writeln!(
-                    console.out(),
-                    "{}  retired volume of generation {}",
-                    volume.id,
-                    volume.ownership.generation
-                )?;
-            }
-            return Ok(Exit::Success);
-        }
-        let (source, data) = self.source(&snapshots, &retired)?;
-        let question = format!(
-            "{} returns to {data}. If it has a volume now, that is kept, but no longer used.",
-            self.address
-        );
-        let order = Order::Replace(address.clone(), Some(source.clone()));
-        let Some(consent) = self
-            .change
-            .confirm_order(&operator, &order, &self.address, &question, console)
-            .await?
-        else {
-            return Ok(Exit::Success);
-        };
-        // A person may take hours to answer, and a newer snapshot replaces the oldest one.
-        let (snapshots, retired) = operator.restore_sources(&address).await?;
-        let (kind, id, exists) = match &source {
-            VolumeSource::Snapshot(id) => (
-                "snapshot",
-                id.as_str(),
-                snapshots.iter().any(|snapshot| snapshot.id == *id),
-            ),
-            VolumeSource::Retired(id) => (
-                "retired volume",
-                id.as_str(),
-                retired.iter().any(|volume| volume.id == *id),
-            ),
-        };
-        if !exists {
-            return Err(refused(format!(
-                "{kind} {id} does not exist any more; nothing was changed"
-            )));
-        }
-        let changed = operator.order(&order, &consent).await?;
-        let effect = format!("{address} will be restored from {id}");
-        self.change
-            .finish_order(&effect, &operator, &changed, &self.cluster.args, console)
-            .await
-    }
-
-    /// Returns the source that the arguments select, and its description for the confirmation.
-    fn source(
-        &self,
-        snapshots: &[Snapshot],
-        retired: &[Volume],
-    ) -> Result<(VolumeSource, String), Failure> {
-        let Some(id) = &self.volume else {
-            let snapshot = self.chosen(snapshots)?;
-            let time = timestamp::date_and_second(snapshot.at);
-            return Ok((
-                VolumeSource::Snapshot(snapshot.id.clone()),
-                format!("the data of {time} ({})", snapshot.id),
-            ));
-        };
-        if !retired.iter().any(|volume| volume.id.as_str() == id) {
-            return Err(refused(format!(
-                "{} has no retired volume {id}; `--list` shows its retired volumes",
-                self.address
-            )));
-        }
-        Ok((
-            VolumeSource::Retired(id.as_str().into()),
-            format!("the old data on its retired volume {id}"),
-        ))
-    }
-
-    /// Returns the snapshot that was named, or the last complete one.
-    fn chosen<'s>(&self, snapshots: &'s [Snapshot]) -> Result<&'s Snapshot, Failure> {
-        let address = &self.address;
-        match &self.snapshot {
-            Some(named) => match snapshots
-                .iter()
-                .find(|snapshot| snapshot.id.as_str() == named)
-            {
-                Some(snapshot) if snapshot.complete => Ok(snapshot),
-                Some(_) => Err(refused(format!("snapshot {named} is not complete yet"))),
-                None => Err(refused(format!(
-                    "{address} has no snapshot {named}; `--list` shows its snapshots"
-                ))),
-            },
-            None => {
-                let last = snapshots.iter().find(|snapshot| snapshot.complete);
-                last.ok_or_else(|| {
-                    refused(format!(
-                        "{address} has no complete snapshot; `--list` shows what it has"
-                    ))
-                })
-            }
-        }
-    }
+/// Returns the operator that reaches the cluster through its provider. Writes nothing.
+fn open(cluster: &AnyCluster, graph: &Graph) -> Result<Operator, Failure> {
+    let clusters = cluster.cluster_args.clusters();
+    clusters.check_provider(&graph.cluster.provider.kind)?;
+    let connection = clusters.of_graph(graph)?;
+    let why = "a simulated cluster has no backups";
+    Ok(Operator::new(
+        connection.ok_or_else(|| Failure::new(codes::BAD_BACKUP, why))?,
+    ))
 }
 
-fn refused(why: String) -> Failure {
-    Failure::new(kit_system::codes::CHANGE_REFUSED, why)
+/// Checks that the file and `--cluster` name the cluster of the backup, and that its manager keeps
+/// its IP address. At another one, Docker would announce the old address for ever.
+fn check_same_cluster(
+    backup: &Backup,
+    stored: &Spec,
+    wanted: &Spec,
+    selected: Option<&str>,
+) -> Result<(), Failure> {
+    let (name, member) = (&stored.cluster, &backup.origin.member);
+    let mut names = selected.into_iter().chain([wanted.cluster.as_str()]);
+    let why = if let Some(other) = names.find(|other| other != name) {
+        format!("the backup is from cluster {name}, not from {other}")
+    } else if stored.provider.kind != wanted.provider.kind {
+        format!("the backup is from a cluster on {}", stored.provider.kind)
+    } else if let Some(ip) = stored.ip_of(member)
+        && (wanted.ip_of(member) != Some(ip) || !wanted.managers().contains(member))
+    {
+        format!(
+            "the backup can be restored only on {member} at {ip}, and the file has no such manager"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(codes::BAD_BACKUP, why))
 }

@@ -25,10 +25,10 @@ pub const TEMPLATES: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/temp
 
 const IN_PLACE: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/in_place.rs"));
 
-/// True if the doc comment of a field in a provider's schema has the words "changes in place".
+/// True if a provider's schema declares a field as `mutable`.
 /// `kind` is a type such as `aws.Volume`.
 ///
-/// Such a field of a machine is not part of its hash. So adding or removing the words replaces the
+/// Such a field of a machine is not part of its hash. So adding or removing the keyword replaces the
 /// machines of running clusters.
 #[must_use]
 pub fn changes_in_place(kind: &str, field: &str) -> bool {

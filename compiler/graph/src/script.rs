@@ -198,6 +198,21 @@ pub fn why_no_variable(name: &str) -> Option<String> {
     whole.or(begins).map(|(why, _)| (*why).to_owned())
 }
 
+/// Like [`shell_of`], for a script in a file that is being written. A committed revision may have
+/// one that this refuses.
+///
+/// # Errors
+/// Also for a document of cloud-init, whose lines a shell would run as commands.
+pub fn check_script(text: &str) -> Result<(), ScriptError> {
+    if text.trim_start().starts_with("#cloud-config") {
+        return Err(ScriptError::Text(
+            "expected a shell script, found a document of cloud-init: write its steps as commands"
+                .to_owned(),
+        ));
+    }
+    shell_of(text).map(drop)
+}
+
 /// Returns the shell selected by the first line of a script (`#!/bin/bash -eu`), and the length of
 /// that line. The default is `sh`.
 ///

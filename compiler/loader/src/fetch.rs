@@ -181,7 +181,7 @@ impl Fetcher {
             let cause = cause(&error);
             if cause.contains("certificate") {
                 let help =
-                    "if the server uses a private certificate authority, add `--ca FILE` with its certificate in PEM";
+                    "if the server uses a private certificate authority, set SSL_CERT_FILE to a file with its certificate in PEM";
                 return FetchError { help: Some(help.to_owned()), ..refused(cause) };
             }
             refused(cause)

@@ -31,6 +31,11 @@ pub(super) enum Owner {
     Record,
     /// A resource type or a component.
     Config(DefRef),
+    /// A member, with the type of its machine.
+    Member {
+        group: DefRef,
+        machine: DefRef,
+    },
     /// A group, with its role and the type of its machine.
     Group {
         role: DefRef,
@@ -121,6 +126,19 @@ impl Checker<'_> {
         let program = self.program;
         let text = program.names.text(name);
         let at = self.span(span);
+        let owner = match owner {
+            Owner::Member { group, machine } => {
+                if name == own::NODE
+                    && let Some(nodes) = program.nodes_field(group, machine)
+                    && let Ty::Map(node) = program.strip_optional(&nodes.ty)
+                {
+                    self.record_field(at, nodes);
+                    return self.check(value, node, ValueContext::Named(name));
+                }
+                Owner::Config(machine)
+            }
+            other => other,
+        };
         match record.field(name) {
             Some(field) => {
                 self.record_field(at, field);
@@ -141,7 +159,9 @@ impl Checker<'_> {
                 }
                 let (owner_name, built_in): (String, &[&str]) = match owner {
                     Owner::Record => ("the record".to_owned(), &[]),
-                    Owner::Config(def) => (format!("`{}`", program.path_of(def)), &[]),
+                    Owner::Config(def) | Owner::Member { machine: def, .. } => {
+                        (format!("`{}`", program.path_of(def)), &[])
+                    }
                     Owner::Group { role, .. } => (
                         format!("a group of `{}`", program.path_of(role)),
                         &["machine", "count"],
@@ -170,6 +190,11 @@ impl Checker<'_> {
                     || program
                         .roles()
                         .any(|role| program.schema(role).field(name).is_some());
+                if matches!(text, "availability" | "data_path_ip") {
+                    return Some(format!(
+                        "it is a setting of a member's Swarm node: `node = {{ {text} = … }}`"
+                    ));
+                }
                 if is_of_group {
                     return Some("it is a field of the group".to_owned());
                 }
@@ -360,6 +385,7 @@ impl Checker<'_> {
         let error = (Ty::Error, repeated.pair.then_some(Ty::Error));
         let (first, second) = match program.strip(&ty) {
             Ty::List(element) if !repeated.pair => ((**element).clone(), None),
+            Ty::List(element) => (Ty::Int, Some((**element).clone())),
             Ty::Map(value) if repeated.pair => (Ty::Str, Some((**value).clone())),
             // A record can be used as a map if its fields have a common type.
             Ty::Record(record)

@@ -149,7 +149,7 @@ impl Decoder<'_> {
         let found = match (converted, &node.content) {
             (Some(Ok(value)), _) => return Ok(value),
             (_, Content::Str(text))
-                if let (Ty::Script, Err(reason)) = (ty, kit_graph::shell_of(text)) =>
+                if let (Ty::Script, Err(reason)) = (ty, kit_graph::check_script(text)) =>
             {
                 return Err(self.error(codes::SCRIPT_TEXT, node, reason.to_string()));
             }

@@ -11,8 +11,6 @@ use crate::hir::{FnParam, MetaEntry, MetaKind, Program, Ty};
 enum Form {
     /// Names on one level: `env`.
     Flat,
-    /// Names on any level: `vars`.
-    Named,
     /// A function with one string: the path of a file, the URL of a page.
     By(&'static str),
     /// Declared by the standard library.
@@ -30,7 +28,6 @@ impl Checker<'_> {
             let form = match source {
                 _ if program.module(self.module).is_std => Form::Any,
                 "env" => Form::Flat,
-                "vars" => Form::Named,
                 "file" | "terraform" => Form::By("path"),
                 "http" => Form::By("url"),
                 _ => Form::Any,
@@ -52,9 +49,6 @@ impl Checker<'_> {
                 }
                 MetaKind::Value { ambient: true, .. } if form != Form::Any => {
                     Some("`ambient` entries")
-                }
-                MetaKind::Value { ty, .. } if form == Form::Named && program.is_secret(ty) => {
-                    Some("secrets")
                 }
                 MetaKind::Value { params, ty, .. } => {
                     self.data_source_params(span, name, params.as_deref(), form);
@@ -80,13 +74,13 @@ impl Checker<'_> {
         let program = self.program;
         self.param_defaults(params.unwrap_or_default());
         let expected = match (form, params) {
-            (Form::Any, _) | (Form::Flat | Form::Named, None) => return,
+            (Form::Any, _) | (Form::Flat, None) => return,
             (Form::By(word), Some([only]))
                 if program.names.text(only.name) == word && *program.strip(&only.ty) == Ty::Str =>
             {
                 return;
             }
-            (Form::Flat | Form::Named, Some(_)) => format!("{name}: …"),
+            (Form::Flat, Some(_)) => format!("{name}: …"),
             (Form::By(word), _) => format!("{name}({word}: string): …"),
         };
         self.report

@@ -52,6 +52,7 @@ impl Checker<'_> {
                 self.check(*value, ty, ValueContext::Named(name));
                 ty.clone()
             }
+            DefKind::Let { ty: None, value } if self.is_document(def) => self.document(*value),
             DefKind::Let { ty: None, value } => self.infer(*value),
             DefKind::Type { ty, refinement } => {
                 self.secret_type(program.def_span(def), ty);
@@ -61,8 +62,12 @@ impl Checker<'_> {
             }
             DefKind::Fn { params, ret, body } => self.function(params, ret.as_ref(), *body),
             DefKind::Resource { value } => self.resource(def, *value),
-            DefKind::Group { role, items, .. } => {
-                self.group(def, *role, items);
+            DefKind::Group {
+                role,
+                items,
+                conditions,
+            } => {
+                self.assuming_all(conditions, |checker| checker.group(def, *role, items));
                 Ty::Group(def)
             }
             kind @ (DefKind::ExternResource { schema, requires }

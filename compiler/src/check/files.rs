@@ -67,7 +67,7 @@ impl Checker<'_> {
     }
 
     fn script_file(&mut self, expr: ExprId, file: &TextFile) {
-        if let Err(reason) = kit_graph::shell_of(&file.text) {
+        if let Err(reason) = kit_graph::check_script(&file.text) {
             let start = Span::from_bytes(file.source, 0..0);
             return self.reject_file(expr, diagnostics::script_text(start, &reason.to_string()));
         }

@@ -1,12 +1,13 @@
 //! The method `json`, which encodes a value.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use kit_lang::Diagnostic;
 
 use super::Checker;
 use crate::codes;
-use crate::hir::{Expr, ExprId, Program, Ty};
+use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, Ty};
 use crate::types::general;
 
 /// The name of the method.
@@ -37,7 +38,83 @@ pub(super) fn text_type(has_secret: bool) -> Ty {
     }
 }
 
+/// Returns the constants without a type that have no other use than to be encoded.
+fn documents(program: &Program) -> BTreeSet<DefRef> {
+    let mut documents = BTreeSet::new();
+    let Some(json) = program.names.find(JSON) else {
+        return documents;
+    };
+    let (mut other_uses, mut encoded) = (BTreeMap::<DefRef, usize>::new(), Vec::new());
+    for (module, content) in (0..)
+        .zip(&program.modules)
+        .filter(|(_, module)| !module.is_std)
+    {
+        for expr in &content.exprs {
+            match expr {
+                Expr::Def(def) => *other_uses.entry(*def).or_default() += 1,
+                Expr::CallMethod {
+                    base, name, args, ..
+                } if *name == json && args.is_empty() => {
+                    encoded.push((module, *base));
+                }
+                _ => {}
+            }
+        }
+    }
+    while let Some((module, expr)) = encoded.pop() {
+        match program.expr(module, expr) {
+            Expr::Record(items) | Expr::List(items) => {
+                each_value(items, &mut |value| encoded.push((module, value)));
+            }
+            Expr::Def(def)
+                if let DefKind::Let { ty: None, value } = program.def(*def).kind
+                    && !program.module(def.module).is_std
+                    && let Expr::Record(_) | Expr::List(_) = program.expr(def.module, value)
+                    && let Some(uses) = other_uses.get_mut(def) =>
+            {
+                *uses = uses.saturating_sub(1);
+                if *uses == 0 && documents.insert(*def) {
+                    encoded.push((def.module, value));
+                }
+            }
+            _ => {}
+        }
+    }
+    documents
+}
+
+fn each_value(items: &[Item], visit: &mut impl FnMut(ExprId)) {
+    for item in items {
+        match item {
+            Item::Field { value, .. } | Item::Entry { value, .. } | Item::Element(value) => {
+                visit(*value)
+            }
+            Item::For(repeated) => each_value(&repeated.items, visit),
+            Item::If(conditional) => each_value(&conditional.items, visit),
+            _ => {}
+        }
+    }
+}
+
 impl Checker<'_> {
+    /// True for a constant that is only encoded. It is checked like a literal before `.json()`.
+    pub(super) fn is_document(&mut self, def: DefRef) -> bool {
+        let program = self.program;
+        !program.module(def.module).is_std
+            && self
+                .documents
+                .get_or_insert_with(|| documents(program))
+                .contains(&def)
+    }
+
+    /// Checks the value of such a constant. Its type says only whether it has a secret.
+    pub(super) fn document(&mut self, value: ExprId) -> Ty {
+        match self.encoded(value) {
+            true => Ty::Secret(Rc::new(Ty::Any)),
+            false => Ty::Any,
+        }
+    }
+
     /// Checks a value that is encoded, and returns true if it has a secret. The values in a literal
     /// need no common type, so that it can be any JSON document.
     pub(super) fn encoded(&mut self, expr: ExprId) -> bool {
@@ -46,6 +123,9 @@ impl Checker<'_> {
         match self.expr(expr) {
             Expr::Record(items) => self.each_map_value(items, &mut check_part),
             Expr::List(items) => self.each_element(items, &mut check_part),
+            Expr::Def(def) if self.is_document(*def) => {
+                return matches!(self.infer(expr), Ty::Secret(_));
+            }
             _ => {
                 let program = self.program;
                 let ty = self.infer(expr);

@@ -226,7 +226,7 @@ impl<'a> Evaluator<'a> {
         flow
     }
 
-    /// Calls `iteration` with each value, or each key and value.
+    /// Calls `iteration` with each value, or with each key or index and its value.
     fn iterate(
         &mut self,
         iterated: &Data,
@@ -234,15 +234,19 @@ impl<'a> Evaluator<'a> {
         origin: Origin,
         iteration: &mut impl FnMut(&mut Self, Value, Option<Value>) -> Flow,
     ) -> Flow {
+        let mut element = |evaluator: &mut Self, index: i64, value: Value| match pair {
+            true => iteration(evaluator, Value::new(Data::Int(index), origin), Some(value)),
+            false => iteration(evaluator, value, None),
+        };
         match iterated {
             Data::Range(first, last) => {
-                for number in *first..=*last {
-                    iteration(self, Value::new(Data::Int(number), origin), None)?;
+                for (index, number) in (0..).zip(*first..=*last) {
+                    element(self, index, Value::new(Data::Int(number), origin))?;
                 }
             }
             Data::List(items) => {
-                for item in items.iter() {
-                    iteration(self, item.clone(), None)?;
+                for (index, item) in (0..).zip(items.iter()) {
+                    element(self, index, item.clone())?;
                 }
             }
             Data::Map(entries) => {

@@ -6,6 +6,7 @@ mod cluster_tests;
 mod groups;
 mod members;
 mod moves;
+mod nodes;
 mod policies;
 mod requires;
 mod resource_cycles;

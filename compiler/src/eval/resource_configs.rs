@@ -47,7 +47,9 @@ impl<'a> Evaluator<'a> {
             match item {
                 Item::Field { name, value, .. } => {
                     let Some(position) = schema.position(*name) else {
-                        if program.common_field(def, *name).is_none() {
+                        if *name != crate::names::own::NODE
+                            && program.common_field(def, *name).is_none()
+                        {
                             unknown = Some(*value);
                         }
                         continue;

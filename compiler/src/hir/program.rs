@@ -8,11 +8,11 @@ use std::rc::Rc;
 use kit_lang::{SourceId, Span};
 
 use super::{
-    Binding, Def, DefKind, DefRef, Expr, ExprId, FnParam, Item, MemberId, MetaEntry, MetaKind,
-    MetaPath, Module, NameUse, RecordTy, Refinement, Target, TextSpan, Ty,
+    Binding, Def, DefKind, DefRef, Expr, ExprId, FieldTy, FnParam, Item, MemberId, MetaEntry,
+    MetaKind, MetaPath, Module, NameUse, RecordTy, Refinement, Target, TextSpan, Ty,
 };
 use crate::files::TextFiles;
-use crate::names::{Name, Names};
+use crate::names::{Name, Names, own};
 
 /// All modules of a compilation.
 #[derive(Debug, Default)]
@@ -246,6 +246,24 @@ impl Program {
         }
     }
 
+    /// The conditions under which a group exists, the outermost first.
+    pub(crate) fn group_conditions(&self, def: DefRef) -> &[ExprId] {
+        match &self.def(def).kind {
+            DefKind::Group { conditions, .. } => conditions,
+            _ => &[],
+        }
+    }
+
+    /// The field `nodes` of a group's role, if the members can set their entries in it. A machine
+    /// of a plugin may have a field `node` of its own.
+    pub(crate) fn nodes_field(&self, group: DefRef, machine: DefRef) -> Option<&FieldTy> {
+        let nodes = self.schema(self.group_role(group)?).field(own::NODES)?;
+        self.schema(machine)
+            .field(own::NODE)
+            .is_none()
+            .then_some(nodes)
+    }
+
     /// The expression of a field that a group sets.
     pub(crate) fn group_field(&self, def: DefRef, name: Name) -> Option<ExprId> {
         Item::field(self.group_items(def), name)
@@ -383,6 +401,14 @@ impl Program {
     /// is the address: `a.net`.
     pub(crate) fn path_of(&self, def: DefRef) -> String {
         self.address_in(def.module, self.def_name(def))
+    }
+
+    /// True for a group of `swarm.Manager`.
+    pub(crate) fn is_manager_group(&self, def: DefRef) -> bool {
+        let role = self.group_role(def);
+        role.is_some_and(|role| {
+            self.module(role.module).is_std && self.path_of(role) == "swarm.Manager"
+        })
     }
 
     /// The type of a resource in the graph. All plugins have the same types, so that the name of a

@@ -170,14 +170,19 @@ impl Index {
         let Some(def) = self.def_at(name) else {
             return Vec::new();
         };
-        let DefKind::Group { role, items } = &program.def(def).kind else {
+        let DefKind::Group { role, items, .. } = &program.def(def).kind else {
             return Vec::new();
         };
         if in_member {
             let Some(machine) = self.machine_of(def) else {
                 return Vec::new();
             };
-            return self.all(program.schema(machine), Access::Given);
+            let node = program.nodes_field(def, machine).map(|_| Field {
+                example: "{}".to_owned(),
+                ..Field::built_in("node", "swarm.Node".to_owned())
+            });
+            let fields = self.all(program.schema(machine), Access::Given);
+            return fields.into_iter().chain(node).collect();
         }
         let built_in = |name: &str, ty: &str, example: &str| Field {
             is_required: name == "machine",

@@ -159,6 +159,10 @@ impl Resolver<'_> {
 
     pub(super) fn if_block(&mut self, conditional: &ast::If) -> Item {
         let condition = self.value_of(conditional.condition(), conditional);
+        if self.scope.is_empty() {
+            self.conditions
+                .insert(Self::text_span(conditional), condition);
+        }
         let items = self.block(conditional.block());
         if self.built.errors.is_cut_short(conditional) {
             return Item::Error;

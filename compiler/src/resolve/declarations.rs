@@ -99,7 +99,8 @@ impl Resolver<'_> {
                 DefKind::ExternResource { schema, requires }
             }
             Decl::ExternRole(declaration) => {
-                let (schema, requires) = self.extern_body(declaration.items(), true);
+                let items = self.role_items(declaration);
+                let (schema, requires) = self.extern_body(items.into_iter(), true);
                 // The defaults can use the variables of the role, which a record lacks.
                 let field = |field: &FieldTy| FieldTy {
                     default: None,
@@ -309,7 +310,44 @@ impl Resolver<'_> {
         if self.built.errors.may_declare("member") || self.built.errors.is_cut_short(group) {
             items.push(Item::Error);
         }
-        DefKind::Group { role, items }
+        let around = group.syntax().ancestors().filter_map(ast::If::cast);
+        let conditions = around.filter_map(|around| self.conditions.get(&Self::text_span(&around)));
+        let mut conditions = Vec::from_iter(conditions.copied());
+        conditions.reverse();
+        DefKind::Group {
+            role,
+            items,
+            conditions,
+        }
+    }
+
+    /// The fields and rules of a role, after those of its base, which is in the same file. The role
+    /// can declare a field of the base again.
+    fn role_items(&mut self, role: &ast::ExternRole) -> Vec<ast::ExternItem> {
+        let own = Vec::from_iter(role.items());
+        let Some(path) = role.base() else {
+            return own;
+        };
+        self.type_path(&path);
+        let name_of = |item: &ast::ExternItem| match item {
+            ast::ExternItem::Field(field) => field.name().map(|name| name.text().to_owned()),
+            _ => None,
+        };
+        let declared = Vec::from_iter(own.iter().filter_map(name_of));
+        let file = role
+            .syntax()
+            .parent()
+            .into_iter()
+            .flat_map(|file| file.children());
+        let bases = file.filter_map(ast::ExternRole::cast).filter(|base| {
+            base.name()
+                .is_some_and(|name| path.syntax().text() == name.text())
+        });
+        let inherited = bases.flat_map(|base| base.items());
+        inherited
+            .filter(|item| name_of(item).is_none_or(|name| !declared.contains(&name)))
+            .chain(own.iter().cloned())
+            .collect()
     }
 }
 

@@ -38,7 +38,7 @@ impl Resolver<'_> {
 
     pub(super) fn script(&mut self, script: &ast::Script, span: TextSpan) -> Expr {
         let text = script.content().text;
-        if let Err(reason) = kit_graph::shell_of(&text) {
+        if let Err(reason) = kit_graph::check_script(&text) {
             self.error(span, |span| {
                 diagnostics::script_text(span, &reason.to_string())
             });

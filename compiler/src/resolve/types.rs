@@ -179,6 +179,10 @@ impl Resolver<'_> {
             self.conflict(name, span, first.span, diagnostics::field_twice);
             return;
         }
+        if field.is_mutable() && !self.built.is_std {
+            let keyword = TextSpan::at(Self::text_span(field).start, "mutable".len());
+            self.error(keyword, |at| diagnostics::only_in_std(at, "mutable"));
+        }
         let ty = self.ty(field.ty());
         let outer = std::mem::replace(&mut self.scope, variables);
         let default = field

@@ -172,7 +172,7 @@ fn address_is_explained() {
         .first()
         .and_then(|one| one.origin.as_ref())
         .map(|origin| (origin.line, origin.column));
-    assert_eq!(origin, Some((44, 27)), "{generated:?}");
+    assert_eq!(origin, Some((43, 27)), "{generated:?}");
 }
 
 #[test]

@@ -67,3 +67,24 @@ fn modules_have_no_cycles() {
     }
     assert!(uses.is_empty(), "cycle among {uses:#?}");
 }
+
+#[test]
+fn mutable_fields_of_the_schemas_change_in_place() {
+    use kit_lang::ast::{Decl, ExternItem};
+    for module in kit_compiler::stdlib::MODULES {
+        for declaration in kit_lang::parse(module.text).file().declarations() {
+            let Decl::ExternResource(resource) = &declaration else {
+                continue;
+            };
+            let kind = format!("{}.{}", module.name, declaration.name().unwrap().text());
+            for item in resource.items() {
+                let ExternItem::Field(field) = item else {
+                    continue;
+                };
+                let name = field.name().unwrap();
+                let is_in_place = kit_stdlib::changes_in_place(&kind, name.text());
+                assert_eq!(is_in_place, field.is_mutable(), "{kind}.{}", name.text());
+            }
+        }
+    }
+}

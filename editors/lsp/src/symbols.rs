@@ -17,7 +17,11 @@ const MAX_SYMBOLS: usize = 500;
 
 pub(crate) fn of_document(view: &View) -> Option<DocumentSymbolResponse> {
     let file = view.file();
-    let declarations = file.declarations().filter_map(|decl| declared(view, &decl));
+    let declarations = file.declarations().flat_map(|decl| {
+        let groups = decl.conditional_groups();
+        std::iter::once(decl).chain(groups)
+    });
+    let declarations = declarations.filter_map(|decl| declared(view, &decl));
     let values = file.values().filter_map(|field| of_field(view, &field));
     Some(DocumentSymbolResponse::Nested(
         declarations.chain(values).collect(),

@@ -181,7 +181,11 @@ pub(crate) fn documentation(root: &SyntaxNode, offset: u32) -> Option<String> {
                 | SyntaxKind::FIELD
         ) || ast::Decl::can_cast(kind)
         {
-            return ast::doc_above(&node);
+            let doc = ast::doc_above(&node);
+            return match ast::FieldDecl::cast(node).is_some_and(|field| field.is_mutable()) {
+                true => doc.map(|doc| format!("{doc} Changes in place.")),
+                false => doc,
+            };
         }
         // Variables and function parameters have no documentation of their own.
         if matches!(kind, SyntaxKind::FN_PARAM | SyntaxKind::FOR) {

@@ -10,7 +10,7 @@
 ["cluster" "component" "extern" "group" "let" "member" "metadata" "moved" "output" "param" "prefer" "require" "resource" "role" "test" "type"] @keyword
 ["use" "as"] @keyword.import
 "fn" @keyword.function
-["ambient" "live"] @keyword.modifier
+["ambient" "live" "mutable"] @keyword.modifier
 ["if" "then" "else" "match" "where"] @keyword.conditional
 ["for" "in"] @keyword.repeat
 "with" @keyword.operator

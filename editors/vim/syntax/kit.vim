@@ -26,7 +26,7 @@ syn match kitBuiltInType /\%(^\s*type\s\+\h\w*\s*=\s*\)\@40<=\<\%(bool\|int\|str
 
 " ---- Keywords
 syn match kitDeclaration /\<\%(use\|param\|let\|type\|fn\|cluster\|resource\|group\|component\|metadata\|require\|output\|moved\|test\|extern\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!/
-syn match kitPart /\<\%(member\|prefer\|role\|live\|ambient\|as\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!\ze\s\+["[:alnum:]_!(]/
+syn match kitPart /\<\%(member\|prefer\|role\|live\|mutable\|ambient\|as\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!\ze\s\+["[:alnum:]_!(]/
 syn match kitControl /\<\%(for\|in\|if\|then\|else\|where\|with\|match\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!/
 syn match kitConstant /\<\%(true\|false\|none\)\>\%(\s*=[=>]\@!\|\s*::\@!\)\@!/
 

@@ -97,11 +97,14 @@ ast_nodes! {
     },
     /// `extern resource Name { … }`
     ExternResource = EXTERN_RESOURCE,
-    /// `extern role Name { … }`
-    ExternRole = EXTERN_ROLE,
+    /// `extern role Name { … }` or `extern role Name: Base { … }`
+    ExternRole = EXTERN_ROLE {
+        /// Returns the role whose fields and rules it has too.
+        base: TypePath[0],
+    },
     /// The fields that an extern or a record type declares.
     FieldDecls = FIELD_DECLS,
-    /// `live? name: T = default where … else "…"`
+    /// `(live | mutable)? name: T = default where … else "…"`
     FieldDecl = FIELD_DECL {
         /// Returns the type annotation.
         ty: Type[0],
@@ -145,7 +148,7 @@ ast_enum! {
         Require(Require) = REQUIRE,
         /// Repeated requires.
         For(For) = FOR,
-        /// Conditional requires.
+        /// Conditional requires and groups.
         If(If) = IF,
         /// `output`
         Output(Output) = OUTPUT,
@@ -175,6 +178,23 @@ ast_enum! {
 }
 
 impl Decl {
+    /// Returns the groups inside of an `if`, and of the `if`s in it.
+    pub fn conditional_groups(&self) -> Vec<Decl> {
+        let Decl::If(conditional) = self else {
+            return Vec::new();
+        };
+        let inside = conditional
+            .block()
+            .into_iter()
+            .flat_map(|block| children(block.syntax()));
+        inside
+            .flat_map(|inner| match inner {
+                Decl::Group(_) => vec![inner],
+                _ => inner.conditional_groups(),
+            })
+            .collect()
+    }
+
     /// Returns the declared name. `use`, `cluster`, `require` and `test` have none.
     pub fn name(&self) -> Option<Name> {
         match self {
@@ -412,6 +432,11 @@ impl FieldDecl {
     /// True for `live`: the value is known only after the resource is created.
     pub fn is_live(&self) -> bool {
         token(self.syntax(), SyntaxKind::LIVE_KW).is_some()
+    }
+
+    /// True for `mutable`: a change of the value does not replace the resource.
+    pub fn is_mutable(&self) -> bool {
+        token(self.syntax(), SyntaxKind::MUTABLE_KW).is_some()
     }
 }
 

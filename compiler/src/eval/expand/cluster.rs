@@ -69,6 +69,10 @@ impl Evaluator<'_> {
                     has_leader = true;
                     let origin = Origin::expr(0, *value);
                     if let Data::Resource(group) = found.data {
+                        if matches!(self.group_exists(group.def), Ok(false)) {
+                            self.absent_group(group.def, origin);
+                            continue;
+                        }
                         expanded.leader = Some(group.def);
                         self.leads = LeaderGroup::Group(group.def, origin);
                     } else if let Expr::Str(name) = program.expr(0, *value)
@@ -85,7 +89,10 @@ impl Evaluator<'_> {
             return expanded;
         }
         if !has_leader {
-            self.leads = LeaderGroup::None;
+            self.leads = self.default_leader();
+            if let LeaderGroup::Group(group, _) = self.leads {
+                expanded.leader = Some(group);
+            }
         }
         let missing = [
             ("name", expanded.name.is_none()),
@@ -96,6 +103,21 @@ impl Evaluator<'_> {
                 .push(|_| diagnostics::missing_cluster_field(first, field));
         }
         expanded
+    }
+
+    /// The first group of managers in the file. The rules of their role refuse a second one.
+    fn default_leader(&mut self) -> LeaderGroup {
+        let program = self.program;
+        for (group, _) in program.defs(0) {
+            if program.is_manager_group(group) {
+                match self.group_exists(group) {
+                    Ok(true) => return LeaderGroup::Group(group, Origin::def(group)),
+                    Ok(false) => {}
+                    Err(_) => return LeaderGroup::Unknown,
+                }
+            }
+        }
+        LeaderGroup::None
     }
 
     /// Reports the provider of a plugin whose program Kit cannot run.
@@ -131,7 +153,7 @@ impl Evaluator<'_> {
             )
             .with_help(match is_module {
                 true => "this is a module; use the file of a cluster that uses it",
-                false => "add `cluster { name = \"…\", provider = …, leader = … }`",
+                false => "add `cluster { name = \"…\", provider = … }`",
             })
         });
     }

@@ -41,6 +41,50 @@ impl<'a> Evaluator<'a> {
         self.groups.entry(def).or_default()
     }
 
+    /// True unless a condition around a group is false. The error is a condition that is unknown or
+    /// wrong.
+    pub(crate) fn group_exists(&mut self, def: DefRef) -> Result<bool, Value> {
+        let conditions = self.program.group_conditions(def);
+        if conditions.is_empty() {
+            return Ok(true);
+        }
+        match self.existence.get(&def) {
+            Some(Slot::Done(exists)) => return exists.clone(),
+            Some(_) => return Err(self.group_cycle(def)),
+            None => self.existence.insert(def, Slot::Open),
+        };
+        let outer = self.begin(Task::Group(def));
+        let mut exists = Ok(true);
+        for condition in conditions {
+            let value = self.eval(def.module, *condition);
+            exists = match self.known_early(
+                &value,
+                def.module,
+                *condition,
+                "the existence of a group",
+            ) {
+                Some(Data::Bool(true)) => continue,
+                Some(Data::Bool(false)) => Ok(false),
+                _ if matches!(value.data, Data::Unknown(_)) => Err(value),
+                _ => Err(Value::error(value.origin)),
+            };
+            break;
+        }
+        self.end(outer);
+        self.existence.insert(def, Slot::Done(exists.clone()));
+        exists
+    }
+
+    /// Reports a use of a group whose condition is false.
+    pub(super) fn absent_group(&mut self, def: DefRef, origin: Origin) -> Value {
+        let group = self.program.path_of(def);
+        self.fail_at(codes::MAY_BE_NONE, origin, || {
+            format!(
+                "the group `{group}` does not exist, because the condition of its `if` is false"
+            )
+        })
+    }
+
     /// The machine configuration of a group. Members can change its fields.
     pub(crate) fn group_machine(&mut self, def: DefRef) -> Value {
         if let Some(machine) = &self.state(def).machine {
@@ -68,6 +112,11 @@ impl<'a> Evaluator<'a> {
     /// largest cluster.
     pub(crate) fn group_count(&mut self, def: DefRef) -> Value {
         let origin = Origin::def(def);
+        match self.group_exists(def) {
+            Ok(true) => {}
+            Ok(false) => return Value::new(Data::Int(0), origin),
+            Err(other) => return Value::new(other.data, origin),
+        }
         if let Some(count) = &self.state(def).count {
             return count.clone();
         }
@@ -163,6 +212,9 @@ impl<'a> Evaluator<'a> {
 
     /// The members of a group, or the value that they depend on if it is unknown or an error.
     pub(crate) fn population(&mut self, def: DefRef) -> Result<Rc<Population<'a>>, Value> {
+        if !self.group_exists(def)? {
+            return Ok(Rc::default());
+        }
         if let Some(population) = &self.state(def).population {
             return population.clone();
         }

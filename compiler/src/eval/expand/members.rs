@@ -204,7 +204,7 @@ impl<'a> Evaluator<'a> {
                 continue;
             };
             let Some(position) = schema.position(*name) else {
-                unknown |= self.program.common_field(kind, *name).is_none();
+                unknown |= *name != own::NODE && self.program.common_field(kind, *name).is_none();
                 continue;
             };
             let field = &schema.fields[position];
@@ -252,6 +252,9 @@ impl<'a> Evaluator<'a> {
                 Data::Str(program.names.shared(program.def(def).name)),
                 origin,
             )),
+            (ResourceKind::Group, _) if matches!(self.group_exists(def), Ok(false)) => {
+                Some(self.absent_group(def, origin))
+            }
             // A member with the name of a field comes first.
             (ResourceKind::Group, _)
                 if self

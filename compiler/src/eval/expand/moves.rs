@@ -45,8 +45,10 @@ impl Kind {
 #[derive(Default)]
 struct Addresses {
     kinds: BTreeMap<String, Kind>,
-    /// Addresses that may exist, or have other members or keys, with other parameters.
+    /// Addresses that may exist with other parameters, or whose members are not known.
     open: BTreeSet<String>,
+    /// Addresses whose members or keys are known, but may be others with other parameters.
+    computed: BTreeSet<String>,
 }
 
 impl Evaluator<'_> {
@@ -59,12 +61,13 @@ impl Evaluator<'_> {
         }
         let addresses = self.addresses();
         let resolver = Resolver::new(&declared, &addresses);
-        resolver
-            .and_then(Resolver::resolve)
-            .unwrap_or_else(|error| {
-                self.report.push(|_| *error);
-                Moves::default()
-            })
+        let mut warnings = Vec::new();
+        let moves = resolver.and_then(|resolver| resolver.resolve(&mut warnings));
+        self.report.extend(warnings);
+        moves.unwrap_or_else(|error| {
+            self.report.push(|_| *error);
+            Moves::default()
+        })
     }
 
     /// The cluster's file and the instances that it declares.
@@ -119,7 +122,7 @@ impl Evaluator<'_> {
                 for (key, entry) in entries.iter() {
                     self.add_resource(format!("{address}[\"{key}\"]"), entry, addresses);
                 }
-                addresses.open.insert(address.clone());
+                addresses.computed.insert(address.clone());
                 Kind::Container
             }
             // It is `none`, or depends on a parameter without a value.
@@ -133,6 +136,10 @@ impl Evaluator<'_> {
 
     fn add_group(&mut self, def: DefRef, items: &[Item], addresses: &mut Addresses) {
         let group = self.program.path_of(def);
+        if !matches!(self.group_exists(def), Ok(true)) {
+            addresses.open.insert(group);
+            return;
+        }
         let population = self.population(def).ok();
         for entry in population.iter().flat_map(|members| &members.entries) {
             let address = format!("{group}.{}", entry.id);
@@ -140,8 +147,10 @@ impl Evaluator<'_> {
         }
         let is_member = |item: &Item| matches!(item, Item::Member(_));
         let computes_members = |item: &Item| !is_member(item) && item.has(is_member);
-        if population.is_none() || items.iter().any(computes_members) {
+        if population.is_none() {
             addresses.open.insert(group.clone());
+        } else if items.iter().any(computes_members) {
+            addresses.computed.insert(group.clone());
         }
         addresses.kinds.insert(group, Kind::Group);
     }
@@ -257,7 +266,7 @@ impl<'m> Resolver<'m> {
         }
     }
 
-    fn resolve(self) -> Checked<Moves> {
+    fn resolve(self, warnings: &mut Vec<Diagnostic>) -> Checked<Moves> {
         // By first address: the current one, its kind, and the declarations between them.
         let mut things: BTreeMap<String, (&str, Kind, Vec<&Move>)> = BTreeMap::new();
         let mut applied = BTreeSet::new();
@@ -283,7 +292,7 @@ impl<'m> Resolver<'m> {
         let mut pairs = BTreeMap::new();
         for moved in self.by_target.values() {
             if !applied.contains(moved.to.as_str()) {
-                let target = self.absent_target(moved)?;
+                let target = self.absent_target(moved, warnings)?;
                 let (first, _) = Self::follow(&self.by_target, &target, |moved| &moved.from)?;
                 pairs.insert(first, target);
             }
@@ -308,14 +317,25 @@ impl<'m> Resolver<'m> {
 
     /// Returns the current address of a target that does not exist. Fails unless other parameters
     /// may create it.
-    fn absent_target(&self, moved: &Move) -> Checked<String> {
+    fn absent_target(&self, moved: &Move, warnings: &mut Vec<Diagnostic>) -> Checked<String> {
         let (target, _) = Self::follow(&self.by_source, &moved.to, |moved| &moved.to)?;
-        let Addresses { kinds, open } = self.addresses;
+        let Addresses {
+            kinds,
+            open,
+            computed,
+        } = self.addresses;
         let known = |prefix: &&str| kinds.contains_key(*prefix) || open.contains(*prefix);
-        if address_prefixes(&target)
-            .find(known)
-            .is_some_and(|nearest| open.contains(nearest))
-        {
+        let nearest = address_prefixes(&target).find(known).unwrap_or_default();
+        if computed.contains(nearest) {
+            let message = format!(
+                "with these parameters, there is no `{target}`: a cluster that has `{}` loses it",
+                moved.from
+            );
+            let help =
+                "write an address that exists after `->`; if you have deleted it, remove the line";
+            warnings.push(Diagnostic::warning(codes::ADVICE, moved.span, message).with_help(help));
+        }
+        if computed.contains(nearest) || open.contains(nearest) {
             return Ok(target);
         }
         Err(wrong_move(

@@ -28,7 +28,10 @@ const HAS_DATA_VOLUME: u32 = 7;
 /// Rules of groups: a machine, members or a count, and the rules of the role.
 impl<'a> Evaluator<'a> {
     pub(super) fn group(&mut self, def: DefRef, provider: Option<&Value>) {
-        if !std::mem::replace(&mut self.state(def).is_checked, true) {
+        // With an unknown condition, only the types of the group are checked.
+        if matches!(self.group_exists(def), Ok(true))
+            && !std::mem::replace(&mut self.state(def).is_checked, true)
+        {
             let outer = self.isolate(def.module);
             self.check_group(def, provider);
             self.restore(outer);
@@ -328,6 +331,12 @@ impl<'a> Evaluator<'a> {
                 self.check_hook(name, &mut fields[position]);
             }
         }
+        if let Some(position) = schema.position(own::NODES)
+            && self.members_set_nodes(def)
+            && let Some(nodes) = self.role_field(def, own::NODES)
+        {
+            fields[position] = nodes;
+        }
         let outer = self.enter_body();
         let (requires, names) = self.requires_of(role);
         let used = *self
@@ -380,7 +389,11 @@ impl<'a> Evaluator<'a> {
                 )
             }),
         };
-        let value = self.field_value(value, field);
+        let mut value = self.field_value(value, field);
+        if name == own::NODES && self.members_set_nodes(def) {
+            let nodes = self.with_nodes_of_members(def, value);
+            value = self.field_value(nodes.unwrap_or_else(|other| other), field);
+        }
         self.end(outer);
         self.role_fields.insert((def, name), value.clone());
         Some(value)

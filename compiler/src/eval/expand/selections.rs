@@ -22,8 +22,8 @@ impl Evaluator<'_> {
             self.declared_configs()
                 .and_then(|declared| match self.program.selection(ty) {
                     Some(Selection::Configs(wanted)) => self.configs_of_type(wanted, declared),
-                    Some(Selection::Role(role)) => Ok(self.role_records(role)),
-                    Some(Selection::Groups(record)) => Ok(self.group_records(record)),
+                    Some(Selection::Role(role)) => self.role_records(role),
+                    Some(Selection::Groups(record)) => self.group_records(record),
                     None => Err(Value::error(origin)),
                 });
         Value::new(entries.map_or_else(|other| other.data, Data::map), origin)
@@ -41,8 +41,13 @@ impl Evaluator<'_> {
             .collect()
     }
 
-    fn all_groups(&self) -> Vec<DefRef> {
-        self.cluster_defs(|kind| matches!(kind, DefKind::Group { .. }))
+    /// The groups that exist. The error is a condition that is not known.
+    fn all_groups(&mut self) -> Result<Vec<DefRef>, Value> {
+        let mut groups = Vec::new();
+        for group in self.cluster_defs(|kind| matches!(kind, DefKind::Group { .. })) {
+            groups.extend(self.group_exists(group)?.then_some(group));
+        }
+        Ok(groups)
     }
 
     /// Selects from the `declared` resources, the provider, the machines and their volumes.
@@ -123,7 +128,7 @@ impl Evaluator<'_> {
 
     fn all_machines(&mut self) -> Entries {
         let mut all = Vec::new();
-        for group in self.all_groups() {
+        for group in self.all_groups()? {
             all.extend(self.machines_of(group)?);
         }
         Ok(all)
@@ -178,9 +183,9 @@ impl Evaluator<'_> {
     }
 
     /// The fields of each group with a role.
-    fn role_records(&mut self, role: DefRef) -> Vec<(Rc<str>, Value)> {
+    fn role_records(&mut self, role: DefRef) -> Entries {
         let program = self.program;
-        let mut groups = self.all_groups();
+        let mut groups = self.all_groups()?;
         groups.retain(|group| program.group_role(*group) == Some(role));
         let record = |group: DefRef| {
             let names = program.schema(role).fields.iter().map(|field| field.name);
@@ -188,17 +193,17 @@ impl Evaluator<'_> {
             let record = Value::new(Data::Record(Rc::new(fields)), Origin::def(group));
             (program.path_of(group).into(), record)
         };
-        groups.into_iter().map(record).collect()
+        Ok(groups.into_iter().map(record).collect())
     }
 
     /// Each group as a record of the type `any.Group`.
-    fn group_records(&mut self, record: DefRef) -> Vec<(Rc<str>, Value)> {
+    fn group_records(&mut self, record: DefRef) -> Entries {
         let program = self.program;
         let Ty::Record(record) = program.alias_target(record) else {
-            return Vec::new();
+            return Ok(Vec::new());
         };
         let mut records = Vec::new();
-        for group in self.all_groups() {
+        for group in self.all_groups()? {
             let origin = Origin::def(group);
             let value = |data| Value::new(data, origin);
             let fields = record.fields.iter().map(|field| {
@@ -223,6 +228,6 @@ impl Evaluator<'_> {
             let record = value(Data::Record(Rc::new(fields.collect())));
             records.push((program.path_of(group).into(), record));
         }
-        records
+        Ok(records)
     }
 }

@@ -12,7 +12,7 @@
 ["cluster" "component" "extern" "group" "let" "member" "metadata" "moved" "output" "param" "prefer" "require" "resource" "role" "test" "type"] @keyword
 ["use" "as"] @keyword.control.import
 "fn" @keyword.function
-["ambient" "live"] @keyword.storage.modifier
+["ambient" "live" "mutable"] @keyword.storage.modifier
 ["if" "then" "else" "match" "where"] @keyword.control.conditional
 ["for" "in"] @keyword.control.repeat
 "with" @keyword.operator

@@ -14,7 +14,7 @@ pub(crate) fn of(wanted: Wanted) -> &'static [(&'static str, &'static str)] {
             ("fn", "fn ${1:name}(${2:n: int}): ${3:int} = $0"),
             (
                 "cluster",
-                "cluster {\n  name     = ${1:\"demo\"}\n  provider = ${2:sim.Provider {\\}}\n  leader   = ${3:managers}\n}",
+                "cluster {\n  name     = ${1:\"demo\"}\n  provider = ${2:sim.Provider {\\}}\n}",
             ),
             ("resource", "resource ${1:name} = $0"),
             (

@@ -3,59 +3,67 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use kit_compiler::{InputSource, Inputs, JsonSpans, ParamInput, ParamValue, Sources};
 use kit_graph::{Properties, Value};
 use kit_lang::{Diagnostic, SourceId, Span};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::codes;
+use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
+use crate::json_spans::JsonSpans;
+use crate::{Sources, codes};
 
-/// Reads the parameters of a TOML file with their source positions. Returns all errors; correct
-/// parameters are still used.
-pub(super) fn parameters(
-    inputs: &mut Inputs,
-    sources: &Sources,
-    source: SourceId,
-    private: bool,
-) -> Vec<Diagnostic> {
-    let text = sources.text(source);
-    let (table, errors) = DeTable::parse_recoverable(text);
-    let mut wrong = Vec::new();
-    // Offsets of lines with an error. Only the first error of a line is reported: the others follow
-    // from it.
-    let mut broken: BTreeSet<usize> = BTreeSet::new();
-    for error in &errors {
-        let at = error.span().unwrap_or(0..0);
-        if broken.insert(start_of_line(text, at.start)) {
-            let message = format!(
-                "invalid TOML: {}",
-                error.message().lines().next().unwrap_or_default()
-            );
-            wrong.push(
-                Diagnostic::error(codes::BAD_PARAMETERS, Span::from_bytes(source, at), message)
+impl Inputs {
+    /// Adds the parameters of a TOML file. `private`: only its owner can read it, so it may have
+    /// secrets. Returns all errors; valid parameters are added nevertheless.
+    pub fn params_in_toml(
+        &mut self,
+        sources: &Sources,
+        source: SourceId,
+        private: bool,
+    ) -> Vec<Diagnostic> {
+        let text = sources.text(source);
+        let (table, errors) = DeTable::parse_recoverable(text);
+        let mut wrong = Vec::new();
+        // Offsets of lines with an error. Only the first error of a line is reported: the others follow
+        // from it.
+        let mut broken: BTreeSet<usize> = BTreeSet::new();
+        for error in &errors {
+            let at = error.span().unwrap_or(0..0);
+            if broken.insert(start_of_line(text, at.start)) {
+                let message = format!(
+                    "invalid TOML: {}",
+                    error.message().lines().next().unwrap_or_default()
+                );
+                wrong.push(
+                    Diagnostic::error(
+                        codes::INPUT_UNREADABLE,
+                        Span::from_bytes(source, at),
+                        message,
+                    )
                     .with_help("write a parameter as `name = value`"),
-            );
+                );
+            }
         }
+        for (name, value) in table.get_ref() {
+            // The value of a line with an error is not reliable.
+            let lines =
+                start_of_line(text, name.span().start)..value.span().end.max(name.span().end);
+            let is_broken = broken.range(lines).next().is_some();
+            let read = to_value(value, source, &mut wrong);
+            let input = ParamInput {
+                value: read
+                    .filter(|_| !is_broken)
+                    .map_or(ParamValue::Refused, ParamValue::Data),
+                name: Span::from_bytes(source, name.span()),
+                span: Span::from_bytes(source, value.span()),
+                by: InputSource::File { private },
+                parts: Some(parts(value, source)),
+            };
+            self.param(name.get_ref().to_string(), input);
+        }
+        wrong.sort_by_key(|found| found.span.start);
+        wrong
     }
-    for (name, value) in table.get_ref() {
-        // The value of a line with an error is not reliable.
-        let lines = start_of_line(text, name.span().start)..value.span().end.max(name.span().end);
-        let is_broken = broken.range(lines).next().is_some();
-        let read = to_value(value, source, &mut wrong);
-        let input = ParamInput {
-            value: read
-                .filter(|_| !is_broken)
-                .map_or(ParamValue::Refused, ParamValue::Data),
-            name: Span::from_bytes(source, name.span()),
-            span: Span::from_bytes(source, value.span()),
-            by: InputSource::File { private },
-            parts: Some(parts(value, source)),
-        };
-        inputs.param(name.get_ref().to_string(), input);
-    }
-    wrong.sort_by_key(|found| found.span.start);
-    wrong
 }
 
 /// Returns the offset at which the line of `at` begins.
@@ -121,7 +129,7 @@ fn to_value(
         DeValue::Datetime(_) => "date",
     };
     let found = Diagnostic::error(
-        codes::BAD_PARAMETERS,
+        codes::INPUT_UNREADABLE,
         Span::from_bytes(source, value.span()),
         format!("unsupported value: {none}"),
     );

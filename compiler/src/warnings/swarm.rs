@@ -1,0 +1,110 @@
+//! Valid declarations that do not do what they seem to: a load balancer without targets, and labels
+//! of a machine that are meant for its Swarm node.
+
+use std::collections::BTreeSet;
+
+use super::warn;
+use crate::codes;
+use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, TextSpan};
+use crate::names::{Name, own};
+use crate::report::Report;
+
+pub(super) fn find(program: &Program, module: u16, report: &mut Report) {
+    if program.module(module).is_test {
+        return;
+    }
+    for (def, declared) in program.defs(module) {
+        match &declared.kind {
+            DefKind::Resource { value }
+                if is_load_balancer(program, module, *value) && !is_passed_on(program, def) =>
+            {
+                let name = program.def_name(def);
+                let message = format!("the load balancer `{name}` has no targets");
+                let help = format!("add `load_balancers = [{name}]` to a machine");
+                warn(report, codes::ADVICE, program.def_span(def), message, help);
+            }
+            DefKind::Group {
+                role: Some(role), ..
+            } if program.schema(*role).field(own::NODES).is_some() => {
+                if let Some(span) = machine_labels(program, def) {
+                    let message = "these labels are at the provider, and Docker's constraints do not see them";
+                    let help = "for the Swarm, set `labels` in the group, or `node = { labels = … }` in a member; \
+                                `labels = {}` in the group ends this warning";
+                    warn(
+                        report,
+                        codes::ADVICE,
+                        program.span(module, span),
+                        message.to_owned(),
+                        help,
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn is_load_balancer(program: &Program, module: u16, value: ExprId) -> bool {
+    match program.expr(module, value) {
+        Expr::Construct { def, .. } => {
+            program.module(def.module).is_std && program.def_name(*def) == "LoadBalancer"
+        }
+        Expr::If { then, .. } => is_load_balancer(program, module, *then),
+        _ => false,
+    }
+}
+
+/// True if a resource has another use than reading one of its fields.
+fn is_passed_on(program: &Program, resource: DefRef) -> bool {
+    let exprs = &program.module(resource.module).exprs;
+    let read = BTreeSet::from_iter(exprs.iter().filter_map(|expr| match expr {
+        Expr::Field { base, .. } => Some(*base),
+        _ => None,
+    }));
+    (0..).zip(exprs).any(|(id, expr)| {
+        matches!(expr, Expr::Def(def) if *def == resource) && !read.contains(&ExprId(id))
+    })
+}
+
+/// Returns the `labels` that only the machines of this group have, if its nodes have none.
+fn machine_labels(program: &Program, group: DefRef) -> Option<TextSpan> {
+    let labels = program.names.find("labels")?;
+    if [labels, own::NODES]
+        .iter()
+        .any(|name| program.group_field(group, *name).is_some())
+    {
+        return None;
+    }
+    let mut machine = program.expr(group.module, program.group_field(group, own::MACHINE)?);
+    // A machine that several groups share has labels for bills and inventories.
+    if let Expr::Def(def) = machine
+        && let DefKind::Let { value, .. } = program.def(*def).kind
+        && def.module == group.module
+        && let Expr::With { .. } = program.expr(def.module, value)
+    {
+        machine = program.expr(def.module, value);
+    }
+    let of_group = match machine {
+        Expr::With { items, .. } | Expr::Construct { items, .. } => span_of(items, labels),
+        _ => None,
+    };
+    of_group.or_else(|| of_members(program.group_items(group), labels))
+}
+
+fn of_members(items: &[Item], labels: Name) -> Option<TextSpan> {
+    items.iter().find_map(|item| match item {
+        Item::Member(member) if span_of(&member.items, own::NODE).is_none() => {
+            span_of(&member.items, labels)
+        }
+        Item::For(repeated) => of_members(&repeated.items, labels),
+        Item::If(conditional) => of_members(&conditional.items, labels),
+        _ => None,
+    })
+}
+
+fn span_of(items: &[Item], wanted: Name) -> Option<TextSpan> {
+    items.iter().find_map(|item| match item {
+        Item::Field { name, span, .. } if *name == wanted => Some(*span),
+        _ => None,
+    })
+}
