@@ -22,7 +22,7 @@ mod traffic;
 
 pub use boot::{
     BootPaths, Booted, HOST_RECORD, INSTALL_DOCKER, Installation, InstallationError, boot_machine,
-    keep_host_name, last_boot_error, maintenance_report, manager_state, receive_backup,
-    report_facts, report_rebalance, run_service, take_backup,
+    cluster_key, keep_host_name, last_boot_error, maintenance_report, manager_state,
+    receive_backup, report_facts, report_rebalance, run_service, take_backup,
 };
 pub use services::{SERVICES_SOCKET, ServiceError, Supervision, engine_of_this_machine, supervise};

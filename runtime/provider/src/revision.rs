@@ -28,7 +28,7 @@ impl Revision {
                 "the cluster has no group of managers",
             )
             .with_help(
-                "set `leader = GROUP` in the `cluster` block, with a group of `swarm.Manager`",
+                "add a group of `swarm.Manager`, or name the one in a component as `leader`",
             ));
         }
         Ok(Self {

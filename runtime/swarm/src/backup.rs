@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
+pub(crate) use self::copy::copy_files;
 use crate::engine::EngineError;
 use crate::on_disk::{CERTIFICATE, parse_node};
 use crate::raft_log::{self, LOG, RaftError};
@@ -38,7 +39,7 @@ const REVISION: &str = "revision.json";
 const SETUP_SECRETS: &str = "setup-secrets.json";
 
 /// The node's private key. Its headers have the key of the Raft log.
-const NODE_KEY: &str = "swarm/certificates/swarm-node.key";
+pub(crate) const NODE_KEY: &str = "swarm/certificates/swarm-node.key";
 
 /// Files of Docker's data directory that each backup has.
 const NODE_FILES: [&str; 5] = [
@@ -53,7 +54,7 @@ const NODE_FILES: [&str; 5] = [
 const SNAPSHOTS: &str = "swarm/raft/snap-v3-encrypted";
 
 /// Contents of files by their path in the archive.
-type Files = BTreeMap<String, Vec<u8>>;
+pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
 /// Reason why a backup cannot be taken, read or unpacked.
 #[derive(Debug, Error)]

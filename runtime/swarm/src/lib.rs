@@ -28,6 +28,7 @@ mod membership;
 mod names;
 mod on_disk;
 mod overlay;
+mod raft_data;
 mod raft_log;
 mod service_change;
 mod store;

@@ -36,7 +36,9 @@ use crate::engine::{
 };
 use crate::local_engine::EngineService;
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, Names, UID_LABEL};
-use crate::store::{all_named, audit_log, cluster_state, guard, key, remove, revisions, secrets};
+use crate::store::{
+    all_named, audit_log, cluster_state, guard, key, remove, revisions, sealed, secrets,
+};
 use crate::workload::list_services;
 
 /// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a
@@ -128,12 +130,39 @@ impl ManagerEngine {
         let _ = guard::update(&self.engine, &self.names, None).await;
     }
 
-    /// Returns the cluster's key from the Swarm. None if it has none yet.
+    /// Encrypts the cluster's secrets and keys, and all later ones. Only for root on this manager,
+    /// and only if no controller from before [`kit_model::SEALED_FORMAT`] acts.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer, or its Raft files cannot be decrypted.
+    pub async fn seal_configs(&self) -> Result<(), StoreError> {
+        sealed::seal_all(&self.engine, &self.names).await
+    }
+
+    /// Copies the key of the encrypted configs from this manager's Raft files, while they can be
+    /// read. Errors are ignored: they appear when a config is decrypted.
+    pub async fn copy_seal(&self) {
+        if let Ok(Some(_)) = sealed::inspect_seal(&self.engine, &self.names).await {
+            let _ = sealed::identity(&self.names).await;
+        }
+    }
+
+    /// Returns whether the cluster's key is encrypted. None if the Swarm has no key.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer.
+    pub async fn is_key_sealed(&self) -> Result<Option<bool>, StoreError> {
+        let config = sealed::find(&self.engine, &self.names, &self.names.key()).await?;
+        Ok(config.map(|config| self.names.is_sealed(&config.name)))
+    }
+
+    /// Returns the cluster's key from the Swarm. None if it has none yet. Only root on a manager
+    /// can read an encrypted key or secret.
     ///
     /// # Errors
     /// If the Swarm does not answer, or the key is invalid.
     pub async fn key(&self) -> Result<Option<ClusterKey>, StoreError> {
-        Ok(key::read(&self.engine, &self.names.key())
+        Ok(key::read(&self.engine, &self.names, &self.names.key())
             .await?
             .map(ClusterKey::new))
     }
@@ -143,7 +172,8 @@ impl ManagerEngine {
     /// # Errors
     /// If the Swarm does not answer.
     pub async fn store_key(&self, key: &ClusterKey) -> Result<bool, StoreError> {
-        let is_stored = key::store(&self.engine, &self.names.key(), key.expose()).await?;
+        let is_stored =
+            key::store(&self.engine, &self.names, &self.names.key(), key.expose()).await?;
         self.guard_new_configs().await;
         Ok(is_stored)
     }
@@ -167,7 +197,10 @@ impl ManagerEngine {
             .iter()
             .filter(|fingerprint| secrets.get(fingerprint).is_none())
         {
-            if self.secret(fingerprint).await?.is_none() {
+            if secrets::find(&self.engine, &self.names, fingerprint)
+                .await?
+                .is_none()
+            {
                 missing.push(fingerprint.clone());
             }
         }
@@ -235,7 +268,8 @@ impl ManagerEngine {
             remove(&self.engine, &self.names, &config.id).await?;
         }
         // Last, because a controller creates it again while the cluster state exists.
-        Ok(guard::remove(&self.engine, &self.names).await?)
+        guard::remove(&self.engine, &self.names).await?;
+        Ok(sealed::remove_seal(&self.engine, &self.names).await?)
     }
 
     /// Returns the key of the cluster's join tickets. Creates a missing one.
@@ -244,18 +278,18 @@ impl ManagerEngine {
     /// If the Swarm does not answer, or the key is invalid.
     pub async fn ticket_key(&self) -> Result<TicketKey, StoreError> {
         let name = self.names.tickets();
-        if let Some(stored) = key::read(&self.engine, &name).await? {
+        if let Some(stored) = key::read(&self.engine, &self.names, &name).await? {
             return Ok(TicketKey::new(stored));
         }
         let new = random_key().map_err(|error| {
             StoreError::Unavailable(format!("cannot read /dev/urandom: {error}"))
         })?;
-        if key::store(&self.engine, &name, &new).await? {
+        if key::store(&self.engine, &self.names, &name, &new).await? {
             self.guard_new_configs().await;
             return Ok(TicketKey::new(new));
         }
         // Another process created it first.
-        let stored = key::read(&self.engine, &name).await?;
+        let stored = key::read(&self.engine, &self.names, &name).await?;
         stored.map(TicketKey::new).ok_or_else(|| {
             StoreError::Corrupt(format!("config {name} was deleted by another process"))
         })
@@ -736,6 +770,9 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
         availability,
         state,
         manager,
+        host_name: node
+            .description
+            .and_then(|description| description.hostname),
         running_tasks: 0,
         labels,
         version,

@@ -111,6 +111,20 @@ impl Names {
         )
     }
 
+    /// Returns the name of the Swarm secret with the key of the encrypted configs.
+    pub(crate) fn seal(&self) -> String {
+        format!("{}seal", self.prefix)
+    }
+
+    /// Returns the name of the encrypted form of a config. Docker cannot change a config's data.
+    pub(crate) fn sealed(&self, name: &str) -> String {
+        name.replacen(&self.prefix, &format!("{}e", self.prefix), 1)
+    }
+
+    pub(crate) fn is_sealed(&self, name: &str) -> bool {
+        name.starts_with(&self.sealed(&self.prefix))
+    }
+
     /// Returns a random name for a further part of a revision.
     pub(crate) fn part(&self, revision: &RevisionId, random: u64) -> String {
         format!("{}-{:04x}", self.revision(revision), random & 0xffff)
@@ -151,7 +165,7 @@ mod tests {
             )
         );
         assert_eq!(names.part(&revision, u64::MAX).len(), 64);
-        assert_eq!(names.secret(&"f".repeat(32)).len(), 63);
+        assert_eq!(names.sealed(&names.secret(&"f".repeat(32))).len(), 64);
         assert!(
             names
                 .revision(&"sha256:0".into())

@@ -13,6 +13,7 @@ use crc32c::{crc32c, crc32c_append};
 pub(crate) const LOG: &str = "swarm/raft/wal-v3-encrypted";
 
 /// Record types.
+const ENTRY: u64 = 2;
 const STATE: u64 = 3;
 const CHECKSUM: u64 = 4;
 const SNAPSHOT: u64 = 5;
@@ -69,6 +70,14 @@ fn last_committed(mut bytes: &[u8]) -> Option<u64> {
         );
     }
     last
+}
+
+/// Returns the encrypted data of the entries in a log file.
+pub(crate) fn entries(mut file: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut checksum = None;
+    std::iter::from_fn(move || next_valid(&mut file, &mut checksum))
+        .filter(|(kind, _)| *kind == ENTRY)
+        .filter_map(|(_, entry)| field(entry, 4)?.bytes())
 }
 
 /// Verifies the newest snapshot and the files of the log, the oldest first. The log must be
@@ -151,7 +160,7 @@ fn next_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Value of a Protocol Buffers field.
 #[derive(Clone, Copy)]
-enum Field<'a> {
+pub(crate) enum Field<'a> {
     Number(u64),
     Bytes(&'a [u8]),
 }
@@ -165,7 +174,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    fn bytes(self) -> Option<&'a [u8]> {
+    pub(crate) fn bytes(self) -> Option<&'a [u8]> {
         if let Self::Bytes(bytes) = self {
             Some(bytes)
         } else {
@@ -175,7 +184,7 @@ impl<'a> Field<'a> {
 }
 
 /// Returns a field of a Protocol Buffers message.
-fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
+pub(crate) fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
     while !message.is_empty() {
         let key = varint(&mut message)?;
         let field = match key & 7 {

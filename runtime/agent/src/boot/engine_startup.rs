@@ -135,7 +135,8 @@ impl Machine<'_> {
         Ok(None)
     }
 
-    /// Installs Docker on a host whose `setup` script has not, and lets it start with the host.
+    /// Installs Docker if neither the image nor the `setup` script has. On a host, it then starts with
+    /// the host.
     async fn provide_engine(&mut self) -> Result<(), OperatorError> {
         let host = Installation { paths: self.paths };
         let is_new = host.install_missing_engine().await;
@@ -144,14 +145,18 @@ impl Machine<'_> {
             // The package has started it, without the labels.
             self.stop_engine().await?;
         }
-        let enabled = host.enable_engine().await;
-        enabled.with_code(codes::ENGINE_NOT_STARTED)
+        if self.is_host() {
+            host.enable_engine()
+                .await
+                .with_code(codes::ENGINE_NOT_STARTED)?;
+        }
+        Ok(())
     }
 
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
     /// another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
-        if self.is_host() {
+        if self.is_host() || self.services.is_systemd() {
             self.provide_engine().await?;
         }
         self.move_containerd().await;

@@ -50,7 +50,7 @@ pub use last_boot::last_boot_error;
 pub use maintenance::maintenance_report;
 pub use new_cluster::manager_state;
 pub use rebalance::report_rebalance;
-pub use restore::{receive_backup, take_backup};
+pub use restore::{cluster_key, receive_backup, take_backup};
 pub use service::run_service;
 use state_volume::StateVolume;
 use steps::Steps;
@@ -600,7 +600,7 @@ impl Machine<'_> {
                 self.send_report(BootReport::NewNode(reason)).await;
                 OperatorError::new(codes::ENGINE_STAYS_OFF, format!("Docker is not started: {reason}")).with_help(
                     format!(
-                        "to let it join as a new node with the other data on its volume, run `kitc resume --rejoin {}` on another manager; if \
+                        "to let it join as a new node with the other data on its volume, run `kitc replace {} --rejoin` on another manager; if \
                          no manager is left, run `kitc recover`",
                         self.document.address
                     ),

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kit_graph::ClusterKey;
 use kit_model::{BootDocument, CommitResult, NodeRole, StateStore as _, StoreError};
 use kit_planner::{BootRefusal, BootStep, Found, VolumeRecord, begin_restore, boot};
 use kit_swarm::{Backup, BackupError, Engine, ManagerEngine, committed_on_disk};
@@ -37,6 +38,15 @@ pub async fn take_backup(paths: &BootPaths) -> Result<Vec<u8>, OperatorError> {
             backup.to_archive()
         })
         .with_code(codes::BACKUP_FAILED)
+}
+
+/// Returns the key for the fingerprints of the cluster's secrets.
+///
+/// # Errors
+/// If this machine is no manager of a Swarm with a leader, or cannot decrypt the key.
+pub async fn cluster_key(paths: &BootPaths) -> Result<Option<ClusterKey>, OperatorError> {
+    let manager = manager_of(Engine::at(&paths.socket), &document_of(paths)?)?;
+    manager.key().await.with_code(codes::NO_MANAGER_ANSWERS)
 }
 
 /// Gives the archive of a backup to the boot that waits for it.
@@ -128,7 +138,7 @@ impl Machine<'_> {
                 None => {
                     let why = "this machine waits for a backup";
                     return Err(OperatorError::new(codes::NOT_IN_SWARM, why)
-                        .with_help("run `kitc recover --from-backup` again"));
+                        .with_help("run `kitc restore` again"));
                 }
             }
         };

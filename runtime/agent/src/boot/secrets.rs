@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kit_graph::{Graph, Script, Secrets};
 use kit_model::Spec;
+use kit_model::StateStore as _;
 use kit_provider::Credentials;
 use kit_swarm::{ManagerEngine, SwarmMembership};
 use kit_system::atomic_file::if_exists;
@@ -138,6 +139,10 @@ impl Machine<'_> {
             services::engine_of_this_machine(),
         )
         .context(codes::NOT_IN_SWARM, what)?;
+        // Without the seal, the leader's controller tries again and logs the reason.
+        if matches!(manager.cluster_state().await, Ok(None)) {
+            let _ = manager.seal_configs().await;
+        }
         manager
             .store_secrets(&secrets, &[])
             .await

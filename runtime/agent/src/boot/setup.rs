@@ -201,7 +201,7 @@ pub(super) async fn run(
     match command.status().await {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(kind.failed(status).with_help(format!(
-            "the script is {}; `kitc logs` for this member shows its output; it runs again with the next attempt",
+            "the script is {}; `kitc ssh --logs` for this member shows its output; it runs again with the next attempt",
             path.display()
         ))),
         Err(error) => Err(kind.failed(format!("cannot run it: {error}"))),

@@ -89,6 +89,11 @@ pub(crate) trait Services: EngineService {
         Ok(())
     }
 
+    /// Returns true if Docker can be a package with a unit of systemd.
+    fn is_systemd(&self) -> bool {
+        false
+    }
+
     /// Returns the command that shows Docker's log.
     fn engine_log(&self) -> &'static str;
 }

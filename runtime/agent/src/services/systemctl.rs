@@ -244,6 +244,10 @@ impl Services for Systemctl {
         Ok(())
     }
 
+    fn is_systemd(&self) -> bool {
+        true
+    }
+
     fn engine_log(&self) -> &'static str {
         "`journalctl -u docker`"
     }

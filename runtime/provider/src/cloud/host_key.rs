@@ -13,7 +13,8 @@ use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use super::{CloudError, CloudResult};
 
 /// The key has a file of its own, so that those from a member's volume do not replace it. The
-/// routing rules have the protocol `kernel`, because systemd-networkd deletes others.
+/// routing rules have the protocol `kernel`, because systemd-networkd deletes others. They do not
+/// stop each socket, so a packet filter follows as soon as Docker's package has brought `iptables`.
 const SCRIPT: &str = include_str!("host_key.sh");
 
 const KEY_TYPE: &str = "ssh-ed25519";

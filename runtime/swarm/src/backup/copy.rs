@@ -170,7 +170,7 @@ fn corrupt(why: impl ToString) -> StoreError {
 }
 
 /// Reads the node's files, the newest snapshot and the log up to its last complete record.
-pub(super) fn copy_files(directory: &Path) -> Result<Files, BackupError> {
+pub(crate) fn copy_files(directory: &Path) -> Result<Files, BackupError> {
     let read = |name: &str| {
         let path = directory.join(name);
         fs::read(&path).map_err(BackupError::at(&path))

@@ -1,4 +1,4 @@
-//! The guard: a service without tasks that uses all of a cluster's configs. Docker refuses to delete
+//! The guard: a service without tasks that uses all of a cluster's configs, and its seal. Docker refuses to delete
 //! a config that a service uses, so a cleanup of unused configs leaves the cluster state alone.
 
 use std::collections::BTreeSet;
@@ -7,6 +7,7 @@ use kit_model::StoreError;
 use serde_json::{Value, json};
 
 use super::revisions::is_pending_deletion;
+use super::sealed::inspect_seal;
 use super::{StoredConfig, all_named};
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
 use crate::names::Names;
@@ -32,9 +33,8 @@ pub(crate) async fn ensure(engine: &Engine, names: &Names) -> Result<(), StoreEr
         .iter()
         .any(|config| config.name == names.cluster_state())
     {
-        engine
-            .send_json("/services/create", Some(&spec_of(names, &configs)))
-            .await?;
+        let spec = spec_of(names, &configs, inspect_seal(engine, names).await?);
+        engine.send_json("/services/create", Some(&spec)).await?;
     }
     Ok(())
 }
@@ -51,8 +51,8 @@ pub(crate) async fn update(
     while let Some(guard) = inspect(engine, names).await? {
         let mut configs = all_named(engine, names.prefix()).await?;
         configs.retain(|config| released != Some(&config.id) && !is_pending_deletion(config));
-        let spec = spec_of(names, &configs);
-        if config_ids(&spec) == config_ids(&guard["Spec"]) {
+        let spec = spec_of(names, &configs, inspect_seal(engine, names).await?);
+        if used_ids(&spec) == used_ids(&guard["Spec"]) {
             break;
         }
         let path = format!(
@@ -92,21 +92,23 @@ async fn inspect(engine: &Engine, names: &Names) -> Result<Option<Value>, Engine
     }
 }
 
-fn config_ids(spec: &Value) -> BTreeSet<&str> {
-    let configs = spec["TaskTemplate"]["ContainerSpec"]["Configs"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    configs
-        .filter_map(|config| config["ConfigID"].as_str())
-        .collect()
+fn used_ids(spec: &Value) -> BTreeSet<&str> {
+    let ids = |(list, id): (&str, &'static str)| {
+        let used = spec["TaskTemplate"]["ContainerSpec"][list].as_array();
+        used.into_iter()
+            .flatten()
+            .filter_map(move |it| it[id].as_str())
+    };
+    let lists = [("Configs", "ConfigID"), ("Secrets", "SecretID")];
+    lists.into_iter().flat_map(ids).collect()
 }
 
-fn spec_of(names: &Names, configs: &[StoredConfig]) -> Value {
-    let reference = |config: &StoredConfig| {
-        let file = json!({ "Name": config.name, "UID": "0", "GID": "0", "Mode": 0 });
-        json!({ "ConfigID": config.id, "ConfigName": config.name, "File": file })
-    };
+fn spec_of(names: &Names, configs: &[StoredConfig], seal: Option<Value>) -> Value {
+    let file = |name: &str| json!({ "Name": name, "UID": "0", "GID": "0", "Mode": 0 });
+    let seal = seal.map(
+        |seal| json!({ "SecretID": seal["ID"], "SecretName": names.seal(), "File": file("seal") }),
+    );
+    let reference = |config: &StoredConfig| json!({ "ConfigID": config.id, "ConfigName": config.name, "File": file(&config.name) });
     json!({
         "Name": names.guard(),
         "Labels": { GUARD_LABEL: "Keeps Docker from deleting Kit's configs. It runs no task." },
@@ -115,8 +117,9 @@ fn spec_of(names: &Names, configs: &[StoredConfig]) -> Value {
             "ContainerSpec": {
                 "Image": "kit.invalid/guard",
                 "Configs": Value::from_iter(configs.iter().map(reference)),
+                "Secrets": Value::from_iter(seal),
             },
-            // The configs have secrets. No node gets them, even if a person scales the service.
+            // No node gets the seal or a config, even if a person scales the service.
             "Placement": { "Constraints": ["node.role==manager", "node.role!=manager"] },
         },
     })

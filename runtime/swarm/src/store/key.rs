@@ -1,43 +1,47 @@
-//! Keys of a cluster: for its secrets, and for its join tickets. Each is a config that is written
-//! once. Only managers can read configs.
+//! Keys of a cluster: for its secrets, and for its join tickets. Each is an encrypted config that is
+//! written once.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use kit_graph::KEY_BYTES;
+use kit_graph::{KEY_BYTES, sha256_hex};
 use kit_model::StoreError;
 
-use super::inspect;
+use super::sealed::{self, DIGEST_LABEL};
 use crate::engine::Engine;
+use crate::names::Names;
 
 /// Reads the key in a config.
 pub(crate) async fn read(
     engine: &Engine,
+    names: &Names,
     name: &str,
 ) -> Result<Option<[u8; KEY_BYTES]>, StoreError> {
-    let Some(config) = inspect(engine, name).await? else {
+    let Some(config) = sealed::find(engine, names, name).await? else {
         return Ok(None);
     };
-    let bytes = STANDARD
-        .decode(&config.data)
-        .ok()
-        .and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok());
+    let bytes = sealed::open(names, &config).await?;
     // The error must not repeat the data.
-    bytes.map(Some).ok_or_else(|| {
-        StoreError::Corrupt(format!("config {name} has no key of {KEY_BYTES} bytes"))
-    })
+    let invalid = |_| StoreError::Corrupt(format!("config {name} has no key of {KEY_BYTES} bytes"));
+    bytes.as_slice().try_into().map(Some).map_err(invalid)
 }
 
 /// Stores a key. Returns false if there is another one.
 pub(crate) async fn store(
     engine: &Engine,
+    names: &Names,
     name: &str,
     key: &[u8; KEY_BYTES],
 ) -> Result<bool, StoreError> {
-    match super::create(engine, name, None, key).await {
-        Ok(_) => Ok(true),
-        Err(error) if error.is_conflict() => Ok(read(engine, name)
-            .await?
-            .is_some_and(|stored| stored == *key)),
-        Err(error) => Err(error.into()),
+    let digest = sha256_hex(key);
+    let labels = [(DIGEST_LABEL.to_owned(), digest.clone())].into();
+    if sealed::find(engine, names, name).await?.is_none()
+        && sealed::create(engine, names, name, labels, key).await?
+    {
+        return Ok(true);
     }
+    Ok(match sealed::find(engine, names, name).await? {
+        Some(config) if names.is_sealed(&config.name) => {
+            config.labels.get(DIGEST_LABEL) == Some(&digest)
+        }
+        Some(config) => *sealed::open(names, &config).await? == key,
+        None => false,
+    })
 }

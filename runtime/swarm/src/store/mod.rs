@@ -7,6 +7,7 @@ pub(crate) mod guard;
 pub(crate) mod key;
 pub(crate) mod pruning;
 pub(crate) mod revisions;
+pub(crate) mod sealed;
 pub(crate) mod secrets;
 
 use std::collections::HashMap;

@@ -1,22 +1,28 @@
-//! Secrets of the cluster: one config each, named by its fingerprint. Docker returns the data of a
-//! config to managers alone, and never returns that of a Swarm secret.
+//! Secrets of the cluster: one encrypted config each, named by its fingerprint.
 
 use std::collections::{BTreeSet, HashMap};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use kit_graph::{Graph, SecretText};
 use kit_model::{RevisionId, StoreError};
-use zeroize::Zeroizing;
 
 use super::pruning::is_old;
 use super::revisions::{PENDING_DELETION_LABEL, is_pending_deletion, now};
-use super::{StoredConfig, all_named, create, inspect, relabel, remove, revisions};
+use super::{StoredConfig, all_named, relabel, remove, revisions, sealed};
 use crate::engine::Engine;
 use crate::names::Names;
 
 /// Attempts of a write that conflicts with another process.
 const MAX_TRIES: usize = 5;
+
+/// Returns the config of the secret with this fingerprint.
+pub(crate) async fn find(
+    engine: &Engine,
+    names: &Names,
+    fingerprint: &str,
+) -> Result<Option<StoredConfig>, StoreError> {
+    let stored = sealed::find(engine, names, &names.secret(fingerprint)).await?;
+    Ok(stored.filter(|stored| !is_pending_deletion(stored)))
+}
 
 /// Returns the secret with this fingerprint.
 pub(crate) async fn read(
@@ -24,20 +30,13 @@ pub(crate) async fn read(
     names: &Names,
     fingerprint: &str,
 ) -> Result<Option<SecretText>, StoreError> {
-    let Some(stored) = inspect(engine, &names.secret(fingerprint))
-        .await?
-        .filter(|stored| !is_pending_deletion(stored))
-    else {
+    let Some(stored) = find(engine, names, fingerprint).await? else {
         return Ok(None);
     };
-    let data = Zeroizing::new(stored.data);
-    let text = STANDARD
-        .decode(&*data)
-        .ok()
-        .and_then(|bytes| String::from_utf8(bytes).ok());
     // The error must not repeat the data.
-    text.map(|text| Some(SecretText::new(text)))
-        .ok_or_else(|| StoreError::Corrupt(format!("config {} is not valid UTF-8", stored.name)))
+    str::from_utf8(&sealed::open(names, &stored).await?)
+        .map(|text| Some(SecretText::new(text.to_owned())))
+        .map_err(|_| StoreError::Corrupt(format!("config {} is not valid UTF-8", stored.name)))
 }
 
 /// Stores a secret. The time of an existing one is updated, so that it is not deleted before a
@@ -51,7 +50,7 @@ pub(crate) async fn put(
     let name = names.secret(fingerprint);
     for _ in 0..MAX_TRIES {
         let labels = revisions::labels_with_time([]);
-        match inspect(engine, &name).await? {
+        match sealed::find(engine, names, &name).await? {
             Some(stored) if is_pending_deletion(&stored) => {
                 remove(engine, names, &stored.id).await?;
             }
@@ -60,11 +59,11 @@ pub(crate) async fn put(
                     return Ok(());
                 }
             }
-            None => match create(engine, &name, Some(labels), secret.expose().as_bytes()).await {
-                Ok(_) => return Ok(()),
-                Err(error) if error.is_conflict() => {}
-                Err(error) => return Err(error.into()),
-            },
+            None => {
+                if sealed::create(engine, names, &name, labels, secret.expose().as_bytes()).await? {
+                    return Ok(());
+                }
+            }
         }
     }
     Err(StoreError::Unavailable(format!(
@@ -79,7 +78,8 @@ pub(crate) async fn prune(
     names: &Names,
     revisions: &[RevisionId],
 ) -> Result<(), StoreError> {
-    let configs = all_named(engine, &names.secrets()).await?;
+    let mut configs = all_named(engine, &names.secrets()).await?;
+    configs.extend(all_named(engine, &names.sealed(&names.secrets())).await?);
     let old: Vec<&StoredConfig> = configs
         .iter()
         .filter(|config| is_pending_deletion(config) || is_old(config, now()))
@@ -96,7 +96,8 @@ pub(crate) async fn prune(
             graph
                 .fingerprints
                 .values()
-                .map(|fingerprint| names.secret(fingerprint)),
+                .map(|fingerprint| names.secret(fingerprint))
+                .flat_map(|name| [names.sealed(&name), name]),
         );
     }
     for config in old

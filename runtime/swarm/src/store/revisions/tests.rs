@@ -27,7 +27,7 @@ impl Configs {
             words.next().unwrap_or_default(),
         );
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        if path.starts_with("/services") {
+        if path.starts_with("/services") || path.starts_with("/secrets") {
             return error_reply(404, &format!("{path} not found"));
         }
         let path: Vec<&str> = path
