@@ -15,25 +15,30 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
-use kit_model::Address;
+use kit_model::{Address, RevisionId};
 use kit_operator::{Clusters, Connection, Operator, SimulatedCloud, is_simulated, key_of};
 use kit_provider::Revision;
 use kit_system::OperatorError;
-use kit_system::codes::{MANY_CLUSTERS, NO_CLUSTER};
+use kit_system::codes::NO_CLUSTER;
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
 
 use crate::cluster::committed::{Committed, CommittedLookup};
 use crate::cluster::compile::FileCluster;
 use crate::cluster::remote::ThroughManager;
-use crate::input::arguments::InputArgs;
+use crate::input::arguments::{InputArgs, shell_word};
+use crate::input::load::cluster_file_of;
 use crate::input::{Input, environment};
+use crate::output::suggestions::Suggestions;
 use crate::providers::PROVIDERS;
 use crate::state_directory::default_state_directory;
 use crate::{Console, Failure, codes, files};
 
-/// File in a cluster's state directory that names the cluster's `.kit` file.
+/// File in a cluster's state directory that names the `.kit` file that was applied last.
 const CLUSTER_FILE: &str = "file";
+
+/// File next to it, with the revision that this `.kit` file had then.
+const APPLIED_REVISION: &str = "file-revision";
 
 /// Options that select a cluster and how to reach it.
 #[derive(Debug, Default, Args)]
@@ -68,10 +73,12 @@ pub(crate) struct ClusterArgs {
     is_provider_only: bool,
 }
 
-/// Options that select a cluster by its file or by its name.
+/// Options that select a cluster by its file or by its name. `IS_FIRST`: the command has no other
+/// positional arguments.
 #[derive(Debug, Args)]
-pub(crate) struct AnyCluster {
+pub(crate) struct AnyCluster<const IS_FIRST: bool = true> {
     /// Cluster file or environment file; not needed if this machine has only one cluster
+    #[arg(long = (!IS_FIRST).then_some("file"), hide = !IS_FIRST)]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -81,34 +88,9 @@ pub(crate) struct AnyCluster {
     pub(crate) cluster_args: ClusterArgs,
 }
 
-/// Options that select the cluster of a command with other positional arguments.
-#[derive(Debug, Args)]
-pub(crate) struct ClusterOfCommand {
-    /// The file among the arguments; see [`crate::command_line::parse`].
-    #[arg(long, hide = true)]
-    file: Option<PathBuf>,
-
-    #[command(flatten)]
-    pub(crate) args: ClusterArgs,
-}
-
-impl ClusterOfCommand {
-    /// Returns the operator for the cluster.
-    pub(crate) async fn find(&self, console: &mut Console) -> Result<Operator, Failure> {
-        let input = self
-            .file
-            .clone()
-            .map(|file| Input::new(file, InputArgs::default()));
-        self.args.operator_for(input, console).await
-    }
-
-    /// Like [`Self::find`], and prints the cluster's name.
-    pub(crate) async fn operator(&self, console: &mut Console) -> Result<Operator, Failure> {
-        let operator = self.find(console).await?;
-        writeln!(console.err(), "Cluster {}", operator.cluster())?;
-        Ok(operator)
-    }
-}
+/// Options that select the cluster of a command with other positional arguments; see
+/// [`crate::command_line::parse`].
+pub(crate) type ClusterOfCommand = AnyCluster<false>;
 
 impl ClusterArgs {
     /// Returns the operator for the cluster of `graph`. Creates the cluster's state on this machine
@@ -180,6 +162,8 @@ impl ClusterArgs {
             return Err(failure.with_help(format!("add --secret {parameter}=@FILE")));
         }
         let stored = match self.manager_operator(&graph.cluster).await? {
+            // Only a new fingerprint needs the key.
+            _ if secrets.is_empty() => Some(ClusterKey::new(Default::default())),
             Some(operator) => operator.swarm_key().await?,
             None => self.stored_key(&graph).await?,
         };
@@ -224,7 +208,7 @@ impl ClusterArgs {
         match key_of(operator.cluster(), self.state_directory())? {
             Some(key)
                 if operator.connection.manager().is_none()
-                    || operator.swarm_key().await?.is_none() =>
+                    || operator.is_swarm_key_sealed().await?.is_none() =>
             {
                 operator.store_swarm_key(&key).await
             }
@@ -259,13 +243,6 @@ impl ClusterArgs {
             return Ok(Some(operator));
         }
         self.if_exists(self.clusters().of_cluster(cluster)?).await
-    }
-
-    /// Returns the operator for the cluster of `graph`. Fails if the cluster does not exist yet.
-    pub(crate) async fn existing(&self, graph: &Graph) -> Result<Operator, Failure> {
-        self.find_operator(graph)
-            .await?
-            .ok_or_else(|| never_applied(&graph.cluster.name))
     }
 
     /// Returns the operator of the cluster in a file. None if the cluster does not exist yet, or
@@ -330,19 +307,6 @@ impl ClusterArgs {
             }
             Err(error) => CommittedLookup::Unreadable(error),
         })
-    }
-
-    /// Returns the cluster's name: from `--cluster`, from the file, or of the only cluster on this
-    /// machine.
-    pub(crate) async fn name(&self, of_file: Option<String>) -> Result<String, Failure> {
-        if let Some(of_file) = &of_file {
-            self.same(of_file)?;
-        }
-        match (&self.cluster, of_file) {
-            (Some(name), _) => Ok(name.clone()),
-            (None, Some(name)) => Ok(name),
-            (None, None) => Ok(self.operator().await?.connection.cluster().to_owned()),
-        }
     }
 
     /// Selects a cluster, as `--cluster` does.
@@ -411,7 +375,7 @@ impl ClusterArgs {
         let Some(input) = input else {
             return self.operator().await;
         };
-        let cluster = input.cluster(self, console)?;
+        let cluster = input.cluster(console)?;
         environment::check_name(&input.file, cluster.name.as_deref())?;
         if let Some(name) = &cluster.name {
             self.same(name)?;
@@ -427,7 +391,11 @@ impl ClusterArgs {
                 );
                 Failure::new(NO_CLUSTER, why).with_help(format!("`kitc plan {file}` shows which"))
             }
-            Some(name) => never_applied(name),
+            Some(name) => {
+                let directory = files::display_path(self.state_directory());
+                Failure::new(NO_CLUSTER, format!("cluster {name} does not exist in {directory}"))
+                    .with_help(format!("`kitc apply {file}` creates it; --state-dir DIR selects another state directory"))
+            }
             None => Failure::new(
                 NO_CLUSTER,
                 format!("the cluster name in `{file}` cannot be determined"),
@@ -510,17 +478,38 @@ impl ClusterArgs {
         Ok(Some(operator))
     }
 
-    /// Remembers the file that `cluster` was changed with, for suggested commands. Nothing else
-    /// depends on it, so errors are ignored.
-    pub(crate) fn remember_file(&self, cluster: &str, file: &Path) {
+    /// Remembers that `file` has the committed `revision`. After an error, suggested commands lack
+    /// the file, and `--watch` commits nothing at its next start.
+    pub(crate) fn remember_file(&self, cluster: &str, file: &Path, revision: &RevisionId) {
         if let Ok(file) = file.canonicalize() {
-            let path = self.clusters().directory_of(cluster).join(CLUSTER_FILE);
-            let _ = files::write_atomically(&path, file.as_os_str().as_encoded_bytes());
+            let directory = self.clusters().directory_of(cluster);
+            let revision = revision.as_str().as_bytes();
+            let _ = kit_system::private_directory::create(&directory);
+            let _ = files::write_atomically(&directory.join(APPLIED_REVISION), revision).and_then(
+                |()| {
+                    files::write_atomically(
+                        &directory.join(CLUSTER_FILE),
+                        file.as_os_str().as_encoded_bytes(),
+                    )
+                },
+            );
         }
     }
 
+    /// Returns the committed revision that `file` had last, if this machine has applied no other
+    /// file since.
+    pub(crate) fn applied_revision(&self, cluster: &str, file: &Path) -> Option<RevisionId> {
+        let is_same =
+            self.remembered_file(cluster)?.canonicalize().ok()? == file.canonicalize().ok()?;
+        let path = self.clusters().directory_of(cluster).join(APPLIED_REVISION);
+        std::fs::read_to_string(path)
+            .ok()
+            .filter(|_| is_same)
+            .map(RevisionId::new)
+    }
+
     /// Returns the file that `cluster` was changed with last from this machine, if it still exists.
-    pub(crate) fn remembered_file(&self, cluster: &str) -> Option<PathBuf> {
+    fn remembered_file(&self, cluster: &str) -> Option<PathBuf> {
         let path = self.clusters().directory_of(cluster).join(CLUSTER_FILE);
         let file = PathBuf::from(std::fs::read_to_string(path).ok()?);
         let here = std::env::current_dir().ok()?;
@@ -531,36 +520,25 @@ impl ClusterArgs {
         })
     }
 
-    /// Completes a suggested command, so that it works when pasted: replaces `FILE` by the
-    /// cluster's file, and adds the options that select the cluster.
-    pub(crate) fn complete(&self, command: &str, cluster: &str, file: Option<&Path>) -> String {
-        if !command.starts_with("kitc ") || command.starts_with("kitc explain ") {
-            return command.to_owned();
+    /// Returns the words that select `cluster` in suggested commands. `file` is that of this command.
+    pub(crate) fn suggestions(&self, cluster: &str, file: Option<&Path>) -> Suggestions {
+        let file = file.filter(|file| !files::is_stdio(file));
+        let via = self
+            .via
+            .iter()
+            .map(|via| format!(" --via {}", shell_word(via)));
+        let directory = self.state_dir.iter();
+        let directory = directory.map(|path| format!(" --state-dir {}", files::quoted_path(path)));
+        let needs_name =
+            self.cluster.is_some() || self.via.is_none() && !self.clusters().is_only(cluster);
+        Suggestions {
+            is_environment: file.and_then(cluster_file_of).is_some(),
+            file: (file.map(Path::to_path_buf))
+                .or_else(|| self.remembered_file(cluster))
+                .map(|file| files::quoted_path(&file)),
+            options: via.chain(directory).collect(),
+            cluster: needs_name.then(|| shell_word(cluster)),
         }
-        let has_name = command.contains("FILE");
-        let file = file
-            .filter(|file| !files::is_stdio(file))
-            .map(Path::to_path_buf)
-            .or_else(|| self.remembered_file(cluster));
-        let mut command = match file.filter(|_| has_name) {
-            Some(file) => command.replace("FILE", &files::quoted_path(&file)),
-            None => command.to_owned(),
-        };
-        if let Some(via) = self.via.as_ref().filter(|_| !command.contains("--via")) {
-            command.push_str(&format!(" --via {via}"));
-        }
-        if let Some(directory) = &self.state_dir {
-            command.push_str(&format!(" --state-dir {}", files::quoted_path(directory)));
-        }
-        let several = || {
-            self.clusters()
-                .find(None)
-                .is_err_and(|why| why.code == MANY_CLUSTERS)
-        };
-        if !has_name && (self.cluster.is_some() || self.via.is_none() && several()) {
-            command.push_str(&format!(" --cluster {cluster}"));
-        }
-        command
     }
 
     /// Returns the selected simulated cluster, or the only one.
@@ -569,7 +547,7 @@ impl ClusterArgs {
     }
 }
 
-impl AnyCluster {
+impl<const IS_FIRST: bool> AnyCluster<IS_FIRST> {
     /// Opens the SSH tunnel of `--via` for a recovery, and clears the option: the cluster is then
     /// observed through its provider. Hosts need no tunnel.
     pub(crate) async fn open_tunnel(&mut self) -> Result<Option<SshTunnel>, Failure> {
@@ -599,26 +577,21 @@ impl AnyCluster {
         if self.file.is_none() {
             self.input_args.check_unused()?;
         }
-        self.cluster_args.operator_for(self.input(), console).await
+        let operator = self
+            .cluster_args
+            .operator_for(self.input(), console)
+            .await?;
+        console.suggestions = self
+            .cluster_args
+            .suggestions(operator.cluster(), self.file.as_deref());
+        Ok(operator)
     }
 
-    /// Completes a suggested command with the options that select the cluster, so that it works
-    /// when pasted.
-    pub(crate) fn complete(&self, command: &str, cluster: &str) -> String {
-        self.cluster_args
-            .complete(command, cluster, self.file.as_deref())
-    }
-
-    /// Returns the revision of the file, or none if it does not compile. Prints no errors.
-    pub(crate) async fn of_file(&self) -> Option<Revision> {
-        Revision::of(
-            &self
-                .input()?
-                .for_cluster_quietly(&self.cluster_args)
-                .await?
-                .graph,
-        )
-        .ok()
+    /// Like [`Self::operator`], and prints the cluster's name, for output that lacks it.
+    pub(crate) async fn announced(&self, console: &mut Console) -> Result<Operator, Failure> {
+        let operator = self.operator(console).await?;
+        writeln!(console.err(), "Cluster {}", operator.cluster())?;
+        Ok(operator)
     }
 
     /// Returns the file with its inputs. None if no file was given.
@@ -661,14 +634,6 @@ pub(crate) struct DesiredRevision {
     pub(crate) graph: Graph,
     /// True if it is the last known committed revision, false if it comes from the file.
     pub(crate) is_committed: bool,
-}
-
-fn never_applied(name: &str) -> Failure {
-    Failure::new(
-        NO_CLUSTER,
-        format!("cluster {name} does not exist on this machine"),
-    )
-    .with_help("`kitc apply FILE` creates it; --state-dir DIR selects another state directory")
 }
 
 /// Returns the first address, which the runtime uses, for an argument of the command.

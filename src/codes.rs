@@ -17,38 +17,26 @@ macro_rules! codes {
 
 codes! {
     NOT_FOUND = "KIT0001", "file not found";
-    IS_DIRECTORY = "KIT0002", "expected a file, found a directory";
-    UNREADABLE = "KIT0003", "file cannot be read";
-    NOT_WRITTEN = "KIT0004", "file cannot be written";
-    OUTPUT_FAILED = "KIT0005", "standard output cannot be written";
+    UNREADABLE = "KIT0003", "input cannot be read";
+    NOT_WRITTEN = "KIT0004", "output cannot be written";
     NOTHING_TO_EXPLAIN = "KIT0006", "unknown error code or address";
     NOT_LISTED = "KIT0007", "not all errors are shown";
     NO_ANSWER = "KIT0008", "data source has no value";
     WRONG_CLUSTER = "KIT0009", "file belongs to another cluster";
-    BAD_PARAMETERS = "KIT0010", "TOML parameter file cannot be read";
     NOT_SIMULATED = "KIT0011", "cluster cannot be simulated";
-    NO_TEST = "KIT0012", "no tests found";
     NO_METADATA = "KIT0013", "data source not found";
     SECRET_NOT_SHOWN = "KIT0014", "secret cannot be shown";
     SECRET_UNREADABLE = "KIT0015", "secret cannot be read";
-    NOT_KEPT = "KIT0016", "unknown parameter to unset";
     SECRET_NOT_KEPT = "KIT0017", "secret must be given again";
-    NOT_SCALED = "KIT0018", "group cannot be scaled";
     NO_LOGIN = "KIT0019", "cannot log in to the machine";
 
-    NO_FILE_TO_FIX = "KIT0020", "standard input cannot be fixed in place";
-    TOO_MANY_FILES = "KIT0023", "directory cannot be searched";
-    NO_TEMPLATE = "KIT0024", "no template selected";
     FILE_EXISTS = "KIT0025", "file already exists";
-    BAD_LINES = "KIT0026", "invalid line range";
-    NOTHING_THERE = "KIT0027", "no .kit files found";
-    OUTPUT_TWICE = "KIT0028", "two results for standard output";
-    BAD_VARIABLE = "KIT0029", "environment variable is not UTF-8";
+    WRONG_USAGE = "KIT0026", "invalid arguments";
+    NOTHING_THERE = "KIT0027", "nothing to check or test";
 
     NOT_JSON = "KIT0030", "document is not JSON";
     NOT_GROUPS = "KIT0031", "document is not a configuration of InfraKit groups";
     NOT_RENDERED = "KIT0032", "template is not rendered";
-    DUPLICATE_ID = "KIT0033", "duplicate group ID or logical ID";
 
     SCRIPT_SYNTAX = "KIT0040", "shell found an error in a script";
     NO_SHELL = "KIT0041", "shell not available";

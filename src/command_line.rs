@@ -5,22 +5,22 @@ mod deferred;
 use std::ffi::OsString;
 use std::path::Path;
 
-use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap_complete::Shell;
 
 use crate::command_line::deferred::Deferred;
+use crate::commands;
 use crate::input::find_files::is_kit;
 use crate::output::console::Color;
-use crate::{Exit, commands};
 
 /// Define a Docker Swarm cluster in one typed file; Kit creates it and keeps it healthy
 #[derive(Debug, Parser)]
 #[command(
     name = "kitc",
     version,
-    subcommand_required = true,
     arg_required_else_help = true,
     disable_help_subcommand = true,
+    override_usage = "kitc [OPTIONS] <COMMAND>",
     max_term_width = 100,
     help_template = "{about}\n\n{usage-heading} {usage}\n\n{before-help}Options:\n{options}{after-help}\n"
 )]
@@ -37,8 +37,12 @@ pub(crate) struct CommandLine {
     )]
     pub(crate) color: Color,
 
+    /// Print completions for a shell: bash, zsh or fish
+    #[arg(long, value_name = "SHELL", hide_possible_values = true)]
+    pub(crate) completions: Option<Shell>,
+
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub(crate) command: Option<Command>,
 }
 
 /// Subcommands. Each is defined in the module of its name.
@@ -60,7 +64,6 @@ pub(crate) enum Command {
     Diff(Deferred<commands::diff::Diff>),
 
     /// Fetch and pin the remote modules that a file uses
-    #[command(hide = true)]
     Lock(Deferred<commands::lock::Lock>),
 
     /// Take over a running Swarm, or convert an InfraKit document
@@ -69,28 +72,17 @@ pub(crate) enum Command {
     /// Print the resource graph of a file as JSON, or draw it
     Compile(Deferred<commands::compile::Compile>),
 
-    /// Query data sources, set values for a cluster, or write a snapshot
+    /// Query data sources, or write a snapshot
     Metadata(Deferred<commands::metadata::Metadata>),
-
-    /// Write an HTML reference from the `##` comments in files
-    #[command(hide = true)]
-    Doc(Deferred<commands::doc::Doc>),
 
     /// Print IAM policies, adopt EC2 resources, or export a CloudFormation template
     Aws(Deferred<commands::aws::Aws>),
-
-    /// Test whether a provider plugin keeps the promises that Kit needs
-    #[command(hide = true)]
-    Conformance(Deferred<commands::conformance::Conformance>),
 
     /// Show the changes that applying a file would make
     Plan(Deferred<commands::plan::Plan>),
 
     /// Create or change a cluster and wait until it is up to date
     Apply(Deferred<commands::apply::Apply>),
-
-    /// Change a running cluster without waiting
-    Commit(Deferred<commands::commit::Commit>),
 
     /// Commit an earlier revision again
     Rollback(Deferred<commands::rollback::Rollback>),
@@ -101,31 +93,18 @@ pub(crate) enum Command {
     /// End a pause, or retry after repeated failures
     Resume(Deferred<commands::resume::Resume>),
 
-    /// Change the number of machines in a group
-    Scale(Deferred<commands::scale::Scale>),
-
     /// Move the tasks of a node to other nodes, and give it no new ones
     Drain(Deferred<commands::drain::Drain>),
 
-    /// Spread the tasks of services evenly over the nodes again
-    Rebalance(Deferred<commands::rebalance::Rebalance>),
-
-    /// Open a shell on a machine, or run a command there
+    /// Open a shell on a machine, run a command there, or show its logs
     Ssh(Deferred<commands::ssh::Ssh>),
 
-    /// Show the logs of Kit, Docker and the setup on a machine
-    Logs(Deferred<commands::ssh::Logs>),
-
-    /// Print the running machines as a dynamic inventory for Ansible
-    #[command(hide = true)]
-    Inventory(Deferred<commands::inventory::Inventory>),
-
-    /// Replace a machine, although it is up to date
+    /// Replace a member's machine, its volume or its Swarm node
     Replace(Deferred<commands::replace::Replace>),
     /// Patch and reboot hosts, with the drains and quorum rules of an update
     Reboot(Deferred<commands::reboot::Reboot>),
 
-    /// Restore a member's volume from a snapshot
+    /// Restore a backup, if all managers have lost their Swarm state
     Restore(Deferred<commands::restore::Restore>),
 
     /// Write an encrypted backup of the Swarm: services, secrets, configs and revisions
@@ -136,10 +115,6 @@ pub(crate) enum Command {
 
     /// Destroy a cluster; volumes are kept unless you list them
     Destroy(Deferred<commands::destroy::Destroy>),
-
-    /// Remove Kit from the hosts of a cluster; the Swarm keeps running
-    #[command(hide = true)]
-    Release(Deferred<commands::release::Release>),
 
     /// Install this version of kitc on all managers and hosts, one at a time
     Upgrade(Deferred<commands::upgrade::Upgrade>),
@@ -156,7 +131,7 @@ pub(crate) enum Command {
     /// Simulate a cluster in virtual time, or inject faults into a running simulated one
     Simulate(Deferred<commands::simulate::SimulateOrInject>),
 
-    /// Explain an error code or an invariant, or show where a value in a file comes from
+    /// Explain an error code, an invariant or a module, or where a value comes from
     Explain(Deferred<commands::explain::Explain>),
 
     /// Boot a machine of a cluster; machines run this themselves
@@ -170,85 +145,57 @@ pub(crate) enum Command {
     /// Run the language server; editors start it themselves
     #[command(hide = true)]
     Lsp(Deferred<commands::lsp::Lsp>),
-
-    /// Print shell completions
-    #[command(hide = true)]
-    Completions(Deferred<commands::completions::Completions>),
 }
 
 /// Subcommands by topic, in the order of the help. A test checks that none is missing.
-const GROUPS: &[(&str, &[&str])] = &[
+const GROUPS: [(&str, &str); 5] = [
     (
         "Files",
-        &[
-            "init", "check", "fmt", "test", "diff", "import", "compile", "metadata", "explain",
-        ],
+        "init check fmt test diff lock import compile metadata explain",
     ),
     (
         "Clusters",
-        &[
-            "plan", "apply", "commit", "scale", "rollback", "pause", "resume", "backup", "recover",
-            "upgrade", "destroy",
-        ],
+        "plan apply rollback pause resume backup restore recover upgrade destroy",
     ),
-    (
-        "Machines",
-        &[
-            "drain",
-            "rebalance",
-            "reboot",
-            "replace",
-            "restore",
-            "ssh",
-            "logs",
-        ],
-    ),
-    ("Status", &["status", "history", "events"]),
-    ("Providers", &["simulate", "aws"]),
+    ("Machines", "drain reboot replace ssh"),
+    ("Status", "status history events"),
+    ("Providers", "simulate aws"),
 ];
 
 /// The commands with a [`crate::cluster::ClusterOfCommand`], and their other positional arguments. clap has
 /// no optional argument before these.
-const FILE_FIRST: [(&str, &str); 11] = [
+const FILE_FIRST: [(&str, &str); 8] = [
     ("drain", "<ADDRESS>"),
-    ("logs", "<[USER@]ADDRESS>"),
     ("pause", "[MEMBER]"),
-    ("rebalance", ""),
     ("reboot", "<GROUP|MEMBER>..."),
     ("replace", "<ADDRESS>"),
-    ("restore", "<ADDRESS> [SNAPSHOT]"),
+    ("restore", "--identity <KEY> <BACKUP>"),
     ("resume", "[ADDRESS]"),
     ("rollback", "[REVISION]"),
-    ("scale", "<GROUP=COUNT>"),
     ("ssh", "<[USER@]ADDRESS> [-- <COMMAND>...]"),
 ];
 
 const EXAMPLES: &str = "\
 Examples:
   kitc check cluster.kit                            find all errors in a file
-  kitc plan cluster.kit --set size=5                show the changes, apply nothing
-  kitc apply cluster.kit                            create or change the cluster
+  kitc plan envs/prod.kit                           show the changes, apply nothing
+  kitc apply cluster.kit --set size=5               create or change the cluster
   kitc simulate cluster.kit --kill leader@60s       simulate the loss of a machine
   kitc explain KIT5001                              explain an error code
 
-Other programs run `kitc lsp` (editors), `kitc inventory` (Ansible) and `kitc completions` (shells).
-`kitc lock FILE` fetches and pins the remote modules that a file uses.
-`kitc doc FILE` writes an HTML reference from the `##` comments.
-`kitc release` removes Kit from the hosts of a cluster; the Swarm keeps running.
-`kitc conformance FILE` tests the provider plugin of a file.
+A command that can stop or delete something asks first. Without a terminal, it needs --yes.
+With --format json, standard output has only JSON: the result, or else an array of errors.
+Exit codes: 0 success, 1 an error, 2 wrong usage, 70 a bug in kitc, and 3 if the result needs
+attention: an unhealthy `status`, or changes with --exit-code.
 
-Exit codes: 0 success, 1 a problem in the input or the cluster, 2 wrong usage,
-3 changes pending (--exit-code of plan and diff), 70 a bug in kitc.
-`kitc COMMAND --help` describes a command.";
+`kitc COMMAND --help` describes a command. Editors run `kitc lsp`.";
 
 /// Returns the definition of the command line. Help and shell completions use it too.
 pub(crate) fn definition() -> clap::Command {
     let mut command = CommandLine::command();
     for (name, arguments) in FILE_FIRST {
         let usage = format!("kitc {name} [FILE] [OPTIONS] {arguments}");
-        command = command.mut_subcommand(name, |subcommand| {
-            subcommand.override_usage(usage.trim_end().to_owned())
-        });
+        command = command.mut_subcommand(name, |subcommand| subcommand.override_usage(usage));
     }
     let verbs = grouped(&command);
     command.before_help(verbs).after_help(EXAMPLES)
@@ -257,20 +204,15 @@ pub(crate) fn definition() -> clap::Command {
 fn grouped(command: &clap::Command) -> String {
     let mut text = String::new();
     for (title, verbs) in GROUPS {
-        let mut lines = String::new();
-        for verb in *verbs {
-            let Some(found) = command.find_subcommand(verb) else {
-                continue;
-            };
-            let about = found
-                .get_about()
-                .map(ToString::to_string)
-                .unwrap_or_default();
-            lines.push_str(&format!("  {verb:<12} {about}\n"));
+        text += &format!("{title}:\n");
+        for verb in verbs
+            .split(' ')
+            .filter_map(|verb| command.find_subcommand(verb))
+        {
+            let about = verb.get_about().unwrap_or_default();
+            text += &format!("  {:<12} {about}\n", verb.get_name());
         }
-        if !lines.is_empty() {
-            text.push_str(&format!("{title}:\n{lines}\n"));
-        }
+        text.push('\n');
     }
     text
 }
@@ -279,7 +221,7 @@ fn grouped(command: &clap::Command) -> String {
 fn position_of_file(arguments: &[OsString]) -> Option<usize> {
     // The values of options are neither a command nor its file.
     let is_value = |index: usize| {
-        ["--color", "--reason", "--file"]
+        ["--color", "--reason", "--file", "--params"]
             .iter()
             .any(|option| arguments[index - 1] == *option)
     };
@@ -296,24 +238,25 @@ fn position_of_file(arguments: &[OsString]) -> Option<usize> {
         .filter(|_| FILE_FIRST.iter().any(|(name, _)| command == name))
 }
 
-/// Parses the command line. `Err` is the exit code after `--help`, `--version` or wrong usage,
-/// whose text is printed here. A `.kit` file after a command of [`FILE_FIRST`] becomes its `--file`.
-pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<CommandLine, Exit> {
-    let mut arguments = Vec::from_iter(arguments);
+/// Returns true if the arguments have `--format json`, even if others are invalid.
+pub(crate) fn wants_json(arguments: &[OsString]) -> bool {
+    let options = arguments
+        .split(|word| word == "--")
+        .next()
+        .unwrap_or_default();
+    options.iter().any(|word| word == "--format=json")
+        || options.windows(2).any(|pair| pair == ["--format", "json"])
+}
+
+/// Parses the command line. A `.kit` file after a command of [`FILE_FIRST`] becomes its `--file`.
+///
+/// # Errors
+/// For wrong usage, and for `--help` and `--version`.
+pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<CommandLine, clap::Error> {
     if let Some(position) = position_of_file(&arguments) {
         arguments.insert(position, "--file".into());
     }
-    let parsed = definition()
-        .try_get_matches_from(arguments)
-        .and_then(|matches| CommandLine::from_arg_matches(&matches));
-    parsed.map_err(|error| {
-        // A closed pipe is not an error.
-        let _ = error.print();
-        match error.kind() {
-            ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Exit::Success,
-            _ => Exit::WrongUsage,
-        }
-    })
+    CommandLine::from_arg_matches(&definition().try_get_matches_from(arguments)?)
 }
 
 #[cfg(test)]
@@ -331,8 +274,8 @@ mod tests {
         for verb in command.get_subcommands() {
             let count = GROUPS
                 .iter()
-                .flat_map(|(_, verbs)| *verbs)
-                .filter(|name| **name == verb.get_name())
+                .flat_map(|(_, verbs)| verbs.split(' '))
+                .filter(|name| *name == verb.get_name())
                 .count();
             assert_eq!(
                 count,
@@ -347,7 +290,7 @@ mod tests {
             );
         }
         assert!(
-            GROUPS.iter().map(|(_, verbs)| verbs.len()).sum::<usize>() <= 32,
+            command.get_subcommands().count() <= 32,
             "a new command must replace another one"
         );
     }

@@ -1,40 +1,33 @@
 //! One module for each command. A command parses its arguments, calls a library and prints.
 
 pub(crate) mod apply;
+#[cfg_attr(not(feature = "aws"), path = "commands/without_aws.rs")]
 pub(crate) mod aws;
 pub(crate) mod backup;
 pub(crate) mod boot;
 pub(crate) mod check;
-pub(crate) mod commit;
 pub(crate) mod compile;
-pub(crate) mod completions;
 pub(crate) mod conformance;
 pub(crate) mod destroy;
 pub(crate) mod diff;
-pub(crate) mod doc;
 pub(crate) mod drain;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod fmt;
-pub(crate) mod graph;
 pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod init;
-pub(crate) mod inventory;
 pub(crate) mod lock;
 pub(crate) mod lsp;
 pub(crate) mod metadata;
 pub(crate) mod pause;
 pub(crate) mod plan;
-pub(crate) mod rebalance;
 pub(crate) mod reboot;
 pub(crate) mod recover;
-pub(crate) mod release;
 pub(crate) mod replace;
 pub(crate) mod restore;
 pub(crate) mod resume;
 pub(crate) mod rollback;
-pub(crate) mod scale;
 pub(crate) mod sim;
 pub(crate) mod simulate;
 pub(crate) mod ssh;
@@ -44,13 +37,26 @@ pub(crate) mod upgrade;
 
 use std::pin::Pin;
 
-use crate::command_line::Command;
+use crate::command_line::{Command, CommandLine, definition};
 use crate::output::log;
-use crate::{Console, Exit, Failure, state_directory};
+use crate::{Console, Exit, Failure, codes, state_directory};
 
 /// Runs a command. Those that reach a cluster share one event loop, on this thread; those for files
 /// need none.
-pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failure> {
+pub(crate) fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit, Failure> {
+    let command = match (arguments.command, arguments.completions) {
+        (Some(command), None) => command,
+        (None, Some(shell)) => {
+            // `generate` panics if its writer fails, so it writes to memory.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut definition(), "kitc", &mut script);
+            return console.write_output(None, &script).map(|()| Exit::Success);
+        }
+        _ => {
+            let why = "expected either a command or --completions";
+            return Err(Failure::wrong_usage(codes::WRONG_USAGE, why));
+        }
+    };
     // These two start their log, which includes the trace.
     if !matches!(command, Command::Apply(_) | Command::Boot(_)) {
         log::start_trace();
@@ -68,36 +74,30 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Lock(command) => return command.0.run(console),
         Command::Compile(command) => return command.0.run(console),
         Command::Diff(command) => return command.0.run(console),
-        Command::Doc(command) => return command.0.run(console),
         Command::Simulate(command) => return command.0.run(console),
+        Command::Test(command) if command.0.conformance => {
+            Box::pin(command.0.run_conformance(console))
+        }
         Command::Test(command) => return command.0.run(console),
         Command::Explain(command) => return command.0.run(console),
         Command::Lsp(command) => return command.0.run(),
-        Command::Completions(command) => return command.0.run(console),
-        Command::Metadata(command) => Box::pin(command.0.run(console)),
+        Command::Metadata(command) => return command.0.run(console),
         Command::Import(command) => Box::pin(command.0.run(console)),
         Command::Aws(command) => Box::pin(command.0.run(console)),
-        Command::Conformance(command) => Box::pin(command.0.run(console)),
         Command::Plan(command) => Box::pin(command.0.run(console)),
         Command::Apply(command) => Box::pin(command.0.run(console)),
-        Command::Commit(command) => Box::pin(command.0.run(console)),
         Command::Rollback(command) => Box::pin(command.0.run(console)),
         Command::Pause(command) => Box::pin(command.0.run(console)),
         Command::Resume(command) => Box::pin(command.0.run(console)),
         Command::Replace(command) => Box::pin(command.0.run(console)),
         Command::Reboot(command) => Box::pin(command.0.run(console)),
-        Command::Scale(command) => Box::pin(command.0.run(console)),
         Command::Drain(command) => Box::pin(command.0.run(console)),
-        Command::Rebalance(command) => Box::pin(command.0.run(console)),
         Command::Ssh(command) => Box::pin(command.0.run(console)),
-        Command::Logs(command) => Box::pin(command.0.run(console)),
-        Command::Inventory(command) => Box::pin(command.0.run(console)),
         Command::Restore(command) => Box::pin(command.0.run(console)),
         Command::Backup(command) => Box::pin(command.0.run(console)),
         Command::Recover(command) => Box::pin(command.0.run(console)),
         Command::Upgrade(command) => Box::pin(command.0.run(console)),
         Command::Destroy(command) => Box::pin(command.0.run(console)),
-        Command::Release(command) => Box::pin(command.0.run(console)),
         Command::Status(command) => Box::pin(command.0.run(console)),
         Command::History(command) => Box::pin(command.0.run(console)),
         Command::Events(command) => Box::pin(command.0.run(console)),

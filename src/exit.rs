@@ -7,12 +7,13 @@ use std::process::ExitCode;
 #[repr(u8)]
 pub(crate) enum Exit {
     Success = 0,
-    /// The input or the cluster has a problem, which was reported.
+    /// An error, which was reported.
     Problem = 1,
     /// Invalid command line.
     WrongUsage = 2,
-    /// `--exit-code` of `plan` and `diff`: there are changes.
-    Changes = 3,
+    /// The command has worked, and its result needs attention: an unhealthy cluster, or changes with
+    /// `--exit-code`.
+    Attention = 3,
     /// Bug in kitc (`EX_SOFTWARE` of sysexits.h).
     Bug = 70,
 }

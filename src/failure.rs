@@ -14,6 +14,8 @@ pub(crate) enum Failure {
     Coded(CodedFailure),
     /// Errors that were already printed as diagnostics.
     Reported,
+    /// Wrong usage, which was already printed.
+    Usage,
     /// Standard output is a closed pipe.
     OutputClosed,
 }
@@ -92,6 +94,7 @@ impl Failure {
         match self {
             Self::Coded(failure) => failure.exit,
             Self::Reported => Exit::Problem,
+            Self::Usage => Exit::WrongUsage,
             Self::OutputClosed => Exit::Success,
         }
     }
@@ -104,7 +107,7 @@ impl From<std::io::Error> for Failure {
             return Self::OutputClosed;
         }
         Self::new(
-            codes::OUTPUT_FAILED,
+            codes::NOT_WRITTEN,
             format!("standard output cannot be written: {error}"),
         )
     }

@@ -49,7 +49,7 @@ fn not_written(path: &Path, error: &io::Error) -> Failure {
 /// Creates a file atomically. Fails if it already exists.
 pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     let write = || -> io::Result<()> {
-        let file = temporary_beside(path, bytes, new_file_permissions())?;
+        let file = temporary_beside(path, bytes, None)?;
         file.persist_noclobber(path).map_err(|error| error.error)?;
         Ok(())
     };
@@ -63,7 +63,7 @@ pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
 fn temporary_beside(
     target: &Path,
     bytes: &[u8],
-    permissions: fs::Permissions,
+    permissions: Option<fs::Permissions>,
 ) -> io::Result<tempfile::NamedTempFile> {
     let directory = target
         .parent()
@@ -75,33 +75,32 @@ fn temporary_beside(
     let mut file = tempfile::Builder::new()
         .prefix(".kitc-")
         .suffix(".tmp")
+        .permissions(
+            permissions
+                .clone()
+                .unwrap_or(fs::Permissions::from_mode(0o666)),
+        )
         .tempfile_in(directory)?;
     file.write_all(bytes)?;
-    file.as_file().set_permissions(permissions)?;
+    // The umask applies only to a new file.
+    if let Some(permissions) = permissions {
+        file.as_file().set_permissions(permissions)?;
+    }
     file.as_file().sync_all()?;
     Ok(file)
 }
 
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let (target, permissions) = match fs::metadata(path) {
-        Ok(old) if old.is_file() => (fs::canonicalize(path)?, old.permissions()),
+        Ok(old) if old.is_file() => (fs::canonicalize(path)?, Some(old.permissions())),
         Ok(old) if old.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),
         // A terminal, a pipe or /dev/stdout cannot be replaced, only written to.
         Ok(_) => return File::options().write(true).open(path)?.write_all(bytes),
-        Err(_) => (path.to_owned(), new_file_permissions()),
+        Err(_) => (path.to_owned(), None),
     };
     let file = temporary_beside(&target, bytes, permissions)?;
     file.persist(&target).map_err(|error| error.error)?;
     Ok(())
-}
-
-/// Returns the permissions that `open` gives to a new file. A temporary file is readable only by
-/// its owner.
-fn new_file_permissions() -> fs::Permissions {
-    let mask = rustix::process::umask(rustix::fs::Mode::empty());
-    rustix::process::umask(mask);
-    #[allow(clippy::useless_conversion, reason = "a mode has 16 bits on macOS")]
-    fs::Permissions::from_mode(0o666 & !u32::from(mask.bits()))
 }
 
 /// Returns the error for a file that already exists.

@@ -26,7 +26,7 @@ use crate::output::printable::printable;
 use crate::{Console, Failure};
 
 /// A file and its inputs.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Input {
     /// Cluster file or environment file; - reads standard input
     pub(crate) file: PathBuf,

@@ -27,19 +27,24 @@ use output::console::Console;
 
 fn main() -> ExitCode {
     panic_handler::guard(|| {
-        let arguments = match command_line::parse(std::env::args_os()) {
-            Ok(arguments) => arguments,
-            Err(exit) => return exit,
-        };
+        let arguments = Vec::from_iter(std::env::args_os());
+        let wants_json = command_line::wants_json(&arguments);
+        let parsed = command_line::parse(arguments);
         kit_system::slow::show_with(output::progress::note_slow_answer);
-        let mut console = Console::new(arguments.color);
-        match commands::run(arguments.command, &mut console)
-            .and_then(|exit| console.flush().map(|()| exit))
-        {
+        let color = parsed.as_ref().map(|parsed| parsed.color);
+        let mut console = Console::new(color.unwrap_or_default());
+        let result = match parsed {
+            Ok(parsed) => commands::run(parsed, &mut console),
+            Err(error) => console.print_usage(&error),
+        };
+        match result.and_then(|exit| console.flush().map(|()| exit)) {
             Ok(exit) => exit,
             // After a broken pipe, this prints nothing and exits successfully.
             Err(failure) => {
                 console.fail(&failure);
+                if wants_json {
+                    console.print_errors_as_json();
+                }
                 failure.exit()
             }
         }

@@ -16,5 +16,6 @@ pub(crate) mod progress;
 pub(crate) mod render;
 pub(crate) mod sarif;
 pub(crate) mod status;
+pub(crate) mod suggestions;
 pub(crate) mod timeline;
 pub(crate) mod timestamp;

@@ -49,11 +49,6 @@ fn address(text: &str) -> Result<SocketAddr, Expected> {
 }
 
 impl Listen {
-    /// Returns true if `--listen` was given.
-    pub(crate) const fn is_wanted(&self) -> bool {
-        self.listen.is_some()
-    }
-
     /// Binds the address. Call it first, so that a busy address has no side effects.
     pub(crate) fn bind(&self) -> Result<Option<Listener>, Failure> {
         self.listen

@@ -9,8 +9,7 @@ use libfuzzer_sys::fuzz_target;
 const FILE: &str = r#"
 use std/sim
 type Port = int where it in 1..=65535 else "a port"
-metadata env { A: int, B: string?, C: list<string>, D: { a: int, b: "x" | "y" }, E: secret<string>, F: bytes, G: ip, H: int | percent }
-metadata vars { port: Port, sub { net: cidr, wait: duration, map: map<bool> } }
+metadata env { A: int, B: string?, C: list<string>, D: { a: int, b: "x" | "y" }, E: secret<string>, F: bytes, G: ip, H: int | percent, I: Port, J: { net: cidr, wait: duration, map: map<bool> } }
 metadata file { text(path: string): string }
 cluster { name = "demo", provider = sim.Provider {} }
 output a = meta.env.A + 1
@@ -21,15 +20,15 @@ output e = meta.env.E
 output f = [meta.env.F, meta.env.F]
 output g = meta.env.G
 output h = meta.env.H
-output i = meta.vars.port
-output j = meta.vars.sub
+output i = meta.env.I
+output j = meta.env.J
 output k = meta.file.text(meta.file.text("a"))
 output l = meta.sim.image(meta.sim.region)
 "#;
 
 fuzz_target!(|bytes: &[u8]| {
     let mut sources = Sources::new();
-    let root = sources.add("file.kit", FILE.replace("output j = meta.vars.sub\n", "output j = meta.vars.sub.net\noutput m = meta.vars.sub.wait\noutput n = meta.vars.sub.map\n"));
+    let root = sources.add("file.kit", FILE);
     let (text, _) = decode(bytes, sources.next_id());
     let source = sources.add("snapshot.json", text);
     let mut inputs = Inputs::new();

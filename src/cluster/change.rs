@@ -1,19 +1,17 @@
 //! Options and steps of each command that changes nodes: forecast, consent, confirmation and wait.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
 use kit_model::Consent;
 use kit_operator::{Changed, Operator, Order, Review};
 
-use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::cluster::{instead_of_file, notices};
 use crate::input::arguments::duration;
-use crate::output::printable::printable_line;
-use crate::output::progress::ProgressLine;
+use crate::output::progress::ProgressDisplay;
 use crate::output::{confirm, plan};
-use crate::{Console, Exit, Failure, interrupt};
+use crate::{Console, Exit, Failure};
 
 /// Default of `--timeout`, with the default `start_timeout`.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(30);
@@ -51,11 +49,9 @@ impl ConsentArgs {
         console.flush()?;
         for name in &self.allow_data_loss {
             if !review.forecast.losses().any(|loss| loss.owner == *name) {
-                writeln!(
-                    console.err(),
-                    "warning: --allow-data-loss has no effect for {}: the forecast names no such loss",
-                    printable_line(name)
-                )?;
+                console.warn(&format!(
+                    "--allow-data-loss has no effect for {name}: the forecast names no such loss"
+                ));
             }
         }
         if self.dry_run {
@@ -94,13 +90,6 @@ pub(crate) struct ChangeArgs {
 }
 
 impl ChangeArgs {
-    /// Returns the default options, with or without `--yes`.
-    pub(crate) fn with_yes(yes: bool) -> Self {
-        let mut arguments = Self::default();
-        arguments.consent.yes = yes;
-        arguments
-    }
-
     /// Shows the forecast of an order, and asks `question`. `argument` is the address as the user
     /// wrote it. `None` for a dry run.
     pub(crate) async fn confirm_order(
@@ -119,59 +108,28 @@ impl ChangeArgs {
         self.consent.confirm(&review, question, console)
     }
 
-    /// Prints the `effect` of an order, and continues as [`Self::finish`].
-    pub(crate) async fn finish_order(
+    /// Prints the `effect` of a committed change, warns if it does not start, and waits for it with
+    /// `--wait`.
+    pub(crate) async fn finish(
         &self,
         effect: &str,
         operator: &Operator,
         changed: &Changed,
-        cluster_args: &ClusterArgs,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        let status = cluster_args.complete("kitc status", operator.cluster(), None);
-        writeln!(console.out(), "{effect}; `{status}` shows the progress")?;
-        self.finish(
-            operator,
-            changed.now.value.paused.as_deref(),
-            cluster_args,
-            console,
-        )
-        .await
-    }
-
-    /// Warns if a committed change does not start, and waits for it with `--wait`.
-    pub(crate) async fn finish(
-        &self,
-        operator: &Operator,
-        paused: Option<&str>,
-        cluster_args: &ClusterArgs,
-        console: &mut Console,
-    ) -> Result<Exit, Failure> {
-        notices::warn_if_on_hold(operator, paused, cluster_args, console).await?;
-        self.wait(operator, console).await
-    }
-
-    /// With `--wait`, waits until the cluster is up to date.
-    pub(crate) async fn wait(
-        &self,
-        operator: &Operator,
-        console: &mut Console,
-    ) -> Result<Exit, Failure> {
+        console.print(&format!("{effect}; `kitc status` shows the progress"))?;
+        notices::warn_if_on_hold(operator, changed.now.value.paused.as_deref(), console).await?;
         if self.wait {
             console.flush()?;
             let spec = operator.committed_spec(None).await?;
-            let progress = ProgressLine::new(&spec.moves);
             let time_limit = self
                 .timeout
                 .unwrap_or_else(|| spec.time_for_starts(TIMEOUT));
-            let followed = interrupt::or_fail(operator.follow(&spec, time_limit, &progress)).await;
-            progress.finish();
-            followed??;
-            writeln!(
-                console.out(),
-                "{}",
-                printable_line(&operator.report(Some(&spec)).await?.headline())
-            )?;
+            ProgressDisplay::of(&spec.moves, async |progress| {
+                operator.follow(&spec, time_limit, progress).await
+            })
+            .await?;
+            console.print(&operator.report(Some(&spec)).await?.headline())?;
         }
         Ok(Exit::Success)
     }

@@ -1,7 +1,6 @@
 //! The committed revision of a cluster, and the values that a change keeps from it: parameters,
 //! secrets and answers of data sources.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -15,7 +14,7 @@ use kit_system::OperatorError;
 use serde::Serialize;
 
 use crate::output::printable::printable;
-use crate::{Console, Failure, codes};
+use crate::{Failure, codes};
 
 /// Options for a new revision: the values that it does not keep from the committed one, and its policies.
 #[derive(Debug, Clone, Default, Args)]
@@ -63,17 +62,15 @@ impl Committed {
         })
     }
 
-    /// Returns the parameters that were given for this revision.
-    pub(crate) fn parameters(&self) -> Vec<ParameterSource> {
-        let from = ValueFrom::Revision(self.revision.clone());
+    /// Returns it for another commit, with the parameters that were given for it.
+    pub(crate) fn again(self) -> CompiledForCluster {
         let recorded = self.graph.parameters().into_iter().flatten();
-        recorded
-            .map(|(name, value)| ParameterSource {
-                name: name.clone(),
-                value: value.clone(),
-                from: from.clone(),
-            })
-            .collect()
+        let parameters = recorded.map(|(name, value)| ParameterSource {
+            name: name.clone(),
+            value: value.clone(),
+            from: ValueFrom::Revision(self.revision.clone()),
+        });
+        CompiledForCluster::new(self.graph.clone(), parameters.collect(), Some(&self))
     }
 
     /// Returns the name of the revision in diagnostics.
@@ -90,8 +87,6 @@ pub(crate) struct CompiledForCluster {
     pub(crate) parameters: Vec<ParameterSource>,
     /// The committed revision that values were kept from.
     kept_from: Option<RevisionId>,
-    /// True if that revision records its given parameters.
-    records: bool,
     /// True if that revision has secrets.
     has_secrets: bool,
 }
@@ -152,7 +147,6 @@ impl CompiledForCluster {
             graph: graph.with_parameters(explicit),
             parameters,
             kept_from: committed.map(|committed| committed.revision.clone()),
-            records: committed.is_none_or(|committed| committed.graph.parameters().is_some()),
             has_secrets: committed
                 .is_some_and(|committed| !committed.graph.fingerprints.is_empty()),
         }
@@ -166,6 +160,15 @@ impl CompiledForCluster {
     /// Returns true if the committed revision has secrets, and so the cluster has a key.
     pub(crate) fn has_committed_secrets(&self) -> bool {
         self.has_secrets
+    }
+
+    /// Returns the files that the revision stores next to the cluster's own.
+    pub(crate) fn stored_files(&self) -> Vec<String> {
+        let names = self.graph.source_files().into_keys();
+        names
+            .filter(|name| !name.is_empty())
+            .map(|name| name.to_string())
+            .collect()
     }
 
     /// Returns true if this is the committed revision.
@@ -224,28 +227,6 @@ impl CompiledForCluster {
             "--unset {}: the committed revision has no such parameter",
             printable(name)
         );
-        Err(Failure::wrong_usage(codes::NOT_KEPT, why).with_help(help))
-    }
-
-    /// Warns about parameters whose values are lost, because the committed revision does not record
-    /// its parameters.
-    pub(crate) fn warn(&self, console: &mut Console) {
-        let Some(revision) = self.kept_from.as_ref().filter(|_| !self.records) else {
-            return;
-        };
-        let defaults = self
-            .parameters
-            .iter()
-            .filter(|one| one.from == ValueFrom::Default);
-        let names = defaults.map(|one| &one.name).join(", ");
-        if !names.is_empty() {
-            // An error on standard error has nowhere to be reported.
-            let _ = writeln!(
-                console.err(),
-                "warning: revision {} does not record its parameters, because an earlier version of kitc committed it; these get their \
-                 defaults unless you give them again: {names}",
-                revision.short()
-            );
-        }
+        Err(Failure::wrong_usage(codes::WRONG_USAGE, why).with_help(help))
     }
 }

@@ -50,6 +50,8 @@ impl Input {
         findings.show(console);
         let compiled = compiled?.ok_or(Failure::Reported)?;
         console.moves = compiled.graph.moves();
+        console.suggestions =
+            cluster_args.suggestions(&compiled.graph.cluster.name, Some(&self.file));
         Ok(compiled)
     }
 
@@ -150,7 +152,7 @@ impl Input {
         let Some((root, mut inputs)) = self.read(findings) else {
             return Ok(None);
         };
-        let mut resolver = DataSourceResolver::new(&self.file, cluster_args.state_directory());
+        let mut resolver = DataSourceResolver::for_file(&self.file);
         let asks_cluster = stored.is_none();
         let (mut committed, mut read_error) = (stored, None);
         if asks_cluster {
@@ -234,11 +236,7 @@ impl Input {
 
     /// Returns the cluster that the file defines, as far as the given parameters determine it.
     /// Ignores other errors in the file.
-    pub(crate) fn cluster(
-        &self,
-        cluster_args: &ClusterArgs,
-        console: &mut Console,
-    ) -> Result<FileCluster, Failure> {
+    pub(crate) fn cluster(&self, console: &mut Console) -> Result<FileCluster, Failure> {
         let mut findings = Findings::default();
         let Some(root) = load_program(&cluster_file(&self.file), &mut findings) else {
             findings.show(console);
@@ -259,8 +257,19 @@ impl Input {
             root,
             &inputs,
             &mut findings.sources,
-            &mut DataSourceResolver::new(&self.file, cluster_args.state_directory()),
+            &mut DataSourceResolver::for_file(&self.file),
         ))
+    }
+
+    /// Returns the names of the files that a compilation reads: modules, data files and parameters.
+    pub(crate) fn source_names(&self) -> Vec<PathBuf> {
+        let mut findings = Findings::default();
+        self.read(&mut findings);
+        findings
+            .sources
+            .iter()
+            .map(|source| PathBuf::from(&source.name))
+            .collect()
     }
 
     /// Returns the provider in the file, if it is written as a provider of the standard library.

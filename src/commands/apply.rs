@@ -1,43 +1,40 @@
-//! `kitc apply`: creates or changes a cluster and waits until it is up to date. With `--watch` it
-//! also runs controllers.
+//! `kitc apply`: creates or changes a cluster and waits until it is up to date.
 
+mod controller;
 mod manager_tasks;
-mod watch_exit;
+mod rebalance;
+mod watch;
 
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_controller::{ControllerExit, Hooks, IfRunning, ThisMachine};
+use kit_controller::{Hooks, IfRunning};
 use kit_graph::Graph;
 use kit_model::{Address, Consent, Hook, RevisionId, Spec};
-use kit_operator::{
-    Connection, ControllerSet, DryRun, Operator, Order, Progress as _, Report, Route,
-};
+use kit_operator::{ControllerSet, DryRun, Operator, Order, Progress as _, Route};
 use kit_provider::Revision;
-use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
-use kit_system::{OperatorError, codes};
+use kit_system::OperatorError;
+use kit_system::codes::BASE_MOVED;
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::cluster::change::{ConsentArgs, TIMEOUT};
-use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
+use crate::cluster::committed::{Committed, CompiledForCluster, RefreshArgs};
 use crate::cluster::expect::PlanId;
-use crate::cluster::{ClusterArgs, notices, remote};
+use crate::cluster::notices::update_iam_policy;
+use crate::cluster::{ClusterArgs, notices};
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, duration};
 use crate::output::formats::Format;
 use crate::output::log::{LogOptions, events};
-use crate::output::printable::printable_line;
-use crate::output::progress::ProgressLine;
+use crate::output::progress::{ProgressDisplay, write_line};
 use crate::output::{confirm, plan, status};
 use crate::providers::PROVIDERS;
 use crate::status_server::{Listen, Listener, serve};
-use crate::{Console, Exit, Failure, interrupt};
+use crate::{Console, Exit, Failure, codes, interrupt};
 
 /// Interval between checks for new managers whose controllers this process runs.
 const HOST_EVERY: Duration = Duration::from_secs(2);
@@ -54,21 +51,23 @@ const CONNECT_ATTEMPTS: u32 = 3;
   kitc apply cluster.kit                            show the plan, prompt, then apply it
   kitc apply cluster.kit --yes                      apply without a prompt
   kitc apply cluster.kit --expect PLAN --yes        apply only the plan that was reviewed
-  kitc apply cluster.kit --watch                    also run the controllers in this terminal
-  kitc apply cluster.kit --watch --as managers.m1   run only the controller of managers.m1
+  kitc apply cluster.kit --no-wait --yes            commit the change, and exit
+  kitc apply cluster.kit --watch                    stay, and show the plan of each edit
+  kitc apply --allow-outage                         continue a change that is on hold
+  kitc apply --rebalance                            spread the tasks of services over all nodes
   kitc apply --watch                                on a manager: run its own controller
   kitc apply cluster.kit --watch --listen 127.0.0.1:24864
                                                     also serve a status page for a browser
 
-`kitc apply FILE` creates or changes a cluster and waits until it is up to date.
-`kitc commit FILE` changes a running cluster without waiting; use it in pipelines.
-`kitc apply FILE --watch` also runs the controller in this terminal, which simulated clusters need;
-real clusters run it on their managers.
+With --watch --yes, each edit is committed if it needs no further consent. A file with errors
+changes nothing. After a commit from another copy of the file, or a rollback, --watch commits
+nothing until the file has the committed revision again.
 
 Ctrl-C is safe at any time: run the same command again to continue.")]
 pub(crate) struct Apply {
-    /// Cluster file or environment file; - reads standard input. On a manager, --watch needs no file
-    #[arg(required_unless_present = "watch")]
+    /// Cluster file or environment file; - reads standard input. Without it, the committed revision
+    /// stays
+    #[arg(required_unless_present_any = ["watch", "allow_outage", "allow_data_loss", "rebalance"])]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -88,10 +87,15 @@ pub(crate) struct Apply {
     consent: ConsentArgs,
 
     /// Cut off the stolen host of a worker that the file no longer has, without its help
-    #[arg(long, value_name = "MEMBER", conflicts_with = "watch")]
+    #[arg(
+        long,
+        value_name = "MEMBER",
+        requires = "file",
+        conflicts_with = "watch"
+    )]
     evict: Option<Address>,
 
-    /// Run the controllers in this terminal until Ctrl-C; simulated clusters need this
+    /// Watch the file and the cluster until Ctrl-C, and run the controllers of a simulated cluster
     #[arg(long, conflicts_with = "dry_run")]
     watch: bool,
 
@@ -100,44 +104,61 @@ pub(crate) struct Apply {
     run_hooks: bool,
 
     /// Run only the controller of this manager, such as managers.m1
-    #[arg(long = "as", value_name = "MEMBER", requires = "watch")]
+    #[arg(long = "as", value_name = "MEMBER", requires = "watch", conflicts_with_all = ["allow_outage", "allow_data_loss"])]
     controller: Option<Address>,
 
     #[command(flatten)]
     listen: Listen,
 
-    /// Exit once the Swarm is initialized; the managers then create the other machines
+    /// Exit once the change is committed, or a new Swarm is initialized; the managers do the rest
     #[arg(long, conflicts_with = "watch")]
-    no_follow: bool,
+    no_wait: bool,
+
+    /// Afterwards, restart the services whose tasks are spread unevenly, each within its disruption
+    /// budget. Docker moves no running task by itself
+    #[arg(long, conflicts_with_all = ["watch", "no_wait", "format"])]
+    rebalance: bool,
 
     /// Fail if the cluster is not up to date after this time [default: 30min; longer with
     /// `start_timeout`]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
 
-    /// Output format: human or json (one object per event)
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format; JSON has one object per event
+    #[arg(long, value_enum, default_value_t)]
     format: Format,
 
     #[command(flatten)]
     log: LogOptions,
 
     /// Run a new simulated cloud this many times faster than real time
-    #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=i64::from(kit_operator::MAX_PACE)))]
+    #[arg(long, value_name = "TIMES", requires = "file", value_parser = clap::value_parser!(u32).range(1..=i64::from(kit_operator::MAX_PACE)))]
     pace: Option<u32>,
 }
 
 impl Apply {
     /// Returns `kitc apply FILE` with the default options.
-    pub(crate) fn of_file(file: PathBuf, yes: bool) -> Self {
+    pub(crate) fn of_input(input: Input, cluster_args: ClusterArgs, yes: bool) -> Self {
         Self {
-            file: Some(file),
+            file: Some(input.file),
+            input_args: input.input_args,
+            cluster_args,
             consent: ConsentArgs {
                 yes,
                 ..ConsentArgs::default()
             },
             ..Self::default()
         }
+    }
+
+    /// Adds `--no-wait`.
+    pub(crate) fn without_wait(mut self) -> Self {
+        self.no_wait = true;
+        self
+    }
+
+    fn input(&self) -> Option<Input> {
+        Some(Input::new(self.file.clone()?, self.input_args.clone()))
     }
 
     /// Returns `--timeout`, or its default for `spec`.
@@ -150,15 +171,23 @@ impl Apply {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         self.log.start(console.color_err());
         let listener = self.listen.bind();
-        let Some(file) = self.file.clone() else {
+        if self.file.is_none() {
             self.input_args.check_unused()?;
-            return self.watch_here(or_none(listener)).await;
-        };
+        }
+        if self.file.is_none() && self.watch {
+            if self.consent.allow_outage || !self.consent.allow_data_loss.is_empty() {
+                let why = "--watch without a file only runs a controller, and takes no consent";
+                return Err(Failure::wrong_usage(codes::WRONG_USAGE, why));
+            }
+            // A manager's controller must run without its status page too.
+            let listener = listener.inspect_err(|failure| console.fail(failure));
+            return self
+                .watch_here(listener.ok().flatten())
+                .await
+                .map(|()| Exit::Success);
+        }
         let listener = listener?;
-        let input = Input::new(file, self.input_args.clone());
-        let compiled = input
-            .for_cluster(&self.cluster_args, &self.keep, console)
-            .await?;
+        let compiled = self.compile(console).await?;
         let revision = Revision::of(&compiled.graph)?;
         if let Some(pace) = self.pace {
             // Before the confirmation prompt.
@@ -168,16 +197,43 @@ impl Apply {
             Some(member) => {
                 let member = member.first(&revision.spec.moves);
                 self.run_controller(&compiled.graph, &revision, member, listener)
-                    .await
+                    .await?;
             }
-            None => self.converge(&compiled, &revision, listener, console).await,
+            None => {
+                self.converge(&compiled, &revision, listener, console)
+                    .await?
+            }
         }
+        if self.rebalance
+            && let Some(operator) = self.cluster_args.find_operator(&compiled.graph).await?
+        {
+            rebalance::run(&operator, self.consent.dry_run, console).await?;
+        }
+        Ok(Exit::Success)
+    }
+
+    /// Compiles the file, or else returns the committed revision.
+    async fn compile(&self, console: &mut Console) -> Result<CompiledForCluster, Failure> {
+        if let Some(input) = self.input() {
+            return input
+                .for_cluster(&self.cluster_args, &self.keep, console)
+                .await;
+        }
+        let (revision, graph) = self
+            .cluster_args
+            .operator()
+            .await?
+            .committed_graph()
+            .await?;
+        console.moves = graph.moves();
+        console.suggestions = self.cluster_args.suggestions(&graph.cluster.name, None);
+        Ok(Committed { revision, graph }.again())
     }
 
     /// Returns whether the controllers of this process run hooks. Without a file, it is the service
     /// of a manager.
     const fn hooks(&self) -> Hooks {
-        if self.run_hooks || self.file.is_none() {
+        if self.run_hooks || self.file.is_none() && self.watch {
             Hooks::Run
         } else {
             Hooks::Refuse
@@ -185,7 +241,7 @@ impl Apply {
     }
 
     /// Shows the hooks of a simulated cluster, because its controllers run on this computer.
-    fn show_hooks(&self, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
+    fn show_hooks(&self, spec: &Spec) {
         let when = if self.run_hooks {
             "runs on this computer"
         } else {
@@ -209,10 +265,11 @@ impl Apply {
                 }
                 Hook::Prometheus { url, query } => format!("query {url} for {query}"),
             };
-            let warning = format!("the autoscaling hook of {} {when}: {hook}", group.name);
-            writeln!(console.err(), "warning: {}", printable_line(&warning))?;
+            write_line(&format!(
+                "warning: the autoscaling hook of {} {when}: {hook}",
+                group.name
+            ));
         }
-        Ok(())
     }
 
     /// Returns the operator for the cluster. Creates the cluster's state on this machine if it is
@@ -221,193 +278,34 @@ impl Apply {
         if let Some(pace) = self.pace {
             kit_operator::set_pace(graph, self.cluster_args.state_directory(), pace)?;
         }
-        let operator = self.cluster_args.create_operator(graph).await?;
-        if let Some(file) = &self.file {
-            self.cluster_args.remember_file(&graph.cluster.name, file);
-        }
-        Ok(operator)
+        self.cluster_args.create_operator(graph).await
     }
 
-    /// Runs the controller of one manager until this process ends.
-    async fn run_controller(
-        &self,
-        graph: &Graph,
-        revision: &Revision,
-        member: Address,
-        listener: Option<Listener>,
-    ) -> Result<Exit, Failure> {
-        let leaders = revision.spec.managers();
-        if !leaders.contains(&member) {
-            return Err(Failure::new(
-                codes::NO_SUCH_MEMBER,
-                format!(
-                    "{member} is not a manager of cluster {}",
-                    graph.cluster.name
-                ),
-            )
-            .with_help(format!("the managers are {}", leaders.iter().join(", "))));
-        }
-        let operator = self.operator(graph).await?;
-        if !operator.connection.can_run_controller(&member) {
-            return Err(runs_on_its_manager(&member));
-        }
-
-        if operator.route() == Route::Simulated {
-            operator
-                .connection
-                .cache_first_revision(&member, revision)
-                .await?;
-        }
-        self.run_one_controller(&operator, member, &revision.spec, listener)
-            .await
-    }
-
-    /// Runs the controller of this machine, which is a manager. It reads the cluster from the
-    /// machine's boot document and the Swarm.
-    async fn watch_here(&self, listener: Option<Listener>) -> Result<Exit, Failure> {
-        let machine = ThisMachine::new(BOOT_DOCUMENT);
-        let member = machine.read_boot_document()?.address;
-        if let Some(other) = self.controller.as_ref().filter(|other| **other != member) {
-            return Err(runs_on_its_manager(other).with_help(format!("this machine is {member}")));
-        }
-        let engine = remote::engine_of_this_machine()?;
-
-        let mut reported = false;
-        let (connection, graph) = loop {
-            let service = kit_agent::engine_of_this_machine();
-            match Connection::of_this_machine(
-                &machine,
-                engine.clone(),
-                service,
-                MANAGER_DIRECTORY,
-                &PROVIDERS,
-            )
-            .await
-            {
-                Ok(found) => break found,
-                // A new machine has not joined the Swarm yet.
-                Err(error) if error.code == codes::NO_MANAGER_ANSWERS => {
-                    if !reported {
-                        let _ = writeln!(
-                            std::io::stderr(),
-                            "waiting for the Swarm: {}",
-                            error.in_one_line()
-                        );
-                    }
-                    reported = true;
-                }
-                Err(error) => return Err(error.into()),
-            }
-            tokio::select! {
-                () = interrupt::received() => return Ok(Exit::Success),
-                () = sleep(RETRY_INTERVAL) => {}
-            }
-        };
-        let spec = Revision::of(&graph)?.spec;
-        let join_service = connection
-            .prepare_controller(Arc::clone(&spec), events(self.format))
-            .await?;
-        let operator = Operator::new(connection);
-        let _tasks =
-            manager_tasks::start(&operator, &member, join_service, graph, events(self.format))?;
-        self.run_one_controller(&operator, member, &spec, listener)
-            .await
-    }
-
-    /// Runs the controller of `member` until it is stopped or the cluster is destroyed.
-    async fn run_one_controller(
-        &self,
-        operator: &Operator,
-        member: Address,
-        spec: &Arc<Spec>,
-        listener: Option<Listener>,
-    ) -> Result<Exit, Failure> {
-        let members = [member];
-        let mut hosted = ControllerSet::start(
-            &operator.connection,
-            &members,
-            &events(self.format),
-            IfRunning::Exit,
-            self.hooks(),
-        )?;
-        let _serving = serve(listener, operator, spec, &members)?;
-        tokio::select! {
-            () = interrupt::received() => {
-                hosted.stop().await;
-                Ok(Exit::Success)
-            }
-            over = watch_exit::until_over(operator, spec) => {
-                hosted.stop().await;
-                watch_exit::print_notice(operator, &over);
-                Ok(Exit::Success)
-            }
-            // The service manager starts the new version.
-            () = replaced() => {
-                hosted.stop().await;
-                Ok(Exit::Success)
-            }
-            end = hosted.ended() => match end {
-                Some(Ok((member, ControllerExit::AlreadyRunning))) => Err(runs_in_another_process(&member)),
-                Some(Err(error)) => Err(error.into()),
-                Some(Ok((_, ControllerExit::Stopped))) | None => Ok(Exit::Success),
-            },
-        }
-    }
-
-    /// Shows the plan, prompts, creates the cluster or commits the change, and waits until it is up
-    /// to date.
+    /// Shows the plan, prompts, creates the cluster or commits the change, and waits as the options
+    /// ask.
     async fn converge(
         &self,
         compiled: &CompiledForCluster,
         revision: &Revision,
         listener: Option<Listener>,
         console: &mut Console,
-    ) -> Result<Exit, Failure> {
-        let mut connected = None;
-        let exit = self
-            .create_or_commit(compiled, revision, listener, &mut connected, console)
-            .await?;
-        if let (Format::Human, Some(operator)) = (self.format, connected) {
-            plan::write_outputs(&operator.outputs(&compiled.graph).await, console)?;
-            if let Some(login) = operator.connection.found_login() {
-                login.add_to_known_hosts().await;
-                let url = login.url();
-                let host = url.trim_start_matches("ssh://");
-                writeln!(
-                    console.out(),
-                    "To use the Swarm:\n  ssh {host}\n  export DOCKER_HOST={url}"
-                )?;
-            }
-        }
-        Ok(exit)
-    }
-
-    /// Does the work of [`Self::converge`]. Sets `last_operator` to the operator that it ends with.
-    async fn create_or_commit(
-        &self,
-        compiled: &CompiledForCluster,
-        revision: &Revision,
-        listener: Option<Listener>,
-        last_operator: &mut Option<Operator>,
-        console: &mut Console,
-    ) -> Result<Exit, Failure> {
-        let begun = Instant::now();
-        let graph = &compiled.graph;
+    ) -> Result<(), Failure> {
+        let (begun, graph, spec) = (Instant::now(), &compiled.graph, &revision.spec);
         let Some(change) = self.plan_and_confirm(compiled, revision, console).await? else {
-            return Ok(Exit::Success);
+            return Ok(());
         };
         // After the confirmation, so that a rejected plan leaves no files.
-        let mut operator = last_operator.insert(self.operator(graph).await?).clone();
-        if change.planned.base.is_none() {
-            operator
-                .check_credentials(&revision.spec, &self.cluster_args.secrets())
-                .await?;
+        let mut operator = self.operator(graph).await?;
+        let (is_new, mut restarts) = (change.planned.base.is_none(), change.planned.restarts);
+        if is_new {
             let secrets = self.cluster_args.secrets();
-            operator.set_first_secrets(&revision.spec, secrets, change.planned.restarts)?;
+            operator.check_credentials(spec, &secrets).await?;
+            operator.set_first_secrets(spec, secrets, restarts)?;
+            self.remember_file(spec);
         }
-        let progress = ProgressLine::new(&revision.spec.moves);
-        let mut members = revision.spec.managers().to_vec();
-        members.retain(|member| operator.connection.can_run_controller(member));
+        let has_controllers = is_new || !self.no_wait || self.consent.allow_outage;
+        let mut members = spec.managers().to_vec();
+        members.retain(|member| has_controllers && operator.connection.can_run_controller(member));
         let mut hosted = ControllerSet::start(
             &operator.connection,
             &members,
@@ -415,60 +313,92 @@ impl Apply {
             IfRunning::Wait,
             self.hooks(),
         )?;
-        let _serving = serve(listener, &operator, &revision.spec, &members)?;
-        let mut restarts = change.planned.restarts;
+        let _serving = serve(listener, &operator, spec, &members)?;
         if operator.route() == Route::ProviderOnly {
-            let start = self.start_in_cloud(&operator, revision, restarts, &progress);
-            let manager = interrupt::or_fail(start)
-                .await
-                .and_then(|manager| Ok(manager?));
-            match manager.inspect_err(|_| progress.finish())? {
+            let start = ProgressDisplay::of(&spec.moves, async |progress| {
+                self.start_in_cloud(&operator, revision, restarts, progress)
+                    .await
+            });
+            match start.await? {
                 Some(manager) => (operator, restarts) = (manager, false),
                 None => {
                     return self
-                        .wait_through_provider(&operator, revision, &progress, begun, console)
+                        .wait_through_provider(&operator, revision, begun, console)
                         .await;
                 }
             }
         }
-        *last_operator = Some(operator.clone());
-        let work = pin!(async {
-            self.bootstrap_or_restart(&operator, revision, restarts, &progress)
-                .await?;
-            self.carry_out(&operator, &change, &progress).await?;
-            self.follow(&operator, &revision.spec, &progress).await
-        });
-        let converged = tokio::select! {
-            converged = host_while(&mut hosted, &operator, work) => converged,
-            () = interrupt::received() => {
-                progress.finish();
-                hosted.stop().await;
-                return Err(interrupt::failure());
-            }
-        };
-        progress.finish();
-        let spec = match converged {
-            Ok(spec) => spec,
-            Err(error) => {
-                hosted.stop().await;
-                return Err(error.into());
-            }
-        };
-        if self.no_follow {
-            hosted.stop().await;
-            let cluster = operator.cluster();
-            let message = format!(
-                "cluster {cluster} is running, and its controllers create the other machines"
-            );
-            self.print_result(&message, begun, console)?;
-            self.warn_without_controller(&operator, &revision.spec, console)
-                .await?;
-            return Ok(Exit::Success);
-        }
-        self.summarize(&operator, &spec, begun.elapsed(), console)
+        let work = async {
+            ProgressDisplay::of(&spec.moves, async |progress| {
+                if !change.is_stale {
+                    self.bootstrap_or_restart(&operator, revision, restarts, progress)
+                        .await?;
+                    match self.carry_out(&operator, &change, progress).await {
+                        Ok(()) => self.remember_file(spec),
+                        // Another revision was committed first: a watch follows that one.
+                        Err(error)
+                            if self.watch && self.expect.is_none() && error.code == BASE_MOVED =>
+                        {
+                            progress.step(&error.in_one_line())
+                        }
+                        Err(error) => return Err(error),
+                    }
+                }
+                if !self.no_wait && !self.watch {
+                    operator
+                        .follow(spec, self.time_limit(spec), progress)
+                        .await?;
+                    operator.prune_hosts(&|line| progress.step(line)).await?;
+                }
+                Ok(())
+            })
             .await?;
-        self.watch_or_stop(hosted, &members, &operator, &spec, console)
-            .await
+            if self.watch {
+                let watch = self.watch(&operator, (compiled, spec), begun, console);
+                return interrupt::or_fail(watch).await.unwrap_or(Ok(()));
+            }
+            if !self.no_wait {
+                return self.summarize(&operator, graph, spec, begun, console).await;
+            }
+            let new = spec.revision.short();
+            let message = match &change.planned.base {
+                None => format!(
+                    "cluster {} is running, and its controllers create the other machines",
+                    spec.cluster
+                ),
+                Some(base) if *base == spec.revision => {
+                    format!("revision {new} is already committed")
+                }
+                Some(base) => format!("committed revision {new} (was {})", base.short()),
+            };
+            self.print_result(&message, begun, console)
+        };
+        // A future of its own: `work` must go on while a slow provider lists, or its lease expires.
+        let result = tokio::select! {
+            result = Box::pin(work) => result,
+            error = host_committed(&mut hosted, &operator), if has_controllers => Err(error.into()),
+        };
+        hosted.stop().await;
+        result?;
+        if !has_controllers {
+            notices::warn_if_on_hold(&operator, change.planned.paused.as_deref(), console).await?;
+        } else if !self.watch && operator.route() == Route::Simulated {
+            let controllers = operator.report(Some(spec)).await?.controllers;
+            if !controllers
+                .iter()
+                .any(|other| other.runs && other.process != std::process::id())
+            {
+                console.warn(&notices::controller_down("stops with this process"));
+            }
+        }
+        Ok(())
+    }
+
+    fn remember_file(&self, spec: &Spec) {
+        if let Some(file) = &self.file {
+            self.cluster_args
+                .remember_file(&spec.cluster, file, &spec.revision);
+        }
     }
 
     /// Prints the plan, checks that it is allowed, and asks for confirmation. `None` for a dry run.
@@ -493,8 +423,8 @@ impl Apply {
             if self.consent.yes && !self.consent.dry_run && self.expect.is_none() {
                 update_iam_policy(
                     &operator,
-                    revision,
-                    &ProgressLine::new(&revision.spec.moves),
+                    &revision.spec,
+                    &ProgressDisplay::new(&revision.spec.moves),
                 )
                 .await;
             }
@@ -506,11 +436,7 @@ impl Apply {
         };
         compiled.check_base_revision(&planned)?;
         if self.format == Format::Human {
-            let complete = |command: &str| {
-                self.cluster_args
-                    .complete(command, &planned.cluster, self.file.as_deref())
-            };
-            plan::write(&planned, &compiled.parameters, &complete, console)?;
+            plan::write(&planned, compiled, console)?;
             console.flush()?;
         } else if self.consent.dry_run {
             writeln!(
@@ -519,42 +445,58 @@ impl Apply {
                 json!({ "kind": "plan", "plan": planned })
             )?;
         }
-        compiled.warn(console);
-        self.show_hooks(&revision.spec, console)?;
+        self.show_hooks(&revision.spec);
         if let Some(expected) = &self.expect {
             expected.check(compiled, &planned)?;
         }
-        plan::check_allowed(&planned)?;
-        let Some(consent) = self.consent.check(&planned.review, console)? else {
+        let applied = (self.file.as_ref())
+            .and_then(|file| self.cluster_args.applied_revision(&planned.cluster, file));
+        let mut change = ConfirmedChange {
+            revision,
+            consent: Consent::default(),
+            last_known: compiled.committed_revision().cloned(),
+            has_changes: !planned.is_empty() || planned.base.as_ref() != Some(&planned.revision),
+            // A service may start this command again and again, with a file that gets old.
+            is_stale: self.watch
+                && self.consent.yes
+                && self.expect.is_none()
+                && planned.base.as_ref().is_some_and(|base| {
+                    *base != planned.revision && Some(base) != applied.as_ref()
+                }),
+            evicted,
+            planned,
+        };
+        if change.is_stale {
+            console.warn(watch::STALE_FILE);
+            return Ok(Some(change));
+        }
+        plan::check_allowed(&change.planned)?;
+        let Some(consent) = self.consent.check(&change.planned.review, console)? else {
             return Ok(None);
         };
-        let has_changes =
-            !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
-        if let Some(address) = &evicted {
-            let effect = "its node is removed at once, without a drain, and the workers' join token is rotated";
-            writeln!(
-                console.err(),
-                "warning: {} is evicted: {effect}",
-                printable_line(address.as_str())
-            )?;
+        change.consent = consent;
+        if let Some(address) = &change.evicted {
+            console.warn(&format!("{address} is evicted: its node is removed at once, without a drain, and the workers' join token is rotated"));
         }
-        if has_changes || evicted.is_some() || !consent.is_empty() {
-            let question = match &planned.paused {
+        if change.has_changes
+            || change.evicted.is_some()
+            || !change.consent.is_empty()
+            || self.rebalance
+        {
+            let question = match &change.planned.paused {
                 Some(_) => {
                     "The cluster is paused: changes start after `kitc resume`. Commit them now?"
                 }
+                None if self.rebalance => "Apply this plan, and then restart the uneven services?",
                 None => "Apply these changes?",
             };
-            confirm::confirm(console, question, self.consent.yes)?;
+            confirm::confirm(
+                console,
+                &console.suggestions.in_text(question),
+                self.consent.yes,
+            )?;
         }
-        Ok(Some(ConfirmedChange {
-            revision,
-            planned,
-            consent,
-            last_known: compiled.committed_revision().cloned(),
-            has_changes,
-            evicted,
-        }))
+        Ok(Some(change))
     }
 
     /// Stores the secrets and the revision in a formed cluster, then evicts and allows outages.
@@ -562,7 +504,7 @@ impl Apply {
         &self,
         operator: &Operator,
         change: &ConfirmedChange<'_>,
-        progress: &ProgressLine,
+        progress: &ProgressDisplay,
     ) -> Result<(), OperatorError> {
         let revision = change.revision;
         let spec = &revision.spec;
@@ -575,7 +517,7 @@ impl Apply {
             .store_secrets(spec, &self.cluster_args.secrets())
             .await?;
         if change.has_changes || self.consent.yes {
-            update_iam_policy(operator, revision, progress).await;
+            update_iam_policy(operator, spec, progress).await;
         }
         if cluster_state.value.revision != spec.revision {
             self.commit(operator, change, &cluster_state.value.revision, progress)
@@ -611,7 +553,7 @@ impl Apply {
         operator: &Operator,
         change: &ConfirmedChange<'_>,
         current: &RevisionId,
-        progress: &ProgressLine,
+        progress: &ProgressDisplay,
     ) -> Result<(), OperatorError> {
         let ConfirmedChange {
             revision, planned, ..
@@ -628,113 +570,17 @@ impl Apply {
             None if planned.restarts || operator.has_sent_first(current) => current.clone(),
             None => revision.spec.revision.clone(),
         };
-        let committed = if base == *current || planned.base.is_some() {
-            operator
-                .commit(&base, revision, &change.consent, progress)
-                .await
-                .map(|_| ())
-        } else {
-            Err(operator.formed_by_another(current))
-        };
-        match committed {
-            Ok(_) => {
-                let (new, base) = (revision.spec.revision.short(), base.short());
-                progress.step(&format!("committed revision {new} (was {base})"));
-            }
-            // Another revision was committed first: a watch follows that one.
-            Err(error)
-                if self.watch && self.expect.is_none() && error.code == codes::BASE_MOVED =>
-            {
-                progress.step(&error.in_one_line());
-            }
-            Err(error) => return Err(error),
-        }
-        Ok(())
-    }
-
-    /// Waits for the cluster as the options ask. Returns the revision that it has followed.
-    async fn follow(
-        &self,
-        operator: &Operator,
-        spec: &Arc<Spec>,
-        progress: &ProgressLine,
-    ) -> Result<Arc<Spec>, OperatorError> {
-        if self.no_follow {
-            return Ok(Arc::clone(spec));
-        }
-        if self.watch {
-            return self.follow_commits(operator, spec, progress).await;
+        if base != *current && planned.base.is_none() {
+            return Err(operator.formed_by_another(current));
         }
         operator
-            .follow(spec, self.time_limit(spec), progress)
+            .commit(&base, revision, &change.consent, progress)
             .await?;
-        operator.prune_hosts(&|line| progress.step(line)).await?;
-        Ok(Arc::clone(spec))
-    }
-
-    /// Stops the controllers of this process: at once, or at the end of `--watch`.
-    async fn watch_or_stop(
-        &self,
-        mut hosted: ControllerSet,
-        members: &[Address],
-        operator: &Operator,
-        spec: &Arc<Spec>,
-        console: &mut Console,
-    ) -> Result<Exit, Failure> {
-        if self.watch && !others_run(members, operator, spec).await? {
-            let ended = tokio::select! {
-                ended = self.watch_on(&mut hosted, operator) => ended,
-                over = watch_exit::until_over(operator, spec) => {
-                    watch_exit::print_notice(operator, &over);
-                    Ok(())
-                }
-            };
-            hosted.stop().await;
-            return ended.map(|()| Exit::Success);
+        if !self.no_wait {
+            let (new, base) = (revision.spec.revision.short(), base.short());
+            progress.step(&format!("committed revision {new} (was {base})"));
         }
-        hosted.stop().await;
-        if self.watch && self.listen.is_wanted() && operator.route() != Route::Simulated {
-            // The controllers run on the managers. This process only serves the status page.
-            tokio::select! {
-                () = interrupt::received() => {}
-                over = watch_exit::until_over(operator, spec) => watch_exit::print_notice(operator, &over),
-            }
-            return Ok(Exit::Success);
-        }
-        if self.watch {
-            return Err(nothing_to_watch());
-        }
-        self.warn_without_controller(operator, spec, console)
-            .await?;
-        Ok(Exit::Success)
-    }
-
-    /// Waits until the cluster is up to date with its committed revision, which may change. Fails
-    /// only if the cluster is destroyed.
-    async fn follow_commits(
-        &self,
-        operator: &Operator,
-        spec: &Arc<Spec>,
-        progress: &ProgressLine,
-    ) -> Result<Arc<Spec>, OperatorError> {
-        let mut spec = Arc::clone(spec);
-        loop {
-            let error = match operator
-                .follow(&spec, self.time_limit(&spec), progress)
-                .await
-            {
-                Ok(_) => return Ok(spec),
-                Err(error) if error.code == codes::DESTROYED => return Err(error),
-                Err(error) => error,
-            };
-            progress.step(&format!("{}; --watch continues", error.in_one_line()));
-            sleep(RETRY_INTERVAL).await;
-            if let Ok((_, graph)) = operator.committed_graph().await
-                && let Ok(committed) = Revision::of(&graph)
-            {
-                spec = committed.spec;
-            }
-        }
+        Ok(())
     }
 
     /// Creates the cluster, or restarts a destroyed one on its volumes, up to the point where its
@@ -744,7 +590,7 @@ impl Apply {
         operator: &Operator,
         revision: &Revision,
         restarts: bool,
-        progress: &ProgressLine,
+        progress: &ProgressDisplay,
     ) -> Result<bool, OperatorError> {
         let timeout = self.time_limit(&revision.spec);
         let created_first_manager = operator.bootstrap(revision, timeout, progress).await?;
@@ -762,7 +608,7 @@ impl Apply {
         operator: &Operator,
         revision: &Revision,
         restarts: bool,
-        progress: &ProgressLine,
+        progress: &ProgressDisplay,
     ) -> Result<Option<Operator>, OperatorError> {
         let created_first_manager = self
             .bootstrap_or_restart(operator, revision, restarts, progress)
@@ -790,36 +636,37 @@ impl Apply {
         &self,
         operator: &Operator,
         revision: &Revision,
-        progress: &ProgressLine,
         begun: Instant,
         console: &mut Console,
-    ) -> Result<Exit, Failure> {
-        let cluster = operator.cluster();
-        let follows = async {
-            if self.no_follow {
-                operator.check_managers_have_revision(revision).await?;
-                return Ok(format!(
-                    "cluster {cluster} is running, and its managers create the other machines"
-                ));
-            }
-            operator
-                .wait_through_provider(revision, self.time_limit(&revision.spec), progress)
-                .await?;
+    ) -> Result<(), Failure> {
+        let (cluster, spec) = (operator.cluster(), &revision.spec);
+        let message = if self.no_wait {
+            operator.check_managers_have_revision(revision).await?;
+            format!("cluster {cluster} is running, and its managers create the other machines")
+        } else {
+            let time_limit = self.time_limit(spec);
+            ProgressDisplay::of(&spec.moves, async |progress| {
+                operator
+                    .wait_through_provider(revision, time_limit, progress)
+                    .await
+            })
+            .await?;
             // This machine cannot read the Swarm, so the message names no revision.
-            Ok(format!(
+            format!(
                 "the managers of cluster {cluster} are ready and its machines are running ({:.1} s)\nWorkers and services may \
                  still be starting",
                 begun.elapsed().as_secs_f64()
-            ))
+            )
         };
-        let result: Result<Result<String, Failure>, Failure> = interrupt::or_fail(follows).await;
-        progress.finish();
-        let message = format!(
-            "{}\nThis computer cannot log in to a manager; `kitc status` shows why",
-            result??
-        );
+        let message =
+            format!("{message}\nThis computer cannot log in to a manager; `kitc status` shows why");
         self.print_result(&message, begun, console)?;
-        Ok(Exit::Success)
+        match self.format {
+            Format::Human => {
+                plan::write_outputs(&operator.outputs(&revision.graph()?).await, console)
+            }
+            Format::Json => Ok(()),
+        }
     }
 
     /// Prints the result of a command that has no report of the cluster.
@@ -830,7 +677,7 @@ impl Apply {
         console: &mut Console,
     ) -> Result<(), Failure> {
         match self.format {
-            Format::Human => writeln!(console.out(), "{message}")?,
+            Format::Human => console.print(message)?,
             Format::Json => {
                 let took_ms = begun.elapsed().as_millis() as u64;
                 let line = json!({ "kind": "summary", "took_ms": took_ms, "message": message });
@@ -840,13 +687,16 @@ impl Apply {
         console.flush()
     }
 
+    /// Prints the status and the outputs of a cluster that is up to date.
     async fn summarize(
         &self,
         operator: &Operator,
+        graph: &Graph,
         spec: &Spec,
-        took: Duration,
+        begun: Instant,
         console: &mut Console,
     ) -> Result<(), Failure> {
+        let took = begun.elapsed();
         let mut report = operator.report(Some(spec)).await?;
         // The controllers of this process report their state a moment after they start.
         let until = Instant::now() + RETRY_INTERVAL;
@@ -854,106 +704,33 @@ impl Apply {
             sleep(RETRY_INTERVAL / 10).await;
             report = operator.report(Some(spec)).await?;
         }
-        let report = report.at_current_addresses();
-        match self.format {
-            Format::Json => {
-                let line = json!({ "kind": "summary", "took_ms": took.as_millis() as u64, "report": report });
-                writeln!(console.out(), "{line}")?;
-            }
-            Format::Human => {
-                status::write(
-                    &report,
-                    false,
-                    &|command| {
-                        self.cluster_args
-                            .complete(command, &report.cluster, self.file.as_deref())
-                    },
-                    console,
-                )?;
-                let (revision, seconds) = (spec.revision.short(), took.as_secs_f64());
-                let state = if report.members.iter().any(|member| member.outdated) {
-                    "will be updated later"
-                } else {
-                    "is up to date"
-                };
-                writeln!(
-                    console.out(),
-                    "cluster {} {state} (revision {revision}, {seconds:.1} s)",
-                    report.cluster
-                )?;
-            }
+        let (report, outputs) = (report.at_current_addresses(), operator.outputs(graph).await);
+        if self.format == Format::Json {
+            let took_ms = took.as_millis() as u64;
+            let line = json!({ "kind": "summary", "took_ms": took_ms, "report": report, "outputs": outputs });
+            writeln!(console.out(), "{line}")?;
+            return console.flush();
+        }
+        status::write(&report, false, console)?;
+        let (revision, seconds) = (spec.revision.short(), took.as_secs_f64());
+        let state = match report.members.iter().any(|member| member.outdated) {
+            true => "will be updated later",
+            false => "is up to date",
+        };
+        console.print(&format!(
+            "cluster {} {state} (revision {revision}, {seconds:.1} s)",
+            report.cluster
+        ))?;
+        plan::write_outputs(&outputs, console)?;
+        if let Some(login) = operator.connection.found_login() {
+            login.add_to_known_hosts().await;
+            let url = login.url();
+            let host = url.trim_start_matches("ssh://");
+            console.print(&format!(
+                "To use the Swarm:\n  ssh {host}\n  export DOCKER_HOST={url}"
+            ))?;
         }
         console.flush()
-    }
-
-    /// Warns if no controller repairs the cluster after this process ends.
-    async fn warn_without_controller(
-        &self,
-        operator: &Operator,
-        spec: &Spec,
-        console: &mut Console,
-    ) -> Result<(), Failure> {
-        if operator.route() != Route::Simulated {
-            return Ok(());
-        }
-        let report = operator.report(Some(spec)).await?;
-        if members_of_other_processes(&report).is_empty() {
-            // An error on standard error has nowhere to be reported.
-            let command =
-                self.cluster_args
-                    .complete(notices::WATCH, &report.cluster, self.file.as_deref());
-            let warning = notices::controller_down("stops with this process", &command);
-            let _ = writeln!(console.err(), "warning: {warning}");
-        }
-        Ok(())
-    }
-
-    async fn watch_on(
-        &self,
-        hosted: &mut ControllerSet,
-        operator: &Operator,
-    ) -> Result<(), Failure> {
-        loop {
-            tokio::select! {
-                () = sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
-                () = interrupt::received() => return Ok(()),
-                end = hosted.ended() => match end {
-                    // Another process already runs the controller of that manager.
-                    Some(Ok((_, ControllerExit::AlreadyRunning | ControllerExit::Stopped))) => {}
-                    Some(Err(error)) => return Err(error.into()),
-                    None => return Err(nothing_to_watch()),
-                },
-            }
-        }
-    }
-}
-
-/// Returns true if other processes run the controllers of all `members`. The report may lack new
-/// controllers of this process.
-async fn others_run(
-    members: &[Address],
-    operator: &Operator,
-    spec: &Spec,
-) -> Result<bool, Failure> {
-    let report = operator.report(Some(spec)).await?;
-    let theirs = members_of_other_processes(&report);
-    Ok(members.iter().all(|member| theirs.contains(&member)))
-}
-
-/// Returns the managers whose controllers run in another process.
-fn members_of_other_processes(report: &Report) -> Vec<&Address> {
-    report
-        .controllers
-        .iter()
-        .filter(|controller| controller.runs && controller.process != std::process::id())
-        .map(|controller| &controller.member)
-        .collect()
-}
-
-/// Waits until `kitc upgrade` has replaced this program.
-async fn replaced() {
-    while !kit_system::own_program::is_replaced() {
-        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -966,78 +743,22 @@ struct ConfirmedChange<'a> {
     last_known: Option<RevisionId>,
     /// False if the cluster is already up to date with `revision`.
     has_changes: bool,
+    /// True if the file may lack the committed changes, and is not committed.
+    is_stale: bool,
     evicted: Option<Address>,
 }
 
-/// Does `work`, and runs the controllers of managers that are committed during it.
-async fn host_while<T>(
-    hosted: &mut ControllerSet,
-    operator: &Operator,
-    work: Pin<&mut impl Future<Output = Result<T, OperatorError>>>,
-) -> Result<T, OperatorError> {
-    // A future of its own: `work` must go on while a slow provider lists, or its lease expires.
-    let hosting = async {
-        loop {
-            sleep(HOST_EVERY).await;
-            host_committed(hosted, operator).await?;
+/// Runs the controllers of managers as they are committed. Returns the first error of one.
+async fn host_committed(hosted: &mut ControllerSet, operator: &Operator) -> OperatorError {
+    loop {
+        tokio::select! {
+            Some(Err(error)) = hosted.ended() => return error,
+            () = sleep(HOST_EVERY) => {}
         }
-    };
-    tokio::select! {
-        done = work => done,
-        failed = hosting => failed,
+        let mut members = operator.committed_managers().await;
+        members.retain(|member| operator.connection.can_run_controller(member));
+        if let Err(error) = hosted.host(&members) {
+            return error;
+        }
     }
-}
-
-async fn host_committed(
-    hosted: &mut ControllerSet,
-    operator: &Operator,
-) -> Result<(), OperatorError> {
-    let mut members = operator.committed_managers().await;
-    members.retain(|member| operator.connection.can_run_controller(member));
-    hosted.host(&members)
-}
-
-async fn update_iam_policy(operator: &Operator, revision: &Revision, progress: &ProgressLine) {
-    if let Some(line) = notices::update_iam_policy(operator, &revision.spec).await {
-        progress.step(&line);
-    }
-}
-
-/// Returns the listener, or none with a warning: a manager's controller must run without its status
-/// page too.
-fn or_none(listener: Result<Option<Listener>, Failure>) -> Option<Listener> {
-    listener.unwrap_or_else(|failure| {
-        let why = match failure {
-            Failure::Coded(failure) => failure.message,
-            Failure::Reported | Failure::OutputClosed => String::new(),
-        };
-        // An error on standard error has nowhere to be reported.
-        let _ = writeln!(
-            std::io::stderr(),
-            "warning: the status page is not available: {why}"
-        );
-        None
-    })
-}
-
-fn nothing_to_watch() -> Failure {
-    Failure::new(
-        codes::RUNS_ELSEWHERE,
-        "other processes already run the controllers of all managers",
-    )
-}
-
-fn runs_on_its_manager(member: &Address) -> Failure {
-    Failure::new(
-        codes::NO_SUCH_MEMBER,
-        format!("the controller of {member} runs on its own machine, not on this one"),
-    )
-}
-
-fn runs_in_another_process(member: &Address) -> Failure {
-    Failure::new(
-        codes::RUNS_ELSEWHERE,
-        format!("another process already runs the controller of {member}"),
-    )
-    .with_help("to run it here, stop the other process first")
 }

@@ -25,7 +25,7 @@ Examples:
   age-keygen -o backup.key                             create a key, and print its public key
   kitc backup --recipient age1... --output shop.age    write a backup
   kitc backup --verify shop.age --identity backup.key  check a stored one
-  kitc recover --from-backup shop.age --identity backup.key")]
+  kitc restore shop.age --identity backup.key          restore it")]
 pub(crate) struct Backup {
     #[command(flatten)]
     cluster: AnyCluster,

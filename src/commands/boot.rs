@@ -47,44 +47,48 @@ pub(crate) struct Boot {
 
     /// Keep running after the boot and supervise the controller and the Docker Engine, which this
     /// command starts
-    #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
+    #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true, group = "mode")]
     supervise: Option<Vec<String>>,
 
     /// Print the Swarm state on the volume as JSON, for `kitc recover`
-    #[arg(long, hide = true, conflicts_with = "supervise")]
+    #[arg(long, hide = true, group = "mode")]
     state: bool,
 
     /// Print the error of the last boot as JSON, for `kitc apply`
-    #[arg(long, hide = true, conflicts_with = "supervise")]
+    #[arg(long, hide = true, group = "mode")]
     last_error: bool,
 
     /// Restart the Swarm from the Raft state on the volume, as its only manager, for
     /// `kitc recover --force-new-cluster`
-    #[arg(long, hide = true, conflicts_with = "supervise")]
+    #[arg(long, hide = true, group = "mode")]
     force_new_cluster: bool,
 
     /// Print the archive of a new backup, not encrypted, for `kitc backup`
-    #[arg(long, hide = true, conflicts_with = "supervise")]
+    #[arg(long, hide = true, group = "mode")]
     backup: bool,
 
-    /// Give the archive on standard input to the boot, for `kitc recover --from-backup`
-    #[arg(long, hide = true, conflicts_with = "supervise")]
+    /// Print the key for the fingerprints of secrets, for `kitc apply`
+    #[arg(long, hide = true, group = "mode")]
+    key: bool,
+
+    /// Give the archive on standard input to the boot, for `kitc restore`
+    #[arg(long, hide = true, group = "mode")]
     restore: bool,
 
     /// Run the stateful service of this machine and report its health
-    #[arg(long, hide = true, conflicts_with = "supervise")]
+    #[arg(long, hide = true, group = "mode")]
     service: bool,
 
     /// Report rebalance recommendations of this spot instance to the managers
-    #[arg(long, hide = true, conflicts_with = "supervise")]
+    #[arg(long, hide = true, group = "mode")]
     rebalance: bool,
 
     /// Report the facts of this machine to the managers
-    #[arg(long, hide = true, conflicts_with = "supervise")]
+    #[arg(long, hide = true, group = "mode")]
     facts: bool,
 
-    /// Output format: human or json (one object per line)
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format; JSON has one object per line
+    #[arg(long, value_enum, default_value_t)]
     format: Format,
 
     #[command(flatten)]
@@ -94,7 +98,8 @@ pub(crate) struct Boot {
 impl Boot {
     /// Boots the machine, or answers an operator's computer, which reads an error as JSON.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let answers_operator = self.state || self.force_new_cluster || self.backup || self.restore;
+        let answers_operator =
+            self.state || self.force_new_cluster || self.backup || self.key || self.restore;
         match (self.format, self.run_mode(console).await) {
             (Format::Json, Err(Failure::Coded(failure))) if answers_operator => {
                 let error = KitcError {
@@ -151,9 +156,14 @@ impl Boot {
             )?;
             return Ok(Exit::Success);
         }
-        if self.backup {
+        if self.backup || self.key {
+            let bytes = match self.backup {
+                true => kit_agent::take_backup(&paths).await?,
+                false => (kit_agent::cluster_key(&paths).await?)
+                    .map_or_else(Vec::new, |key| key.expose().into()),
+            };
             let mut output = std::io::stdout();
-            output.write_all(&kit_agent::take_backup(&paths).await?)?;
+            output.write_all(&bytes)?;
             output.flush()?;
             return Ok(Exit::Success);
         }

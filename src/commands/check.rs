@@ -16,7 +16,7 @@ use self::policies::Policies;
 use crate::input::arguments::InputArgs;
 use crate::input::environment::{self, ONE_ENVIRONMENT};
 use crate::input::find_files::{files_of, is_kit, is_kit_or_parameters};
-use crate::input::load::{load_modules, load_program, load_tests};
+use crate::input::load::{cluster_file, load_modules, load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
 use crate::{Console, Exit, Failure, codes, files};
@@ -75,7 +75,7 @@ impl Check {
     pub(crate) fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
         if self.fix && self.files.iter().any(|path| files::is_stdio(path)) {
             return Err(Failure::wrong_usage(
-                codes::NO_FILE_TO_FIX,
+                codes::WRONG_USAGE,
                 "--fix cannot change standard input",
             )
             .with_help(
@@ -268,6 +268,12 @@ impl Check {
         if !findings.has_errors() && !input_args.is_empty() {
             let (inputs, input_errors) = input_args.read(&mut findings.sources);
             findings.diagnostics.extend(input_errors);
+            if !self.is_of_several_files() {
+                let others = self
+                    .input_args
+                    .other_environments(&cluster_file(path), root);
+                findings.diagnostics.extend(others);
+            }
             let found = kit_compiler::check_inputs(&mut findings.sources, root, &inputs);
             findings.add_new(found);
             self.policies.apply(path, root, &inputs, findings);

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use kit_compiler::Compiled;
+use kit_graph::draw;
 use kit_lang::SourceId;
 
-use super::graph::{Draw, Language};
 use crate::data_sources::DataSourceResolver;
 use crate::input::Input;
 use crate::output::findings::Findings;
@@ -17,7 +17,7 @@ use crate::{Console, Exit, Failure, codes};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc compile cluster.kit --set size=5
-  kitc compile cluster.kit --params production.toml -o graph.json
+  kitc compile cluster.kit --params production.params.toml -o graph.json
   kitc compile cluster.kit --metadata snapshot.json --pretty
   kitc compile cluster.kit --draw dot | dot -Tsvg > cluster.svg
   kitc compile cluster.kit --schema > parameters.schema.json
@@ -52,21 +52,31 @@ pub(crate) struct Compile {
     reporting: DiagnosticArgs,
 }
 
+/// Output format of a drawing.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Language {
+    /// Graphviz
+    Dot,
+    /// Mermaid, for Markdown
+    Mermaid,
+}
+
 impl Compile {
     /// Compiles the file and writes the graph or the schema.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         if let Some(format) = self.draw {
-            return Draw {
-                input: self.input,
-                format,
-                output: self.output,
-            }
-            .run(console);
+            let graph = self.input.compile_offline(console)?.0.graph.as_written();
+            let drawing = match format {
+                Language::Dot => draw::dot(&graph),
+                Language::Mermaid => draw::mermaid(&graph),
+            };
+            console.write_output(self.output.as_deref(), drawing.as_bytes())?;
+            return Ok(Exit::Success);
         }
         if self.output.is_none() && !self.reporting.is_for_people() {
             let what =
                 "--format writes diagnostics to standard output, where the graph would go too";
-            return Err(Failure::wrong_usage(codes::OUTPUT_TWICE, what)
+            return Err(Failure::wrong_usage(codes::WRONG_USAGE, what)
                 .with_help("add -o FILE to write the graph to a file"));
         }
         let mut findings = Findings::default();

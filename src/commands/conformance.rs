@@ -1,8 +1,7 @@
-//! `kitc conformance`: runs the conformance tests against the plugin of a file.
+//! `kitc test --conformance`: runs the conformance tests against the plugin of a file.
 
 use std::io::Write as _;
 
-use clap::Args;
 use kit_plugin::conformance::Suite;
 use kit_provider::Revision;
 use kit_system::codes::{CANNOT_APPLY, PROVIDER_NOT_SERVED, PROVIDER_SILENT};
@@ -12,74 +11,57 @@ use crate::input::Input;
 use crate::output::printable::printable_line;
 use crate::{Console, Exit, Failure, codes, plugins};
 
-/// Test whether a provider plugin keeps the promises that Kit needs
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  kitc conformance cluster.kit                      run all tests
-  kitc conformance cluster.kit --filter volume      run those with this text in their names
-
-Each test creates the file's resources, and up to three machines and a few volumes like those of
-its first manager. It deletes them afterwards, and changes nothing else. A run also deletes what an
-interrupted one has left.")]
-pub(crate) struct Conformance {
-    #[command(flatten)]
-    input: Input,
-
-    /// Run only the tests whose names contain this text
-    #[arg(long, value_name = "TEXT")]
-    filter: Option<String>,
+/// Runs the tests with `filter` in their names one at a time, and prints a line for each.
+pub(super) async fn run(
+    input: &Input,
+    filter: &str,
+    console: &mut Console,
+) -> Result<Exit, Failure> {
+    let mut promises = Suite::promises();
+    promises.retain(|(name, _)| name.contains(&filter.replace(' ', "_")));
+    if promises.is_empty() {
+        let why = format!("no test has \"{}\" in its name", printable_line(filter));
+        return Err(Failure::new(codes::NOTHING_THERE, why));
+    }
+    let suite = suite(input, console)?;
+    clean(&suite).await?;
+    let mut broken = 0;
+    for promise in &promises {
+        let name = promise.0.replace('_', " ");
+        match suite.run(*promise).await {
+            Ok(()) => writeln!(console.out(), "ok     {name}")?,
+            Err(finding) => {
+                broken += 1;
+                let finding = finding.to_string();
+                let finding = printable_line(&finding);
+                writeln!(console.out(), "BROKEN {name}\n       {finding}")?;
+            }
+        }
+        console.flush()?;
+        clean(&suite).await?;
+    }
+    let passed = promises.len() - broken;
+    writeln!(console.out(), "{passed} kept, {broken} broken")?;
+    Ok(Exit::problem_if(broken > 0))
 }
 
-impl Conformance {
-    /// Runs the tests one at a time, and prints a line for each.
-    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let filter = self.filter.as_deref().unwrap_or_default();
-        let mut promises = Suite::promises();
-        promises.retain(|(name, _)| name.contains(&filter.replace(' ', "_")));
-        if promises.is_empty() {
-            let why = format!("no test has \"{}\" in its name", printable_line(filter));
-            return Err(Failure::new(codes::NO_TEST, why));
-        }
-        let suite = self.suite(console)?;
-        clean(&suite).await?;
-        let mut broken = 0;
-        for promise in &promises {
-            let name = promise.0.replace('_', " ");
-            match suite.run(*promise).await {
-                Ok(()) => writeln!(console.out(), "ok     {name}")?,
-                Err(finding) => {
-                    broken += 1;
-                    let finding = finding.to_string();
-                    let finding = printable_line(&finding);
-                    writeln!(console.out(), "BROKEN {name}\n       {finding}")?;
-                }
-            }
-            console.flush()?;
-            clean(&suite).await?;
-        }
-        let passed = promises.len() - broken;
-        writeln!(console.out(), "{passed} kept, {broken} broken")?;
-        Ok(Exit::problem_if(broken > 0))
+fn suite(input: &Input, console: &mut Console) -> Result<Suite, Failure> {
+    let mut resolver = DataSourceResolver::for_file(&input.file);
+    let compiled = input.built(&mut resolver, console)?;
+    let cluster = &compiled.graph.cluster;
+    if cluster.provider.plugin().is_none() {
+        let why = format!(
+            "expected a plugin as the provider, found {}",
+            cluster.provider.kind
+        );
+        return Err(Failure::new(PROVIDER_NOT_SERVED, why));
     }
-
-    fn suite(&self, console: &mut Console) -> Result<Suite, Failure> {
-        let mut resolver = DataSourceResolver::for_file(&self.input.file);
-        let compiled = self.input.built(&mut resolver, console)?;
-        let cluster = &compiled.graph.cluster;
-        if cluster.provider.plugin().is_none() {
-            let why = format!(
-                "expected a plugin as the provider, found {}",
-                cluster.provider.kind
-            );
-            return Err(Failure::new(PROVIDER_NOT_SERVED, why));
-        }
-        plugins::add_secrets(&compiled.secrets);
-        let plugin = plugins::for_operator(&cluster.name, &cluster.provider)?;
-        Suite::new(plugin, &Revision::of(&compiled.graph)?.spec).ok_or_else(|| {
+    plugins::add_secrets(&compiled.secrets);
+    let plugin = plugins::for_operator(&cluster.name, &cluster.provider)?;
+    Suite::new(plugin, &Revision::of(&compiled.graph)?.spec).ok_or_else(|| {
             let why = "the tests need a manager with a volume, and with a declared resource in its field `network`";
             Failure::new(CANNOT_APPLY, why)
         })
-    }
 }
 
 /// Deletes the objects of the tests. The next test cannot run with them.

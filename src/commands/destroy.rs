@@ -1,5 +1,7 @@
 //! `kitc destroy`: terminates the machines of a cluster and deletes its resources.
 
+mod release;
+
 use std::collections::BTreeSet;
 use std::io::Write as _;
 
@@ -10,9 +12,10 @@ use kit_operator::{DestroyPlan, Operator};
 
 use crate::cluster::AnyCluster;
 use crate::output::confirm;
+use crate::output::formats::counted;
 use crate::output::printable::printable;
-use crate::output::progress::ProgressLine;
-use crate::{Console, Exit, Failure, interrupt};
+use crate::output::progress::ProgressDisplay;
+use crate::{Console, Exit, Failure};
 
 /// Destroy a cluster; volumes are kept unless you list them
 #[derive(Debug, Args)]
@@ -27,28 +30,33 @@ pub(crate) struct Destroy {
     cluster: AnyCluster,
 
     /// Skip the confirmation prompt; NAME must be the cluster's name
-    #[arg(long, short, value_name = "NAME", alias = "name")]
+    #[arg(long, short, value_name = "NAME")]
     yes: Option<String>,
 
     /// IDs of volumes to delete with all their data, separated by commas
     #[arg(long, value_name = "ID,ID", value_delimiter = ',')]
     volumes: Vec<VolumeId>,
+
+    /// Only remove Kit from hosts of std/ssh: its services, keys, labels and revisions. Docker and the
+    /// Swarm keep running, and `kitc apply FILE` adopts them again
+    #[arg(long, requires = "file", conflicts_with = "volumes")]
+    keep_swarm: bool,
 }
 
 impl Destroy {
     /// Shows the plan, prompts and destroys the cluster.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        if let Some(input) = self.cluster.input().filter(|_| self.keep_swarm) {
+            return release::run(
+                &input,
+                &self.cluster.cluster_args,
+                self.yes.as_deref(),
+                console,
+            )
+            .await;
+        }
         let operator = self.cluster.operator(console).await?;
         let name = operator.cluster();
-        if let Some(other) = self.yes.as_ref().filter(|yes| *yes != name) {
-            return Err(Failure::new(
-                kit_system::codes::NOT_NAMED,
-                format!(
-                    "the cluster is {name}, but --yes names {}",
-                    printable(other)
-                ),
-            ));
-        }
         // Without a cluster, the file would be compiled, and might ask for its parameters.
         operator.check_exists().await?;
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
@@ -63,18 +71,18 @@ impl Destroy {
             name,
             self.yes.as_deref(),
         )?;
-        let progress = ProgressLine::new(&console.moves);
-        let destroyed = interrupt::or_fail(operator.destroy(spec, &volumes, &progress)).await;
-        progress.finish();
-        let destroyed = destroyed??;
+        let destroyed = ProgressDisplay::of(&spec.moves, async |progress| {
+            operator.destroy(spec, &volumes, progress).await
+        })
+        .await?;
         let summary = format!(
             "{} is destroyed: {}, {} deleted, {} kept",
             printable(name),
             operator.wording().choose(
-                format!("{} terminated", count(destroyed.machines, "machine")),
-                format!("Docker stopped on {}", count(destroyed.machines, "host"))
+                format!("{} terminated", counted(destroyed.machines, "machine")),
+                format!("Docker stopped on {}", counted(destroyed.machines, "host"))
             ),
-            count(destroyed.removed.len(), "volume"),
+            counted(destroyed.removed.len(), "volume"),
             destroyed.kept.len()
         );
         writeln!(console.out(), "{summary}")?;
@@ -84,14 +92,6 @@ impl Destroy {
         Ok(Exit::Success)
     }
 }
-
-/// `1 machine`, `2 machines`.
-fn count(number: usize, what: &str) -> String {
-    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
-}
-
-/// Maximum number of lines in the plan.
-const MAX_LINES: usize = 40;
 
 /// Prints the plan: everything that is deleted, and the volumes that are kept.
 fn write(
@@ -105,15 +105,15 @@ fn write(
         "Destroy cluster {}: {} {} and {}; keep {}",
         printable(name),
         operator.wording().choose(
-            format!("delete {},", count(planned.machines.len(), "machine")),
+            format!("delete {},", counted(planned.machines.len(), "machine")),
             format!(
                 "stop Docker on {}, delete",
-                count(planned.machines.len(), "host")
+                counted(planned.machines.len(), "host")
             )
         ),
-        count(planned.resources.len(), "resource"),
-        count(planned.removed.len(), "volume"),
-        count(planned.kept.len(), "volume"),
+        counted(planned.resources.len(), "resource"),
+        counted(planned.removed.len(), "volume"),
+        counted(planned.kept.len(), "volume"),
     );
     writeln!(out, "{summary}")?;
     let machines = planned
@@ -148,16 +148,8 @@ fn write(
     let kept = planned.kept.iter();
     let kept =
         kept.map(|(address, id)| format!("  {address:<16} volume {id}{} is kept", retired(id)));
-    let lines: Vec<String> = removed
-        .chain(resources)
-        .chain(kept)
-        .chain(machines)
-        .collect();
-    for line in lines.iter().take(MAX_LINES) {
-        writeln!(out, "  {}", printable(line))?;
-    }
-    if lines.len() > MAX_LINES {
-        writeln!(out, "  and {} more", lines.len() - MAX_LINES)?;
+    for line in removed.chain(resources).chain(kept).chain(machines) {
+        writeln!(out, "  {}", printable(&line))?;
     }
     if planned.kept.is_empty() && operator.provider().permissions().is_some() {
         writeln!(

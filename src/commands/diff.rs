@@ -54,8 +54,8 @@ pub(crate) struct Diff {
     #[arg(long)]
     exit_code: bool,
 
-    /// Output format: human, json or markdown
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format
+    #[arg(long, value_enum, default_value_t)]
     format: DiffFormat,
 }
 
@@ -103,7 +103,7 @@ impl Diff {
         if verdicts().any(|verdict| matches!(verdict, Verdict::Refused | Verdict::Failed)) {
             Ok(Exit::Problem)
         } else if self.exit_code && verdicts().any(|verdict| verdict != Verdict::Unchanged) {
-            Ok(Exit::Changes)
+            Ok(Exit::Attention)
         } else {
             Ok(Exit::Success)
         }

@@ -1,6 +1,5 @@
 //! `kitc drain`: moves the tasks of a node to other nodes.
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
@@ -8,8 +7,8 @@ use kit_model::Availability;
 
 use crate::cluster::change::ConsentArgs;
 use crate::cluster::{ClusterOfCommand, first_address, instead_of_file};
+use crate::input::arguments::shell_word;
 use crate::output::plan;
-use crate::output::printable::printable_line;
 use crate::{Console, Exit, Failure};
 
 /// Move the tasks of a node to other nodes, and give it no new ones
@@ -42,7 +41,7 @@ pub(crate) struct Drain {
 impl Drain {
     /// Sets the node's availability, and waits until its tasks run elsewhere.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?;
+        let operator = self.cluster.announced(console).await?;
         let address = first_address(&operator, &self.address, console).await;
         let wanted = if self.undo {
             Availability::Active
@@ -70,26 +69,15 @@ impl Drain {
             .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
         let address = &self.address;
         for shortage in unplaced {
-            writeln!(
-                console.err(),
-                "warning: {}",
-                printable_line(&shortage.to_string())
-            )?;
+            console.warn(&shortage.to_string());
         }
-        if self.undo {
-            writeln!(console.out(), "{address} accepts tasks")?;
-        } else {
-            let quoted = shlex::try_quote(&self.address).unwrap_or_default();
-            let undo = self.cluster.args.complete(
-                &format!("kitc drain {quoted} --undo"),
-                operator.cluster(),
-                None,
-            );
-            writeln!(
-                console.out(),
-                "{address} is drained; it accepts tasks again after `{undo}`"
-            )?;
-        }
+        console.print(&match self.undo {
+            true => format!("{address} accepts tasks"),
+            false => format!(
+                "{address} is drained; it accepts tasks again after `kitc drain {} --undo`",
+                shell_word(address)
+            ),
+        })?;
         Ok(Exit::Success)
     }
 }

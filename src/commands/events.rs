@@ -31,8 +31,12 @@ pub(crate) struct Events {
     #[arg(long, value_name = "COUNT")]
     last: Option<usize>,
 
-    /// Output format: human or json (one object per line)
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Also show routine waits, which JSON always has
+    #[arg(long)]
+    all: bool,
+
+    /// Output format; JSON has one object per line
+    #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
 
@@ -79,6 +83,7 @@ impl Events {
             }
             let mut events = reader.new_events()?;
             events.extend(others.new_events()?);
+            events.retain(|event| self.all || self.format == Format::Json || !event.is_routine());
             events.sort_by_key(|event| event.at);
             if connection.route() == Route::ThroughManager {
                 events.retain(|event| printed.insert(serde_json::json!(event).to_string()));

@@ -19,18 +19,19 @@ use crate::output::formats::{column_width, json_line};
 use crate::output::printable::printable;
 use crate::{Console, Exit, Failure, codes};
 
-/// Explain an error code or an invariant, or show where a value in a file comes from
+/// Explain an error code, an invariant or a module, or where a value comes from
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc explain                            list all codes
   kitc explain KIT5002                    describe a code, with a wrong and a correct example
   kitc explain I21                        describe an invariant that `kitc simulate` checks
+  kitc explain std/aws                    print a standard module, with all types and fields
   kitc explain managers.m1 cluster.kit    show the values of a member, and the lines that set them
   kitc explain machine_type cluster.kit   show a parameter and the values that depend on it
   kitc explain managers cluster.kit --set size=5")]
 pub(crate) struct Explain {
-    /// Code, such as KIT5002, an invariant, such as I21, or an address in FILE; without it, all
-    /// codes are listed
+    /// Code, such as KIT5002, an invariant, such as I21, a module, such as std/swarm, or an address
+    /// in FILE; without it, all codes are listed
     subject: Option<String>,
 
     /// File that contains the address
@@ -44,6 +45,9 @@ pub(crate) struct Explain {
 impl Explain {
     /// Prints the page of a code, the values at an address, or the list of all codes.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        if self.file.is_none() {
+            self.input_args.check_unused()?;
+        }
         match (self.subject, self.file) {
             (None, _) => list(console),
             (Some(code), None) => page(&code, console),
@@ -70,6 +74,10 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
             .write_all(info.page.trim_start_matches("# ").as_bytes())?;
         return Ok(Exit::Success);
     }
+    if let Some(module) = kit_compiler::stdlib::module(subject) {
+        console.out().write_all(module.text.as_bytes())?;
+        return Ok(Exit::Success);
+    }
     if let Some(section) = guarantees::section(subject) {
         let common = guarantees::common_assumptions();
         writeln!(
@@ -90,6 +98,14 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
             .join(", ");
         let failure = unknown(format!("unknown invariant {subject_text}"));
         return Err(failure.with_help(format!("the invariants are {names}")));
+    }
+    if subject.split('/').next() == Some("std") {
+        let modules = kit_compiler::stdlib::MODULES
+            .iter()
+            .map(|module| module.path)
+            .join(", ");
+        let failure = unknown(format!("{subject_text} is no module"));
+        return Err(failure.with_help(format!("the modules are {modules}")));
     }
     let digits = subject.chars().all(|character| character.is_ascii_digit());
     let is_code = digits
@@ -161,63 +177,35 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
 
 /// Returns a hint for an unknown address in a group. None if the address is not in a group.
 fn group_hint(graph: &Graph, address: &str) -> Option<String> {
-    let within = |name: &str| {
+    let is_in = |name: &str| {
         address
             .strip_prefix(name)
-            .filter(|rest| rest.starts_with(['.', '[']))
+            .is_some_and(|rest| rest.starts_with(['.', '[']))
     };
-    let (group, rest) = graph
-        .groups
-        .iter()
-        .find_map(|group| Some((group, within(&group.name)?)))?;
+    let group = graph.groups.iter().find(|group| is_in(&group.name))?;
     let name = printable(&group.name);
     Some(match &group.population {
-        Population::Members(members) => {
-            let rest = rest
-                .strip_prefix(".members")
-                .unwrap_or(rest)
-                .trim_start_matches(['.', '[', '"']);
-            let id = rest.split(['.', '"', ']']).next().unwrap_or_default();
-            let ids: Vec<&str> = members.iter().map(|member| member.id.as_str()).collect();
-            if ids.contains(&id) {
-                return Some(format!(
-                    "`kitc explain {name}.{id} FILE` shows all values of the member"
-                ));
-            }
-            match (nearest(id, &ids), ids.split_last()) {
-                (_, Some((last, [first @ .., before]))) if ids.len() <= MAX_LISTED => {
-                    let first: String = first.iter().map(|id| format!("{id}, ")).collect();
-                    format!("the members of {name} are {first}{before} and {last}")
-                }
-                (Some(near), _) => format!("did you mean {name}.{near}?"),
-                (None, Some((last, [first, ..]))) => {
-                    format!("the {} members of {name} are {first} to {last}", ids.len())
-                }
-                (None, Some((only, []))) => format!("{name} has one member, {only}"),
-                (None, None) => format!("{name} has no members"),
-            }
+        Population::Members(members) if !members.is_empty() => {
+            let ids = members
+                .iter()
+                .take(MAX_LISTED)
+                .map(|member| &member.id)
+                .join(", ");
+            let more = if members.len() > MAX_LISTED {
+                ", …"
+            } else {
+                ""
+            };
+            format!("`kitc explain {name}.ID FILE` shows all values of a member: {ids}{more}")
         }
-        Population::Count(0) => format!("{name} has no machines"),
-        Population::Count(1) => format!("the only machine of {name} is {name}.1"),
-        Population::Count(count) => {
-            format!("the machines of {name} are {name}.1 to {name}.{count}")
-        }
-        Population::Range { max, .. } => {
-            format!("the machines of {name} are {name}.1 to at most {name}.{max}")
+        Population::Members(_) | Population::Count(0) => format!("{name} has no machines"),
+        Population::Count(last) | Population::Range { max: last, .. } => {
+            format!("the last machine of {name} is {name}.{last}")
         }
     })
 }
 
-/// Returns the most similar ID, if at most a third of the characters differ.
-fn nearest<'i>(written: &str, ids: &[&'i str]) -> Option<&'i str> {
-    let distances = ids
-        .iter()
-        .map(|id| (strsim::damerau_levenshtein(written, id), *id));
-    let (distance, id) = distances.min_by_key(|(distance, _)| *distance)?;
-    (distance <= written.chars().count() / 3).then_some(id)
-}
-
-/// Maximum number of members that a hint lists. For larger groups it suggests the most similar one.
+/// Maximum number of members that a hint lists.
 const MAX_LISTED: usize = 12;
 
 /// Returns the values that a member or slot inherits from the `machine` of its group.

@@ -35,8 +35,8 @@ pub(crate) struct History {
     #[arg(long, value_name = "PATH", num_args = 0..=1, require_equals = true, default_missing_value = "", conflicts_with_all = ["commands", "format"])]
     source: Option<String>,
 
-    /// Output format: human or json
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format
+    #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
 

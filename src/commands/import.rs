@@ -22,9 +22,6 @@ enum ImportSource {
     Swarm(swarm::Swarm),
     /// Convert a rendered groups document (JSON) of InfraKit to a cluster file
     Infrakit(infrakit::Infrakit),
-    /// The former name of `kitc aws import`
-    #[command(hide = true)]
-    Aws(Box<super::aws::import::Import>),
 }
 
 impl Import {
@@ -33,7 +30,6 @@ impl Import {
         match self.from {
             ImportSource::Infrakit(command) => command.run(console),
             ImportSource::Swarm(command) => command.run(console).await,
-            ImportSource::Aws(command) => command.run(console).await,
         }
     }
 }

@@ -39,10 +39,6 @@ pub(crate) struct Lock {
     /// Use no network; fail if a module is not pinned
     #[arg(long)]
     offline: bool,
-
-    /// Also trust the certificate authorities in this PEM file
-    #[arg(long, value_name = "FILE")]
-    ca: Option<PathBuf>,
 }
 
 impl Lock {
@@ -67,7 +63,9 @@ impl Lock {
                 return Err(Failure::new(codes::NOT_WRITTEN, why));
             }
         }
-        let mut locking = Locking::for_root(&self.file, self.fetcher()?).map_err(refused)?;
+        let fetcher = (!self.offline).then(|| Fetcher::new(None, Limits::default()));
+        let fetcher = fetcher.transpose().map_err(|error| refused(error.into()))?;
+        let mut locking = Locking::for_root(&self.file, fetcher).map_err(refused)?;
         if self.verify {
             locking = locking.verifying();
         } else if !self.update.is_empty() {
@@ -110,24 +108,6 @@ impl Lock {
             files::write_atomically(&write.path, &write.bytes)?;
         }
         report(&locking, console)
-    }
-
-    fn fetcher(&self) -> Result<Option<Fetcher>, Failure> {
-        if self.offline {
-            return Ok(None);
-        }
-        let authorities = match &self.ca {
-            Some(path) => Some(std::fs::read(path).map_err(|error| {
-                Failure::new(
-                    codes::UNREADABLE,
-                    format!("`{}` cannot be read: {error}", files::display_path(path)),
-                )
-            })?),
-            None => None,
-        };
-        Fetcher::new(authorities.as_deref(), Limits::default())
-            .map(Some)
-            .map_err(|error| refused(error.into()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! `kitc metadata`: queries data sources, sets values for a cluster and writes snapshots.
+//! `kitc metadata`: queries data sources and writes snapshots.
 
 mod query;
 mod tree;
@@ -8,9 +8,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use kit_compiler::Snapshot;
-use kit_operator::VarsStore;
 
-use crate::cluster::ClusterArgs;
 use crate::input::Input;
 use crate::input::arguments::InputArgs;
 use crate::output::formats::{Format, json_line};
@@ -18,18 +16,17 @@ use crate::output::printable::printable;
 use crate::output::timestamp::now_rfc3339;
 use crate::{Console, Exit, Failure, codes};
 
-/// Query data sources, set values for a cluster, or write a snapshot
+/// Query data sources, or write a snapshot
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc metadata ls                                        list the data sources of all providers
   kitc metadata tree -f cluster.kit                       show the data sources of a file
   kitc metadata cat sim.region
   kitc metadata cat 'sim.image(\"debian-13\")' -f cluster.kit
-  kitc metadata set workers=5 db.zone=b -f cluster.kit    values that the file reads as meta.vars
   kitc metadata snapshot cluster.kit -o snapshot.json     all answers, for `kitc check --metadata`
 
 The standard library declares the data sources of providers. A file declares those of `env`,
-`file`, `http`, `terraform` and `vars` itself:
+`file`, `http` and `terraform` itself:
   metadata env { HOME: string }
   metadata file { motd(path: string = \"motd.txt\"): string }
 Text answers are parsed like the values of --set: lists, maps and records are JSON.")]
@@ -46,10 +43,6 @@ enum Verb {
     Cat(Cat),
     /// Show all data sources below a path, with types, documentation and the values on this machine
     Tree(ListArgs),
-    /// Set values for a cluster, which its file reads as meta.vars
-    Set(Set),
-    /// Remove values of a cluster
-    Unset(Unset),
     /// Query all data sources of a file and write a snapshot of the answers, without secrets
     Snapshot(Write),
 }
@@ -64,15 +57,22 @@ struct SourceArgs {
     #[command(flatten)]
     input_args: InputArgs,
 
-    /// Output format: human or json
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format
+    #[arg(long, value_enum, default_value_t)]
     format: Format,
+}
+
+impl SourceArgs {
+    fn inputs(&self) -> InputArgs {
+        let file = self.file.clone().unwrap_or_default();
+        Input::new(file, self.input_args.clone()).all_inputs()
+    }
 }
 
 /// Options of `ls` and `tree`.
 #[derive(Debug, Args)]
 struct ListArgs {
-    /// Path, such as aws or vars.db
+    /// Path, such as aws or env
     #[arg(default_value = "", hide_default_value = true)]
     path: String,
 
@@ -90,35 +90,6 @@ struct Cat {
     of: SourceArgs,
 }
 
-/// Options of `set`.
-#[derive(Debug, Args)]
-struct Set {
-    /// Values to set, such as workers=5
-    #[arg(required = true, value_name = "NAME=VALUE", value_parser = crate::input::arguments::assignment)]
-    values: Vec<String>,
-
-    /// Cluster file, whose declarations check the values
-    #[arg(long, short)]
-    file: Option<PathBuf>,
-
-    #[command(flatten)]
-    input_args: InputArgs,
-
-    #[command(flatten)]
-    cluster_args: ClusterArgs,
-}
-
-/// Options of `unset`.
-#[derive(Debug, Args)]
-struct Unset {
-    /// Names of the values to remove
-    #[arg(required = true, value_name = "NAME")]
-    names: Vec<String>,
-
-    #[command(flatten)]
-    cluster_args: ClusterArgs,
-}
-
 /// Options of `snapshot`.
 #[derive(Debug, Args)]
 struct Write {
@@ -132,13 +103,11 @@ struct Write {
 
 impl Metadata {
     /// Runs the subcommand.
-    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Ls(below) => tree::ls(&below, console),
             Verb::Tree(below) => tree::tree(&below, console),
             Verb::Cat(cat) => cat.run(console),
-            Verb::Set(set) => set.run(console).await,
-            Verb::Unset(unset) => unset.run(console).await,
             Verb::Snapshot(write) => write.run(console),
         }
     }
@@ -146,12 +115,7 @@ impl Metadata {
 
 impl Cat {
     fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let mut question = query::Question::new(
-            &self.path,
-            self.of.file.as_deref(),
-            &self.of.input_args,
-            console,
-        )?;
+        let mut question = query::Question::read(&self.path, &self.of)?;
         let (value, origin) = question.answered(console)?;
         let out = console.out();
         match (self.of.format, &value) {
@@ -175,73 +139,6 @@ impl Cat {
         }
         Ok(Exit::Success)
     }
-}
-
-impl Set {
-    async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let mut cluster = None;
-        let mut changes = Vec::with_capacity(self.values.len());
-        let mut has_error = false;
-        for assignment in &self.values {
-            let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));
-            if let Some(file) = &self.file {
-                // Report the errors of all values in one run.
-                match query::checked_value(assignment, file, &self.input_args, console) {
-                    Ok(named) => cluster = Some(named),
-                    Err(Failure::Reported) => has_error = true,
-                    Err(other) => return Err(other),
-                }
-            }
-            changes.push((name.to_owned(), Some(value.to_owned())));
-        }
-        if has_error {
-            return Err(Failure::Reported);
-        }
-        change(&self.cluster_args, cluster, &changes, console).await
-    }
-}
-
-impl Unset {
-    async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let changes: Vec<(String, Option<String>)> =
-            self.names.into_iter().map(|name| (name, None)).collect();
-        change(&self.cluster_args, None, &changes, console).await
-    }
-}
-
-async fn change(
-    cluster_args: &ClusterArgs,
-    cluster: Option<String>,
-    changes: &[(String, Option<String>)],
-    console: &mut Console,
-) -> Result<Exit, Failure> {
-    let cluster = cluster_args.name(cluster).await?;
-    let store = VarsStore::of(cluster_args.state_directory(), &cluster);
-    let before = store.read()?;
-    let now = store.change(changes).await?;
-    let out = console.out();
-    for (name, _) in changes {
-        let describe =
-            |value: Option<&String>| value.map_or("none".to_owned(), |value| format!("{value:?}"));
-        let (old, new) = (
-            describe(before.values.get(name)),
-            describe(now.values.get(name)),
-        );
-        if old == new {
-            writeln!(out, "{name} is unchanged: {}", printable(&new))?;
-        } else {
-            writeln!(out, "{name}: {} -> {}", printable(&old), printable(&new))?;
-        }
-    }
-    if now.version != before.version {
-        writeln!(
-            out,
-            "updated the values of cluster {}, version {}; `kitc plan FILE --refresh` shows the resulting changes",
-            printable(&cluster),
-            now.version
-        )?;
-    }
-    Ok(Exit::Success)
 }
 
 impl Write {

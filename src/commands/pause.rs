@@ -1,7 +1,5 @@
 //! `kitc pause`: pauses the changes and repairs of a cluster, or of one member.
 
-use std::io::Write as _;
-
 use clap::Args;
 use kit_model::Address;
 
@@ -30,30 +28,21 @@ impl Pause {
     /// Updates the cluster state.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let member = self.member;
-        let operator = self.cluster.operator(console).await?;
+        let operator = self.cluster.announced(console).await?;
         let reason = self.reason.as_deref();
         let first = match &member {
             Some(member) => Some(first_address(&operator, member.as_str(), console).await),
             None => None,
         };
         let changed = operator.pause(first.as_ref(), reason).await?;
-        let resume = |command: &str| {
-            self.cluster
-                .args
-                .complete(command, operator.cluster(), None)
-        };
-        let text = match member {
+        console.print(&match member {
             Some(member) => format!(
-                "paused: Kit leaves {member} alone until `{}`",
-                resume(&format!("kitc resume {}", shell_word(member.as_str())))
+                "paused: Kit leaves {member} alone until `kitc resume {}`",
+                shell_word(member.as_str())
             ),
             None if changed.unchanged => "the cluster is already paused".to_owned(),
-            None => format!(
-                "paused: no changes or repairs until `{}`",
-                resume("kitc resume")
-            ),
-        };
-        writeln!(console.out(), "{text}")?;
+            None => "paused: no changes or repairs until `kitc resume`".to_owned(),
+        })?;
         Ok(Exit::Success)
     }
 }

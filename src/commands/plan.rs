@@ -1,8 +1,10 @@
 //! `kitc plan`: shows the changes that a file would make.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use clap::Args;
+use kit_graph::Properties;
 use kit_operator::DryRun;
 use kit_provider::Revision;
 use serde::Serialize;
@@ -39,8 +41,8 @@ pub(crate) struct Plan {
     #[arg(long)]
     exit_code: bool,
 
-    /// Output format: human or json
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format
+    #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
 
@@ -52,7 +54,8 @@ impl Plan {
             .for_cluster(&self.cluster_args, &self.keep, console)
             .await?;
         let revision = Revision::of(&compiled.graph)?;
-        let plan = match self.cluster_args.find_operator(&compiled.graph).await? {
+        let operator = self.cluster_args.find_operator(&compiled.graph).await?;
+        let plan = match &operator {
             Some(operator) => {
                 let plan = operator.plan_apply(&revision).await?;
                 operator
@@ -74,11 +77,7 @@ impl Plan {
         let id = PlanId::new(&compiled, &plan);
         match self.format {
             Format::Human => {
-                let complete = |command: &str| {
-                    self.cluster_args
-                        .complete(command, &plan.cluster, Some(&self.input.file))
-                };
-                write(&plan, &compiled.parameters, &complete, console)?;
+                write(&plan, &compiled, console)?;
                 Self::write_answers(&new_answers, console)?;
             }
             Format::Json => {
@@ -86,6 +85,12 @@ impl Plan {
                     plan: &plan,
                     parameters: &compiled.parameters,
                     new_answers: &new_answers,
+                    secrets: kit_operator::secret_receivers(&compiled.graph),
+                    stored_files: compiled.stored_files(),
+                    outputs: match &operator {
+                        Some(operator) => operator.outputs(&compiled.graph).await,
+                        None => compiled.graph.outputs.clone(),
+                    },
                     expect: plan.refused.is_none().then(|| id.to_string()),
                 };
                 write_json(console.out(), &document)?;
@@ -108,10 +113,9 @@ impl Plan {
         if plan.refused.is_none() && self.format == Format::Human {
             writeln!(console.out(), "To apply only this plan, use --expect {id}")?;
         }
-        compiled.warn(console);
         Ok(match (&plan.refused, plan.is_empty()) {
             (Some(_), _) => Exit::Problem,
-            (None, false) if self.exit_code => Exit::Changes,
+            (None, false) if self.exit_code => Exit::Attention,
             (None, _) => Exit::Success,
         })
     }
@@ -145,6 +149,11 @@ struct JsonPlan<'p> {
     parameters: &'p [ParameterSource],
     /// Data sources whose answer changed since the commit.
     new_answers: &'p [NewAnswer],
+    /// The values that get each secret.
+    secrets: BTreeMap<String, Vec<String>>,
+    stored_files: Vec<String>,
+    /// A runtime field without a value yet is a reference.
+    outputs: Properties,
     /// The value of `--expect` for this plan. None if it is refused.
     expect: Option<String>,
 }

@@ -47,7 +47,7 @@ pub(crate) struct Reboot {
 impl Reboot {
     /// Shows the forecast, prompts and commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?;
+        let operator = self.cluster.announced(console).await?;
         let work = (!self.cancel).then_some(Maintenance {
             patch: self.patch,
             reboot: if self.if_required {
@@ -98,7 +98,7 @@ impl Reboot {
         };
         let changed = operator.order(&order, &consent).await?;
         self.change
-            .finish_order(&effect, &operator, &changed, &self.cluster.args, console)
+            .finish(&effect, &operator, &changed, console)
             .await
     }
 }

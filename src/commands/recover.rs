@@ -1,18 +1,16 @@
 //! `kitc recover`: recovers a cluster that has lost its quorum.
 
-mod from_backup;
-
 use std::io::Write as _;
-use std::path::PathBuf;
 
 use clap::Args;
 use kit_model::Address;
-use kit_operator::{Recovered, Recovery, Route, open_backup};
+use kit_operator::{Recovered, Recovery, Route};
 
 use crate::cluster::{AnyCluster, notices};
+use crate::input::arguments::shell_word;
 use crate::output::confirm;
-use crate::output::progress::ProgressLine;
-use crate::{Console, Exit, Failure, interrupt};
+use crate::output::progress::ProgressDisplay;
+use crate::{Console, Exit, Failure};
 
 /// Recover a cluster that has lost its quorum
 #[derive(Debug, Args)]
@@ -20,8 +18,7 @@ use crate::{Console, Exit, Failure, interrupt};
 Starts or replaces the managers' machines, on their own volumes. The cluster gets the last
 committed revision that this machine knows. The file is used only if this machine knows none.
 
-If all managers have lost their disks, --from-backup restores a file of `kitc backup`. With a
-cluster file, that is committed afterwards; without one, the backup's revision stays.")]
+If all managers have lost their disks, `kitc restore` restores a backup.")]
 pub(crate) struct Recover {
     #[command(flatten)]
     cluster: AnyCluster,
@@ -31,15 +28,6 @@ pub(crate) struct Recover {
     #[arg(long, value_name = "MEMBER")]
     force_new_cluster: Option<Address>,
 
-    /// If no manager has a Swarm state any more: restore this backup
-    #[arg(long, value_name = "BACKUP", requires = "identity")]
-    #[arg(conflicts_with_all = ["force_new_cluster", "via"])]
-    from_backup: Option<PathBuf>,
-
-    /// File with the private key that decrypts the backup
-    #[arg(long, short, value_name = "FILE", requires = "from_backup")]
-    identity: Option<PathBuf>,
-
     /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
@@ -48,10 +36,6 @@ pub(crate) struct Recover {
 impl Recover {
     /// Shows the revision, prompts and recovers the managers.
     pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
-        if let Some((path, identity)) = self.from_backup.as_ref().zip(self.identity.as_ref()) {
-            let backup = open_backup(path, identity)?;
-            return from_backup::restore(&backup, self.cluster, self.yes, console).await;
-        }
         let tunnel = self.cluster.open_tunnel().await?;
         let help =
             "add the cluster's file to the command: a Swarm without a leader cannot return it";
@@ -101,21 +85,17 @@ impl Recover {
             &format!("Recover the managers of {name}?"),
             self.yes,
         )?;
-        let progress = ProgressLine::new(&spec.moves);
-        let recovered = interrupt::or_fail(operator.recover(spec, &recovery, &progress)).await;
-        progress.finish();
-        let recovered = recovered??;
+        let recovered = ProgressDisplay::of(&spec.moves, async |progress| {
+            operator.recover(spec, &recovery, progress).await
+        })
+        .await?;
         // Registers the cluster on this machine, as `kitc apply` does.
         self.cluster
             .cluster_args
             .create_operator(&desired_revision.graph)
             .await?;
         if recovered == Recovered::Runs {
-            writeln!(
-                console.out(),
-                "enough managers of {name} are running to elect a leader, whose controller repairs the other nodes\n  Run: {}",
-                self.cluster.complete("kitc status", name)
-            )?;
+            console.print(&format!("enough managers of {name} are running to elect a leader, whose controller repairs the other nodes; `kitc status` shows the progress"))?;
             return Ok(Exit::Success);
         }
         operator.record_command().await;
@@ -123,35 +103,25 @@ impl Recover {
             console.out(),
             "{name} has a leader again; its controllers repair the other nodes"
         )?;
-        if let Recovered::StartedAgain(lost) = &recovered
-            && !lost.is_empty()
-        {
-            if operator.route() == Route::ProviderOnly {
-                let named: Vec<String> = lost
-                    .iter()
-                    .map(|member| format!("--rejoin {member}"))
-                    .collect();
-                writeln!(
-                    console.out(),
-                    "other managers have lost their Swarm state, or their certificates have expired; let them join as new nodes on their volumes\n  \
-                     Run: {}",
-                    self.cluster
-                        .complete(&format!("kitc resume {}", named.join(" ")), name)
-                )?;
-                return Ok(Exit::Success);
-            }
+        if let Recovered::StartedAgain(lost) = &recovered {
             for member in lost {
-                let when = match crate::providers::PROVIDERS.has_hosts(&spec.provider.kind) {
-                    true => "when its host answers; if the host is lost, replace it in the file",
-                    false => {
+                let member = member.current(&spec.moves);
+                let when = match operator.route() {
+                    Route::ProviderOnly => &format!(
+                        "after `kitc replace {} --rejoin`, because its Swarm state is lost or its certificate has expired",
+                        shell_word(member.as_str())
+                    ),
+                    _ if crate::providers::PROVIDERS.has_hosts(&spec.provider.kind) => {
+                        "when its host answers; if the host is lost, replace it in the file"
+                    }
+                    _ => {
                         "on its volume, because its Swarm state is lost or its certificate has expired"
                     }
                 };
-                let member = member.current(&spec.moves);
-                writeln!(console.out(), "{member} joins as a new node {when}")?;
+                console.print(&format!("{member} joins as a new node {when}"))?;
             }
         }
-        notices::warn_if_on_hold(&operator, None, &self.cluster.cluster_args, console).await?;
+        notices::warn_if_on_hold(&operator, None, console).await?;
         Ok(Exit::Success)
     }
 }

@@ -1,62 +1,136 @@
-//! `kitc replace`: gives a node a new machine.
+//! `kitc replace`: gives a member a new machine, another volume or a new Swarm node.
+
+mod volume;
 
 use clap::Args;
-use kit_operator::Order;
+use kit_model::Address;
+use kit_operator::{Operator, Order};
 
+use self::volume::VolumeArgs;
 use crate::cluster::change::ChangeArgs;
-use crate::cluster::{ClusterOfCommand, first_address};
+use crate::cluster::{ClusterOfCommand, first_address, instead_of_file};
+use crate::output::confirm;
 use crate::{Console, Exit, Failure};
 
-/// Replace a machine, although it is up to date
+/// Replace a member's machine, its volume or its Swarm node
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The tasks of a worker move to other nodes first. A member keeps its IP, its volume and its node. All managers need this
-version of kitc: see `kitc upgrade`.
+    after_help = "The tasks of a worker move to other nodes first. By default, a member keeps its IP, its volume and
+its node. A replaced volume is retired: it is kept, but no longer used.
 
 Examples:
-  kitc replace workers.3
-  kitc replace managers.m2"
+  kitc replace workers.3                    a new machine, although the old one is up to date
+  kitc replace db.a --snapshots             list the snapshots and the retired volumes
+  kitc replace db.a --snapshot              a new machine, and a volume from the last snapshot
+  kitc replace db.a/data --snapshot         the same for its data volume
+  kitc replace db.a --volume vol-0123       give the member this retired volume back
+  kitc replace managers.m2 --new-volume     its volume is lost
+  kitc replace managers.m2 --rejoin         its Swarm state is lost"
 )]
 pub(crate) struct Replace {
-    /// Node to replace, such as workers.3
+    /// Member or worker, such as workers.3
     address: String,
 
     #[command(flatten)]
-    cluster: ClusterOfCommand,
+    volume: VolumeArgs,
+
+    /// If the member's volume is lost or unusable, give it an empty one. A healthy member keeps its
+    /// volume
+    #[arg(long, group = "part", conflicts_with_all = ["allow_outage", "allow_data_loss"])]
+    new_volume: bool,
+
+    /// If the member cannot rejoin the Swarm, let it join as a new node; only the Swarm state on its
+    /// volume is discarded
+    #[arg(long, group = "part", conflicts_with_all = ["allow_outage", "allow_data_loss"])]
+    rejoin: bool,
+
     #[command(flatten)]
     change: ChangeArgs,
+    #[command(flatten)]
+    cluster: ClusterOfCommand,
 }
 
 impl Replace {
     /// Shows the forecast, prompts and commits the order.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?;
-        let address = first_address(&operator, &self.address, console).await;
-        let order = Order::Replace(address, None);
-        let effect = format!(
-            "{} {}",
-            self.address,
-            operator.wording().choose(
-                "will get a new machine",
-                "will be set up again, with a restart of Docker"
-            )
+        let operator = self.cluster.announced(console).await?;
+        let (address, name) = (
+            first_address(&operator, &self.address, console).await,
+            &self.address,
         );
+        if self.new_volume || self.rejoin {
+            return self.approve(&operator, address, console).await;
+        }
+        if self.volume.snapshots {
+            return volume::list(&operator, &address, console).await;
+        }
+        let source = self.volume.source(&operator, &address).await?;
+        let effect = match &source {
+            Some((_, data)) => format!(
+                "{name} returns to {data}. If it has a volume now, that is kept, but no longer used"
+            ),
+            None if operator.has_hosts() => {
+                format!("{name} will be set up again, with a restart of Docker")
+            }
+            None => format!("{name} will get a new machine"),
+        };
+        let source = source.map(|(source, _)| source);
+        let order = Order::Replace(address.clone(), source.clone());
+        let question = format!("{effect}.");
         let Some(consent) = self
             .change
-            .confirm_order(
-                &operator,
-                &order,
-                &self.address,
-                &format!("{effect}."),
-                console,
-            )
+            .confirm_order(&operator, &order, name, &question, console)
             .await?
         else {
             return Ok(Exit::Success);
         };
+        // A person may take hours to answer, and a newer snapshot replaces the oldest one.
+        if self
+            .volume
+            .source(&operator, &address)
+            .await?
+            .map(|(source, _)| source)
+            != source
+        {
+            return Err(volume::refused(format!(
+                "{name} has a newer snapshot now; nothing was changed"
+            )));
+        }
         let changed = operator.order(&order, &consent).await?;
         self.change
-            .finish_order(&effect, &operator, &changed, &self.cluster.args, console)
+            .finish(&effect, &operator, &changed, console)
+            .await
+    }
+
+    /// Allows the repair of a member that needs an empty volume or a new node.
+    async fn approve(
+        &self,
+        operator: &Operator,
+        address: Address,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        let mut approval = kit_planner::Resume::default();
+        let (approved, effect) = match self.rejoin {
+            true => (
+                &mut approval.rejoins,
+                "joins as a new node if its Swarm state is unusable",
+            ),
+            false => (
+                &mut approval.replace_volumes,
+                "gets an empty volume if its own is lost or unusable",
+            ),
+        };
+        approved.push(address);
+        let effect = format!("{} {effect}", self.address);
+        if self.change.consent.dry_run {
+            return console.print(&effect).map(|()| Exit::Success);
+        }
+        confirm::confirm(console, &format!("{effect}."), self.change.consent.yes)?;
+        let changed = operator.resume(None, &approval).await;
+        let changed =
+            changed.map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+        self.change
+            .finish(&effect, operator, &changed, console)
             .await
     }
 }

@@ -1,97 +1,124 @@
-//! `kitc recover --from-backup`: restores a cluster whose managers have all lost their Swarm state.
+//! `kitc restore`: restores a backup to a cluster whose managers have all lost their Swarm state.
 
 use std::io::Write as _;
+use std::path::PathBuf;
 
+use clap::Args;
 use kit_graph::Graph;
 use kit_model::Spec;
-use kit_operator::{Operator, RestoreStage};
+use kit_operator::{Operator, RestoreStage, changed_values, open_backup};
 use kit_provider::Revision;
 use kit_swarm::Backup;
 use kit_system::codes;
 
-use crate::cluster::change::ChangeArgs;
-use crate::cluster::committed::{Committed, RefreshArgs};
-use crate::cluster::{AnyCluster, notices};
+use crate::cluster::committed::Committed;
+use crate::cluster::{ClusterOfCommand, notices};
+use crate::commands::apply::Apply;
 use crate::commands::backup::describe;
-use crate::commands::commit::Commit;
-use crate::output::confirm;
-use crate::output::progress::ProgressLine;
-use crate::{Console, Exit, Failure, interrupt};
+use crate::output::progress::ProgressDisplay;
+use crate::output::{confirm, plan};
+use crate::{Console, Exit, Failure};
 
-/// Starts the Swarm from `backup`, commits the cluster's file if one is given, and lets the other
-/// machines join.
-pub(super) async fn restore(
-    backup: &Backup,
-    mut cluster: AnyCluster,
+/// Restore a backup, if all managers have lost their Swarm state
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc restore cluster.kit shop.age --identity .secrets/backup.key
+
+The Swarm starts with the revision in the backup, and runs its scripts. With a cluster file, the
+command first shows how that revision differs, and commits the file afterwards.
+
+For the snapshot of a member's volume, see `kitc replace --help`.")]
+pub(crate) struct Restore {
+    /// File that `kitc backup` has written
+    backup: PathBuf,
+
+    /// File with the private key that decrypts the backup
+    #[arg(long, short, value_name = "KEY", conflicts_with = "via")]
+    identity: PathBuf,
+
+    /// Skip the confirmation prompts
+    #[arg(long, short)]
     yes: bool,
-    console: &mut Console,
-) -> Result<Exit, Failure> {
-    let (origin, name) = (&backup.origin, &backup.graph.cluster.name);
-    let stored = Revision::of(&backup.graph)?;
-    let graph = match cluster.input() {
-        Some(file) => {
-            let committed = Committed::read(&stored)?;
-            file.graph_after(committed, &cluster.cluster_args, console)
-                .await?
-        }
-        None => backup.graph.clone(),
-    };
-    let spec = Revision::of(&graph)?.spec;
-    console.moves.clone_from(&spec.moves);
-    check_same_cluster(backup, &stored.spec, &spec, cluster.cluster_args.selected())?;
-    let operator = open(&cluster, &graph)?;
-    writeln!(console.out(), "the backup is intact: {}", describe(backup))?;
-    if operator.check_restore(origin, &spec).await? == RestoreStage::Needed {
-        writeln!(
-            console.out(),
-            "Services, secrets and configs return to that time. Services that were created later are stopped.\n\
+
+    #[command(flatten)]
+    cluster: ClusterOfCommand,
+}
+
+impl Restore {
+    /// Starts the Swarm from the backup, commits the cluster's file if one is given, and lets the other
+    /// machines join.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let (backup, mut cluster, yes) = (
+            &open_backup(&self.backup, &self.identity)?,
+            self.cluster,
+            self.yes,
+        );
+        let (origin, name) = (&backup.origin, &backup.graph.cluster.name);
+        let stored = Revision::of(&backup.graph)?;
+        let graph = match cluster.input() {
+            Some(file) => {
+                let committed = Committed::read(&stored)?;
+                file.graph_after(committed, &cluster.cluster_args, console)
+                    .await?
+            }
+            None => backup.graph.clone(),
+        };
+        let wanted = Revision::of(&graph)?;
+        let spec = &*wanted.spec;
+        console.moves.clone_from(&spec.moves);
+        check_same_cluster(backup, &stored.spec, spec, cluster.cluster_args.selected())?;
+        let operator = open(&cluster, &graph)?;
+        writeln!(console.out(), "the backup is intact: {}", describe(backup))?;
+        if operator.check_restore(origin, spec).await? == RestoreStage::Needed {
+            writeln!(
+                console.out(),
+                "Services, secrets and configs return to that time. Services that were created later are stopped.\n\
              All tasks that are newer than the backup stop at once, also those of unchanged services; Docker starts others.\n\
              {} starts the Swarm. The other managers, and workers that joined later, join as new nodes.",
-            origin.member.current(&spec.moves)
-        )?;
-        confirm::confirm(console, &format!("Restore {name}?"), yes)?;
-        let progress = ProgressLine::new(&console.moves);
-        let restored = interrupt::or_fail(operator.restore_swarm(backup, &spec, &progress)).await;
-        progress.finish();
-        restored??;
+                origin.member.current(&spec.moves)
+            )?;
+            // Everyone with the public key can write a backup. The file's graph has no fingerprints.
+            let mut differences = changed_values(&wanted, &stored);
+            differences.retain(|value| !backup.graph.fingerprints.contains_key(&value.address));
+            if !differences.is_empty() {
+                console.print("Until the file is committed, the machines run the backup's revision, which differs from it.")?;
+                plan::write_changed_values(&differences, console.out())?;
+            }
+            confirm::confirm(console, &format!("Restore {name}?"), yes)?;
+            ProgressDisplay::of(&spec.moves, async |progress| {
+                operator.restore_swarm(backup, spec, progress).await
+            })
+            .await?;
+        }
+        writeln!(console.out(), "the Swarm runs again, with new join tokens")?;
+        cluster.cluster_args.select(name.clone());
+        cluster.cluster_args.clusters().create(&graph)?;
+        if let Some(input) = cluster.input() {
+            writeln!(
+                console.out(),
+                "committing the file; this command then ends the pause, and orders the repair of the other nodes"
+            )?;
+            Apply::of_input(input, cluster.cluster_args.reopened(), yes)
+                .without_wait()
+                .run(console)
+                .await?;
+        }
+        let operator = cluster.cluster_args.reopened().operator().await?;
+        let rejoining = ProgressDisplay::of(&spec.moves, async |progress| {
+            operator.finish_restore(origin, progress).await
+        });
+        for address in rejoining.await? {
+            writeln!(console.out(), "{address} joins as a new node")?;
+        }
+        console.suggestions = cluster.cluster_args.suggestions(name, None);
+        console.print(&format!("{name} is restored; its controller brings the other nodes back, and `kitc status` shows the progress"))?;
+        notices::warn_if_on_hold(&operator, origin.paused.as_deref(), console).await?;
+        Ok(Exit::Success)
     }
-    writeln!(console.out(), "the Swarm runs again, with new join tokens")?;
-    cluster.cluster_args.select(name.clone());
-    cluster.cluster_args.clusters().create(&graph)?;
-    if let Some(input) = cluster.input() {
-        writeln!(
-            console.out(),
-            "committing the file; this command then ends the pause, and orders the repair of the other nodes"
-        )?;
-        let commit = Commit {
-            input,
-            cluster_args: cluster.cluster_args.reopened(),
-            keep: RefreshArgs::default(),
-            expect: None,
-            base: None,
-            change: ChangeArgs::with_yes(yes),
-        };
-        commit.run(console).await?;
-    }
-    let operator = cluster.cluster_args.reopened().operator().await?;
-    let progress = ProgressLine::new(&console.moves);
-    let rejoining = interrupt::or_fail(operator.finish_restore(origin, &progress)).await;
-    progress.finish();
-    for address in rejoining?? {
-        writeln!(console.out(), "{address} joins as a new node")?;
-    }
-    writeln!(
-        console.out(),
-        "{name} is restored; its controller brings the other nodes back\n  Run: {}",
-        cluster.complete("kitc status", name)
-    )?;
-    let paused = origin.paused.as_deref();
-    notices::warn_if_on_hold(&operator, paused, &cluster.cluster_args, console).await?;
-    Ok(Exit::Success)
 }
 
 /// Returns the operator that reaches the cluster through its provider. Writes nothing.
-fn open(cluster: &AnyCluster, graph: &Graph) -> Result<Operator, Failure> {
+fn open(cluster: &ClusterOfCommand, graph: &Graph) -> Result<Operator, Failure> {
     let clusters = cluster.cluster_args.clusters();
     clusters.check_provider(&graph.cluster.provider.kind)?;
     let connection = clusters.of_graph(graph)?;

@@ -1,14 +1,12 @@
 //! `kitc rollback`: commits an earlier revision again.
 
-use std::io::Write as _;
-
 use clap::Args;
 
 use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::Committed;
 use crate::cluster::{ClusterOfCommand, instead_of_file, notices};
 use crate::output::plan;
-use crate::output::progress::ProgressLine;
+use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
 
 /// Commit an earlier revision again
@@ -31,16 +29,14 @@ pub(crate) struct Rollback {
 impl Rollback {
     /// Shows the plan, prompts and commits the revision.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.find(console).await?;
+        let operator = self.cluster.operator(console).await?;
         let target = operator
             .rollback_target(self.to.as_deref())
             .await
             .map_err(|error| instead_of_file(error.into(), self.to.as_deref()))?;
         let older = operator.stored_revision(&target).await?;
-        let former_parameters = Committed::read(&older)?.parameters();
         let planned = operator.dry_run(&older).await?;
-        let complete = |command: &str| self.cluster.args.complete(command, &planned.cluster, None);
-        plan::write(&planned, &former_parameters, &complete, console)?;
+        plan::write(&planned, &Committed::read(&older)?.again(), console)?;
         plan::check_allowed(&planned)?;
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
         let question = format!("Go back to revision {}?", target.short());
@@ -51,29 +47,18 @@ impl Rollback {
         else {
             return Ok(Exit::Success);
         };
-        notices::update_permissions(&operator, &older.spec, console).await;
-        let changed = operator
-            .commit(
-                &base,
-                &older,
-                &consent,
-                &ProgressLine::new(&older.spec.moves),
-            )
-            .await?;
-
-        writeln!(
-            console.out(),
+        let changed = ProgressDisplay::of(&older.spec.moves, async |progress| {
+            notices::update_iam_policy(&operator, &older.spec, progress).await;
+            operator.commit(&base, &older, &consent, progress).await
+        })
+        .await?;
+        let effect = format!(
             "committed revision {} again (was {})",
-            changed.now.value.revision.short(),
+            target.short(),
             base.short()
-        )?;
+        );
         self.change
-            .finish(
-                &operator,
-                planned.paused.as_deref(),
-                &self.cluster.args,
-                console,
-            )
+            .finish(&effect, &operator, &changed, console)
             .await
     }
 }

@@ -9,18 +9,12 @@ use kit_operator::SimulatedCloud;
 use kit_sim::CloudFault;
 
 use crate::cluster::ClusterArgs;
+use crate::output::formats::nearest;
 use crate::output::printable::printable;
 use crate::{Console, Exit, Failure};
 
 /// Inject faults into a simulated cluster, or show its actual state
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  kitc simulate kill leader
-  kitc simulate cut managers.m2        disconnect it from the other machines, not from the cloud
-  kitc simulate lose-volume managers.m3
-  kitc simulate status
-
-An address is a machine, such as managers.m1 or workers.1, or `leader`.")]
 pub(crate) struct Sim {
     #[command(subcommand)]
     verb: Verb,
@@ -87,70 +81,64 @@ struct StatusArgs {
 impl Sim {
     /// Injects the fault, or prints the state.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        match self.verb {
-            Verb::Kill(on) => on.inject("killed", CloudFault::Kill, console),
-            Verb::Stop(on) => on.inject("stopped", CloudFault::Stop, console),
-            Verb::Start(on) => on.inject("started", CloudFault::Start, console),
-            Verb::Reboot(on) => on.inject("rebooted", CloudFault::Reboot, console),
-            Verb::Freeze(on) => on.inject("frozen", CloudFault::Freeze, console),
-            Verb::Thaw(on) => on.inject("thawed", CloudFault::Thaw, console),
-            Verb::Cut(on) => on.inject("disconnected", CloudFault::Cut, console),
-            Verb::Mend(on) => on.inject("reconnected", CloudFault::Mend, console),
-            Verb::LoseVolume(on) => on.inject("volume deleted", CloudFault::LoseVolume, console),
-            Verb::Wipe(on) => on.inject("disk erased", CloudFault::WipeDisk, console),
-            Verb::Impersonate(on) => {
-                on.inject("impersonated by a worker", CloudFault::Impersonate, console)
-            }
-            Verb::FailDocker(on) => {
-                on.inject("Docker Engine stopped", CloudFault::FailDocker, console)
-            }
-            Verb::StartDocker(on) => {
-                on.inject("Docker Engine started", CloudFault::StartDocker, console)
-            }
-            Verb::UnmanagedResource(on) => on.inject_at_ip(
-                "used by an unmanaged machine",
-                CloudFault::UnmanagedResource,
-                console,
+        use Target::{Ip, Machine};
+        let (on, done, fault) = match self.verb {
+            Verb::Kill(on) => (on, "killed", Machine(CloudFault::Kill)),
+            Verb::Stop(on) => (on, "stopped", Machine(CloudFault::Stop)),
+            Verb::Start(on) => (on, "started", Machine(CloudFault::Start)),
+            Verb::Reboot(on) => (on, "rebooted", Machine(CloudFault::Reboot)),
+            Verb::Freeze(on) => (on, "frozen", Machine(CloudFault::Freeze)),
+            Verb::Thaw(on) => (on, "thawed", Machine(CloudFault::Thaw)),
+            Verb::Cut(on) => (on, "disconnected", Machine(CloudFault::Cut)),
+            Verb::Mend(on) => (on, "reconnected", Machine(CloudFault::Mend)),
+            Verb::LoseVolume(on) => (on, "volume deleted", Machine(CloudFault::LoseVolume)),
+            Verb::Wipe(on) => (on, "disk erased", Machine(CloudFault::WipeDisk)),
+            Verb::Impersonate(on) => (
+                on,
+                "impersonated by a worker",
+                Machine(CloudFault::Impersonate),
             ),
-            Verb::Leave(on) => on.inject_at_ip("free again", CloudFault::RemoveUnmanaged, console),
-            Verb::Status(seen) => seen.status(console),
+            Verb::FailDocker(on) => (on, "Docker Engine stopped", Machine(CloudFault::FailDocker)),
+            Verb::StartDocker(on) => (
+                on,
+                "Docker Engine started",
+                Machine(CloudFault::StartDocker),
+            ),
+            Verb::UnmanagedResource(on) => (
+                on,
+                "used by an unmanaged machine",
+                Ip(CloudFault::UnmanagedResource),
+            ),
+            Verb::Leave(on) => (on, "free again", Ip(CloudFault::RemoveUnmanaged)),
+            Verb::Status(seen) => return seen.status(console),
+        };
+        let cloud = on.cluster_args.simulated()?;
+        console.moves = cloud.moves()?;
+        check_targets_exist(
+            &cloud,
+            &on.addresses,
+            &console.moves,
+            matches!(fault, Ip(_)),
+        )?;
+        for text in &on.addresses {
+            let first = console.moves.first(text);
+            let target = match fault {
+                Machine(fault) => cloud
+                    .inject(&first, fault)?
+                    .current(&console.moves)
+                    .to_string(),
+                Ip(fault) => cloud.inject_at_ip(&first, fault)?.to_string(),
+            };
+            writeln!(console.out(), "{}: {done}", printable(&target))?;
         }
+        Ok(Exit::Success)
     }
 }
 
-impl TargetArgs {
-    fn inject(
-        &self,
-        done: &str,
-        fault: fn(Address) -> CloudFault,
-        console: &mut Console,
-    ) -> Result<Exit, Failure> {
-        let connection = self.cluster_args.simulated()?;
-        console.moves = connection.moves()?;
-        check_targets_exist(&connection, &self.addresses, &console.moves, false)?;
-        for text in &self.addresses {
-            let address = connection.inject(&console.moves.first(text), fault)?;
-            let address = address.current(&console.moves);
-            writeln!(console.out(), "{}: {done}", printable(address.as_str()))?;
-        }
-        Ok(Exit::Success)
-    }
-
-    fn inject_at_ip(
-        &self,
-        done: &str,
-        fault: fn(std::net::IpAddr) -> CloudFault,
-        console: &mut Console,
-    ) -> Result<Exit, Failure> {
-        let connection = self.cluster_args.simulated()?;
-        console.moves = connection.moves()?;
-        check_targets_exist(&connection, &self.addresses, &console.moves, true)?;
-        for text in &self.addresses {
-            let ip = connection.inject_at_ip(&console.moves.first(text), fault)?;
-            writeln!(console.out(), "{ip}: {done}")?;
-        }
-        Ok(Exit::Success)
-    }
+/// What a fault hits.
+enum Target {
+    Machine(fn(Address) -> CloudFault),
+    Ip(fn(std::net::IpAddr) -> CloudFault),
 }
 
 /// Fails if a target never existed, before any fault is injected. `ips_too` allows IP addresses.
@@ -185,20 +173,14 @@ fn check_targets_exist(
                     .with_help(format!("its machines are {}{rest}", listed.join(" "))),
             );
         }
-        let near = known.iter().map(Address::as_str).chain([LEADER]);
-        let near = near
-            .map(|one| (strsim::damerau_levenshtein(one, text), one))
-            .min();
+        let near = nearest(text, known.iter().map(Address::as_str).chain([LEADER]));
         let unknown = failure(format!(
             "the simulated cloud has no machine {}",
             printable(text)
         ));
         return Err(match near {
-            // Suggest an address if at most a third of the text differs.
-            Some((distance, one)) if distance <= text.chars().count().div_ceil(3) => {
-                unknown.with_help(format!("did you mean {one}?"))
-            }
-            _ => unknown.with_help("`kitc simulate status --all` lists all machines"),
+            Some(address) => unknown.with_help(format!("did you mean {address}?")),
+            None => unknown.with_help("`kitc simulate status --all` lists all machines"),
         });
     }
     Ok(())

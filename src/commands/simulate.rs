@@ -1,15 +1,13 @@
 //! `kitc simulate`: simulates a cluster and its faults in virtual time, with the production
 //! reconciler.
 
-mod compose;
 mod search;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
@@ -18,7 +16,7 @@ use kit_graph::Graph;
 use kit_model::Policy;
 use kit_simulator::{
     FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, StackService, Target,
-    parse_time, shape_of,
+    parse_stacks, parse_time, shape_of,
 };
 use parking_lot::Mutex;
 
@@ -30,8 +28,8 @@ use crate::output::printable::printable_line;
 use crate::output::timeline::{Page, flags, json_of, placement_problems, span};
 use crate::{Console, Exit, Failure, codes};
 
-/// Interval between updates of the progress line.
-const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+/// Runs between two updates of the progress line.
+const PROGRESS_STEP: u64 = 20;
 
 /// Maximum number of failed seeds in the output. Most of them have the same few causes.
 const MAX_SHOWN: usize = 10;
@@ -89,8 +87,8 @@ pub(crate) struct Simulate {
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     duration: Option<Duration>,
 
-    /// Output format: human or json
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format
+    #[arg(long, value_enum, default_value_t)]
     format: Format,
 
     /// Also show routine events
@@ -109,10 +107,21 @@ Examples:
   kitc simulate cluster.kit --runs 10000                          10,000 random fault schedules
   kitc simulate cluster.kit --seed 42 --faults all                one of them, as a timeline
   kitc simulate cluster.kit --search                              each fault at each step
+  kitc simulate kill leader                                       in a running simulated cluster
 
 Times count from the moment when the cluster is ready; `boot+20s` counts from the start of its
 creation. The target of a fault is `leader`, `follower` or an address (managers.m1). A second time
-is its duration: leader@60s+30s.";
+is its duration: leader@60s+30s. `--help` lists all faults, and `-h` the common ones.";
+
+/// The faults that `-h` shows. `--help` shows all.
+const COMMON_FAULTS: [FaultKind; 6] = [
+    FaultKind::Kill,
+    FaultKind::Stop,
+    FaultKind::Cut,
+    FaultKind::LoseVolume,
+    FaultKind::Update,
+    FaultKind::Scale,
+];
 
 /// Argument of `--faults`.
 #[derive(Clone, Debug)]
@@ -154,6 +163,7 @@ impl Args for ScheduleFlags {
                         .long(info.name)
                         .value_name(value)
                         .action(ArgAction::Append)
+                        .hide_short_help(!COMMON_FAULTS.contains(&info.kind))
                         .value_parser(move |text: &str| Fault::parse(info.kind, text))
                         .help(capitalised(info.about) + &default),
                 )
@@ -316,6 +326,9 @@ impl Simulate {
             stack: Vec::new(),
             command: "kitc simulate".to_owned(),
         };
+        if self.file.is_none() {
+            self.input_args.check_unused()?;
+        }
         if let Some(file) = &self.file {
             let input = Input::new(file.clone(), self.input_args.clone());
             let (compiled, _) = input.compile_offline(console)?;
@@ -324,7 +337,13 @@ impl Simulate {
                 .command("simulate", file, &compiled.parameters);
             source.graph = Some(compiled.graph);
         }
-        let stacks = compose::read_stacks(&self.stack)?;
+        let variables = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let read = |path: &str| std::fs::read_to_string(path);
+        let stacks = parse_stacks(&self.stack, read, variables.collect()).map_err(|error| {
+            let failure = Failure::new(codes::NOT_SIMULATED, error.message);
+            error.help.into_iter().fold(failure, Failure::with_help)
+        })?;
         source.stack = stacks.services;
         for note in &stacks.notes {
             writeln!(console.err(), "note: {}", printable_line(note))?;
@@ -468,10 +487,10 @@ impl Simulate {
             source,
             runs,
             console.is_interactive() && self.format == Format::Human,
-        )?;
+        );
         let findings = self.findings(source, clusters, results.broken.values());
         match self.format {
-            Format::Human => print_findings(&findings, &results, runs, begun.elapsed(), console)?,
+            Format::Human => print_findings(&findings, &results, begun.elapsed(), console)?,
             Format::Json => {
                 let findings: Vec<serde_json::Value> =
                     findings.iter().map(Finding::to_json).collect();
@@ -508,60 +527,46 @@ impl Simulate {
         broken.take(MAX_SHOWN).filter_map(finding).collect()
     }
 
-    fn run_on_all_cores(
-        &self,
-        source: &Source,
-        runs: u64,
-        shows_progress: bool,
-    ) -> Result<Results, Failure> {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let threads = usize::try_from(runs).map_or(cores, |runs| runs.min(cores));
+    fn run_on_all_cores(&self, source: &Source, runs: u64, shows_progress: bool) -> Results {
+        let (kinds, results) = (self.kinds(), Mutex::new(Results::default()));
         // Threads that share a cluster wait for each other's reference counts, so each one gets its
-        // own.
-        let clusters_of_threads = (0..threads)
-            .map(|_| source.clusters())
-            .collect::<Result<Vec<_>, _>>()?;
-        let kinds = self.kinds();
-        let started = AtomicU64::new(0);
-        let results = Mutex::new(Results::default());
-        let work = |clusters: Vec<SimulatedCluster>| {
+        // own. The caller has reported the errors.
+        let simulators = || {
             let simulator =
                 |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
-            let simulators: Vec<_> = clusters.into_iter().map(simulator).collect();
-            loop {
-                let index = started.fetch_add(1, Ordering::Relaxed);
-                let seed = self.from.saturating_add(index);
-                let Some(simulator) = shape_of(seed, &simulators).filter(|_| index < runs) else {
-                    break;
-                };
-                let run = self.run_seed(simulator, seed, &kinds, false);
-                results.lock().add(seed, run);
-            }
+            Vec::from_iter(source.clusters().into_iter().flatten().map(simulator))
         };
-        std::thread::scope(|scope| {
-            let workers: Vec<_> = clusters_of_threads
-                .into_iter()
-                .map(|clusters| scope.spawn(|| work(clusters)))
-                .collect();
-            if shows_progress {
-                while !workers.iter().all(ScopedJoinHandle::is_finished) {
-                    std::thread::sleep(PROGRESS_EVERY);
-                    let so_far = started.load(Ordering::Relaxed).min(runs);
-                    redraw(&format!(
-                        "{so_far} of {runs} runs, {} failed",
-                        results.lock().broken.len()
-                    ));
-                }
-                redraw("");
-            }
-            for worker in workers {
-                // The panic handler reports a panic of a run.
-                worker
-                    .join()
-                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        on_all_cores(runs, simulators, |simulators, index| {
+            let seed = self.from.saturating_add(index);
+            if let Some(simulator) = shape_of(seed, simulators) {
+                let run = self.run_seed(simulator, seed, &kinds, false);
+                results
+                    .lock()
+                    .add(seed, run, shows_progress.then_some(runs));
             }
         });
-        Ok(results.into_inner())
+        results.into_inner()
+    }
+}
+
+/// Calls `work` for each number below `count`. Each thread has its own `state`.
+fn on_all_cores<T>(count: u64, state: impl Fn() -> T + Sync, work: impl Fn(&T, u64) + Sync) {
+    let next = AtomicU64::new(0);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        for _ in (0..count).take(cores) {
+            scope.spawn(|| {
+                let state = state();
+                while let index = next.fetch_add(1, Ordering::Relaxed)
+                    && index < count
+                {
+                    work(&state, index);
+                }
+            });
+        }
+    });
+    if std::io::stderr().is_terminal() {
+        let _ = write!(std::io::stderr(), "\x1b[2K");
     }
 }
 
@@ -610,6 +615,7 @@ impl Source {
 /// Results of many runs.
 #[derive(Default)]
 struct Results {
+    runs: u64,
     virtual_time: Duration,
     faults: usize,
     /// Runs that violated an invariant, by their number.
@@ -617,7 +623,17 @@ struct Results {
 }
 
 impl Results {
-    fn add(&mut self, number: u64, run: Run) {
+    /// With the `expected` number of runs, it also shows the progress. An error on standard error
+    /// has nowhere to be reported.
+    fn add(&mut self, number: u64, run: Run, expected: Option<u64>) {
+        self.runs += 1;
+        if let Some(expected) = expected.filter(|_| self.runs.is_multiple_of(PROGRESS_STEP)) {
+            let (runs, failed) = (self.runs, self.broken.len());
+            let _ = write!(
+                std::io::stderr(),
+                "\x1b[2K{runs} of {expected} runs, {failed} failed\r"
+            );
+        }
         self.virtual_time += run.ended_at.since_epoch();
         self.faults += run.faults.len();
         if run.violation.is_some() {
@@ -650,7 +666,6 @@ impl Finding {
 fn print_findings(
     findings: &[Finding],
     results: &Results,
-    runs: u64,
     took: Duration,
     console: &mut Console,
 ) -> Result<(), Failure> {
@@ -683,7 +698,7 @@ fn print_findings(
     writeln!(
         out,
         "{} with {}, {:.1} hours of virtual time, in {:.1} s: {}",
-        counted(runs as usize, "run"),
+        counted(results.runs as usize, "run"),
         counted(results.faults, "fault"),
         results.virtual_time.as_secs_f64() / 3600.0,
         took.as_secs_f64(),
@@ -694,9 +709,4 @@ fn print_findings(
         }
     )?;
     Ok(())
-}
-
-/// Redraws the progress line. An error on standard error has nowhere to be reported.
-fn redraw(text: &str) {
-    let _ = write!(std::io::stderr(), "\r\x1b[2K{text}");
 }

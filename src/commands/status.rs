@@ -1,13 +1,18 @@
 //! `kitc status`: shows the health of a cluster, its problems and its nodes.
 
+mod ansible;
+
 use std::io::Write as _;
 use std::time::Duration;
 
-use clap::Args;
-use kit_operator::Operator;
+use clap::{Args, ValueEnum};
+use kit_graph::Properties;
+use kit_operator::{Operator, Report};
+use kit_provider::Revision;
+use serde::Serialize;
 
 use crate::cluster::AnyCluster;
-use crate::output::formats::{Format, write_json};
+use crate::output::formats::write_json;
 use crate::output::status::write;
 use crate::{Console, Exit, Failure};
 
@@ -15,26 +20,50 @@ use crate::{Console, Exit, Failure};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc status                        the only cluster on this machine
-  kitc status cluster.kit
-  kitc status > /dev/null || page    exits with 1 if a person should look
+  kitc status cluster.kit            also says if the file differs from the committed revision
+  kitc status > /dev/null || page    exits with 3 if a person should look
+  kitc status --format json | jq -r .outputs.entry
   kitc status --format json | jq '.members[] | select(.state != \"ready\")'")]
 pub(crate) struct Status {
     #[command(flatten)]
     cluster: AnyCluster,
 
-    /// List the nodes of large groups one by one, and the facts that all nodes report
+    /// List the nodes of large groups one by one, with all columns and the facts that all nodes report
     #[arg(long)]
     all: bool,
 
-    /// Output format: human or json
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format; ansible is a dynamic inventory
+    #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum Format {
+    #[default]
+    Human,
+    Json,
+    Ansible,
+}
+
+/// The status for programs.
+#[derive(Serialize)]
+struct JsonStatus<'a> {
+    #[serde(flatten)]
+    report: &'a Report,
+    /// Outputs of the last known revision.
+    outputs: Properties,
+    /// True if the command's file has another revision. None without a file that compiles.
+    file_differs: Option<bool>,
+}
+
 impl Status {
-    /// Prints the state. Exits with 1 if a person should look.
+    /// Prints the state. Exits with 3 if a person should look.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?.for_display();
+        let operator = self.cluster.operator(console).await?;
+        if self.format == Format::Ansible {
+            return ansible::write(&operator, &self.cluster.cluster_args, console).await;
+        }
+        let operator = operator.for_display();
         let result = self.show(&operator, console).await;
         // `watch kitc status` would otherwise use up the requests that a repair needs.
         let pause = operator.provider().listing_pace().shortest.as_secs();
@@ -51,22 +80,51 @@ impl Status {
 
     async fn show(&self, operator: &Operator, console: &mut Console) -> Result<Exit, Failure> {
         let mut report = operator.report(None).await?;
-        if report.revision.is_none()
-            && let Some(revision) = self.cluster.of_file().await
-        {
+        let input = self.cluster.input();
+        let of_file = match &input {
+            Some(input) => input.for_cluster_quietly(&self.cluster.cluster_args).await,
+            None => None,
+        };
+        if let (None, Some(compiled)) = (&report.revision, &of_file) {
             // Nothing is committed yet, or this machine does not know it: the file names the nodes.
-            report = operator.report(Some(&revision.spec)).await?;
+            report = operator
+                .report(Some(&Revision::of(&compiled.graph)?.spec))
+                .await?;
         }
-        let report = report.at_current_addresses();
-        match self.format {
-            Format::Human => write(
-                &report,
-                self.all,
-                &|command| self.cluster.complete(command, &report.cluster),
-                console,
-            )?,
-            Format::Json => write_json(console.out(), &report)?,
+        let mut report = report.at_current_addresses();
+        let is_compared = input.is_some() && report.revision.is_some() && !report.destroyed;
+        let file_differs = of_file
+            .filter(|_| is_compared)
+            .map(|compiled| !compiled.is_committed());
+        report.warnings.extend(match file_differs {
+            Some(true) => Some("the file differs from the committed revision; `kitc plan FILE` shows how"),
+            None if is_compared => Some("the file has errors or lacks inputs, so it may differ from the committed revision; `kitc plan FILE` shows which"),
+            _ => None,
+        }.map(str::to_owned));
+        if self.format == Format::Json {
+            let known = match report.via.is_some() {
+                true => operator.committed_graph().await.ok(),
+                false => operator.cached_graph().await,
+            };
+            let outputs = match known {
+                Some((_, graph)) => operator.outputs(&graph).await,
+                None => Properties::new(),
+            };
+            write_json(
+                console.out(),
+                &JsonStatus {
+                    report: &report,
+                    outputs,
+                    file_differs,
+                },
+            )?;
+        } else {
+            write(&report, self.all, console)?;
         }
-        Ok(Exit::problem_if(report.health.needs_attention()))
+        Ok(if report.health.needs_attention() {
+            Exit::Attention
+        } else {
+            Exit::Success
+        })
     }
 }

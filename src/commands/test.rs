@@ -12,8 +12,9 @@ use kit_compiler::{Inputs, TestOutcome};
 use kit_lang::{Diagnostic, Span};
 
 use crate::commands::test::test_files::Unit;
-use crate::input::arguments::{read_params, read_snapshot};
-use crate::input::load::{load, load_program, load_tests};
+use crate::input::Input;
+use crate::input::arguments::InputArgs;
+use crate::input::load::{load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
 use crate::output::junit::{Case, Suite};
@@ -27,7 +28,7 @@ use crate::{Console, Exit, Failure, codes, data_sources, files};
   kitc test                            all files with tests in this directory and its subdirectories
   kitc test cluster.kit                the tests in cluster.kit and in cluster.test.kit
   kitc test clusters --filter workers
-  kitc test cluster.kit --params production.kit
+  kitc test envs/prod.kit              the same, with the values of an environment
   kitc test cluster.kit --metadata snapshot.json --junit report.xml
   kitc test --format github            annotations on standard output
 
@@ -36,23 +37,21 @@ A test sets parameters and checks the resulting cluster:
   test \"five machines\" with { size = 5 } {
     require workers.count == 2 else \"${workers.count} workers\"
   }
-All other parameters have their values in --params, or their defaults. Environment variables do not
-apply to tests.
+All other parameters have their values from the options, or their defaults. Environment variables do
+not apply to tests, and only `meta.sim` answers without --metadata.
 A test with fails_with = \"…\" passes if the only error has that code or contains that text.")]
 pub(crate) struct Test {
     /// Files or directories with tests; - reads standard input
     #[arg(value_name = "FILE", default_value = ".", hide_default_value = true)]
     files: Vec<PathBuf>,
 
-    /// Read the parameters that a test does not set from a file: .kit, .toml or .json; may be
-    /// repeated
-    #[arg(long, value_name = "FILE")]
-    params: Vec<PathBuf>,
+    #[command(flatten)]
+    input_args: InputArgs,
 
-    /// Read the answers of all data sources from a snapshot; without one, only `meta.sim` has
-    /// answers
-    #[arg(long, value_name = "SNAPSHOT.json")]
-    metadata: Option<PathBuf>,
+    /// Test the file's provider plugin instead. Each test creates and deletes the file's resources, up
+    /// to three real machines, and a few volumes
+    #[arg(long, conflicts_with_all = ["junit", "format", "deny"])]
+    pub(crate) conformance: bool,
 
     /// Run only the tests whose names contain this text
     #[arg(long, value_name = "TEXT")]
@@ -80,6 +79,18 @@ struct TestTotals {
 }
 
 impl Test {
+    /// Runs the conformance tests of a provider plugin.
+    pub(crate) async fn run_conformance(self, console: &mut Console) -> Result<Exit, Failure> {
+        let [file] = &self.files[..] else {
+            return Err(Failure::wrong_usage(
+                codes::WRONG_USAGE,
+                "--conformance needs one file",
+            ));
+        };
+        let input = Input::new(file.clone(), self.input_args);
+        super::conformance::run(&input, self.filter.as_deref().unwrap_or_default(), console).await
+    }
+
     /// Runs the tests of all files in parallel and prints the results.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let (units, skipped) = test_files::units(&self.files)?;
@@ -181,7 +192,7 @@ impl Test {
             }
             None => load_program(&unit.file, &mut findings).map(|root| (root, None)),
         };
-        let inputs = self.inputs(&mut findings);
+        let inputs = self.inputs(unit, &mut findings);
         let mut ran = FileResults {
             unit: unit.clone(),
             findings,
@@ -255,12 +266,12 @@ impl Test {
     }
 
     /// Reads the parameter files and the snapshot.
-    fn inputs(&self, findings: &mut Findings) -> Inputs {
-        let mut inputs = Inputs::new();
-        let mut errors = read_params(&self.params, &mut inputs, &mut findings.sources, &load);
-        if let Some(path) = &self.metadata {
-            errors.extend(read_snapshot(path, &mut inputs, &mut findings.sources));
+    fn inputs(&self, unit: &Unit, findings: &mut Findings) -> Inputs {
+        let mut input_args = self.input_args.clone().without_variables();
+        if let Some(environment) = &unit.environment {
+            input_args = input_args.with_environment(environment);
         }
+        let (inputs, errors) = input_args.read(&mut findings.sources);
         findings.diagnostics.extend(errors);
         inputs
     }
@@ -378,12 +389,12 @@ impl Test {
                 };
                 let shown = printable(text);
                 Failure::new(
-                    codes::NO_TEST,
+                    codes::NOTHING_THERE,
                     format!("{among} in these files {has} \"{shown}\""),
                 )
                 .with_help("`kitc test FILE` without --filter lists and runs all tests")
             }
-            _ => Failure::new(codes::NO_TEST, "these files contain no tests").with_help(
+            _ => Failure::new(codes::NOTHING_THERE, "these files contain no tests").with_help(
                 "add a test: `test \"five machines\" with { size = 5 } { require … else \"…\" }`",
             ),
         }

@@ -43,7 +43,7 @@ pub(crate) struct Upgrade {
 impl Upgrade {
     /// Installs it on one manager after the other. Stops at the first error.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?;
+        let operator = self.cluster.announced(console).await?;
         let report = operator.report(None).await?;
         // Kit never replaces a host, so workers on hosts would keep their version.
         let managers = members(
@@ -92,6 +92,12 @@ impl Upgrade {
         }
         if let Some(failure) = unreachable {
             return Err(failure);
+        }
+        if let Err(error) = operator.finish_upgrade().await {
+            console.warn(&format!(
+                "the cluster keeps its format until its next change: {}",
+                error.in_one_line()
+            ));
         }
         operator.record_command().await;
         Ok(Exit::Success)

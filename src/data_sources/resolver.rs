@@ -8,7 +8,6 @@ use kit_compiler::{Answer, Lookup, ParamValue};
 use kit_graph::Value;
 use kit_lang::Diagnostic;
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
-use kit_operator::VarsSource;
 use kit_sim::SimSource;
 
 use crate::codes;
@@ -19,7 +18,6 @@ use crate::data_sources::{
 use crate::input::load::cluster_file;
 use crate::output::timestamp::now_rfc3339;
 use crate::providers::PROVIDERS;
-use crate::state_directory::default_state_directory;
 
 /// Answers of data sources by their keys, or an error for each one without an answer.
 type Answers = Result<Vec<(String, Answer)>, Vec<Diagnostic>>;
@@ -44,7 +42,7 @@ pub(crate) struct AnswerOrigin {
 }
 
 /// Sources that need no network.
-const OFFLINE: [&str; 5] = ["env", "file", "sim", "terraform", "vars"];
+const OFFLINE: [&str; 4] = ["env", "file", "sim", "terraform"];
 
 /// Name of the source of placeholders.
 pub(crate) const PLACEHOLDER: &str = "a placeholder";
@@ -61,9 +59,8 @@ pub(crate) struct DataSourceResolver {
 }
 
 impl DataSourceResolver {
-    /// Creates the sources for the file at `file`. `clusters` is the directory for the state of
-    /// clusters.
-    pub(crate) fn new(file: &Path, clusters: &Path) -> Self {
+    /// Creates the sources for the file at `file`.
+    pub(crate) fn for_file(file: &Path) -> Self {
         let file = cluster_file(file);
         let directory = file.parent().unwrap_or(Path::new(""));
         let mut sources: Vec<Arc<dyn MetadataSource>> = vec![
@@ -73,9 +70,6 @@ impl DataSourceResolver {
             Arc::new(HttpSource::default()),
             Arc::new(TerraformSource {
                 directory: directory.to_owned(),
-            }),
-            Arc::new(VarsSource {
-                clusters: clusters.to_owned(),
             }),
             Arc::new(DockerSource {
                 default_socket: kit_swarm::engine_socket()
@@ -95,11 +89,6 @@ impl DataSourceResolver {
             fixed: (String::new(), BTreeMap::new()),
             origins: BTreeMap::new(),
         }
-    }
-
-    /// Creates the resolver for `file` in a command that has no `--state-dir`.
-    pub(crate) fn for_file(file: &Path) -> Self {
-        Self::new(file, default_state_directory())
     }
 
     /// Queries only sources that need no network. All others get placeholders.
@@ -227,7 +216,6 @@ fn question(lookup: &Lookup) -> MetadataQuery {
             .to_owned(),
         arguments: lookup.args.clone(),
         provider: lookup.provider.clone(),
-        cluster: lookup.cluster.clone(),
     }
 }
 
@@ -267,17 +255,10 @@ fn read(
 
 /// Returns the suggested fix for a missing value, if the file itself declares the data source.
 fn suggested_fix(lookup: &Lookup) -> Option<String> {
-    let (root, path) = lookup.path.split_once('.')?;
-    let set = match (root, &lookup.cluster) {
-        ("env" | "file" | "http" | "terraform", _) => String::new(),
-        ("vars", Some(cluster)) => {
-            format!("set it: kitc metadata set {path}=VALUE --cluster {cluster}; or, ")
-        }
-        _ => return None,
-    };
-    Some(format!(
-        "{set}to allow a missing value, add `?` to its type; the value is then `none`"
-    ))
+    let (root, _) = lookup.path.split_once('.')?;
+    matches!(root, "env" | "file" | "http" | "terraform").then(|| {
+        "to allow a missing value, add `?` to its type; the value is then `none`".to_owned()
+    })
 }
 
 fn no_answer(lookup: &Lookup, why: &str, help: Option<String>) -> Diagnostic {
@@ -295,7 +276,7 @@ fn no_answer(lookup: &Lookup, why: &str, help: Option<String>) -> Diagnostic {
 /// Queries a round of data sources for tests. Only the simulated cloud is available, because its
 /// answers are reproducible.
 pub(crate) fn answer(lookups: &[Lookup]) -> Answers {
-    let mut resolver = DataSourceResolver::new(Path::new(""), Path::new(""));
+    let mut resolver = DataSourceResolver::for_file(Path::new(""));
     resolver.sources.retain(|source| source.name() == "sim");
     resolver.unknown = Unknown::OfATest;
     resolver.answer(lookups)

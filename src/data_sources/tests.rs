@@ -25,7 +25,6 @@ fn question(path: &str, argument: Option<&str>) -> MetadataQuery {
             .map(|text| ("path".to_owned(), Value::String((*text).to_owned())))
             .collect(),
         provider: None,
-        cluster: None,
     }
 }
 

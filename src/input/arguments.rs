@@ -1,7 +1,6 @@
 //! Inputs of a file: parameters, secrets and answers of data sources.
 
 mod secrets;
-mod toml_files;
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -159,10 +158,15 @@ impl InputArgs {
     }
 
     /// Returns the inputs with another value for a parameter.
+    #[cfg(feature = "aws")]
     pub(crate) fn with(mut self, name: &str, text: &str) -> Self {
-        self.set
-            .retain(|assignment| assignment.split('=').next() != Some(name));
         self.set.push(format!("{name}={text}"));
+        self
+    }
+
+    /// Returns the inputs without any environment variable.
+    pub(crate) fn without_variables(mut self) -> Self {
+        self.declared = Some(BTreeSet::new());
         self
     }
 
@@ -223,7 +227,7 @@ impl InputArgs {
                     let source = sources.add(variable.as_str(), "");
                     let message = format!("environment variable {variable} is not valid UTF-8");
                     found.push(Diagnostic::error(
-                        codes::BAD_VARIABLE,
+                        codes::UNREADABLE,
                         Span::from_bytes(source, 0..0),
                         message,
                     ));
@@ -269,11 +273,7 @@ pub(crate) fn read_params(
 }
 
 /// Reads the answers of data sources from a snapshot. Returns its errors.
-pub(crate) fn read_snapshot(
-    path: &Path,
-    inputs: &mut Inputs,
-    sources: &mut Sources,
-) -> Vec<Diagnostic> {
+fn read_snapshot(path: &Path, inputs: &mut Inputs, sources: &mut Sources) -> Vec<Diagnostic> {
     match load(path, sources) {
         (_, Some(unreadable)) => vec![unreadable],
         (source, None) => inputs.snapshot(sources, source).err().unwrap_or_default(),
@@ -343,7 +343,7 @@ fn parameters(
         inputs.params_in_kit(sources, source, private);
         Vec::new()
     } else if is("toml") {
-        toml_files::parameters(inputs, sources, source, private)
+        inputs.params_in_toml(sources, source, private)
     } else {
         inputs
             .params_file(sources, source, private)

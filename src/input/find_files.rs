@@ -33,11 +33,9 @@ impl Found {
     /// Returns the files, for a command that must skip none.
     pub(crate) fn all(self) -> Result<Vec<PathBuf>, Failure> {
         match self.links.first() {
-            Some(link) => Err(
-                Failure::new(codes::TOO_MANY_FILES, skipped(link)).with_help(
-                    "--policy must skip nothing: replace the link, or name the other directories",
-                ),
-            ),
+            Some(link) => Err(Failure::new(codes::UNREADABLE, skipped(link)).with_help(
+                "--policy must skip nothing: replace the link, or name the other directories",
+            )),
             None => Ok(self.files),
         }
     }
@@ -107,8 +105,7 @@ fn walk(
     found: &mut Found,
 ) -> Result<(), Failure> {
     let too_many = |what: String| {
-        Failure::new(codes::TOO_MANY_FILES, what)
-            .with_help("name smaller directories, or the files")
+        Failure::new(codes::UNREADABLE, what).with_help("name smaller directories, or the files")
     };
     let entries = fs::read_dir(directory).map_err(|error| {
         too_many(format!(

@@ -14,6 +14,7 @@ use crate::failure::CodedFailure;
 use crate::files::{display_path, is_stdio};
 use crate::input::find_files::is_kit;
 use crate::output::findings::Findings;
+use crate::output::formats;
 
 /// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be
 /// read.
@@ -225,7 +226,7 @@ fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
     let metadata = file.metadata().map_err(failed)?;
     if metadata.is_dir() {
         return Err(CodedFailure::new(
-            codes::IS_DIRECTORY,
+            codes::UNREADABLE,
             format!("`{}` is a directory", display_path(path)),
         )
         .with_help("list the files, for example `*.kit`"));
@@ -265,10 +266,5 @@ fn nearest(path: &Path) -> Option<PathBuf> {
         .take(MAX_ENTRIES_COMPARED)
         .flatten()
         .filter_map(|entry| entry.file_name().into_string().ok());
-    let limit = (wanted.chars().count() / 3).max(1);
-    let best = names
-        .map(|name| (strsim::damerau_levenshtein(wanted, &name), name))
-        .filter(|(distance, _)| (1..=limit).contains(distance))
-        .min()?;
-    Some(path.with_file_name(best.1))
+    formats::nearest(wanted, names).map(|name| path.with_file_name(name))
 }

@@ -29,8 +29,14 @@ pub(crate) fn confirm_by_name(
     confirmed_name: Option<&str>,
 ) -> Result<(), Failure> {
     console.flush()?;
-    if confirmed_name == Some(name) {
-        return Ok(());
+    match confirmed_name {
+        Some(confirmed) if confirmed == name => return Ok(()),
+        Some(other) => {
+            let why =
+                format!("the cluster is {name}, but --yes names {other}; nothing was changed");
+            return Err(Failure::new(kit_system::codes::NOT_NAMED, why));
+        }
+        None => {}
     }
     let help =
         "nothing was deleted. Run the command in a terminal; `kitc destroy --help` describes --yes";

@@ -4,10 +4,14 @@ use std::io::{self, BufWriter, IsTerminal, Stderr, Stdout, Write};
 use std::path::Path;
 
 use clap::ValueEnum;
+use itertools::Itertools as _;
 use kit_graph::Moves;
+use serde_json::{Value, json};
 
 use crate::output::printable::{printable, printable_line};
-use crate::{Failure, files};
+use crate::output::progress::AboveProgress;
+use crate::output::suggestions::Suggestions;
+use crate::{Exit, Failure, codes, files};
 
 /// Buffer size of standard output. A graph can have several megabytes.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -26,12 +30,17 @@ pub(crate) enum Color {
 
 /// Standard output and standard error, with their colour settings.
 pub(crate) struct Console {
-    out: BufWriter<Stdout>,
-    err: Stderr,
+    out: BufWriter<AboveProgress<Stdout>>,
+    err: AboveProgress<Stderr>,
+    color: Color,
     color_out: bool,
     color_err: bool,
     /// Current addresses of the command's cluster, for its error.
     pub(crate) moves: Moves,
+    /// Words that select the command's cluster in the commands that it suggests.
+    pub(crate) suggestions: Suggestions,
+    /// The errors that were printed, in the form of `kitc check --format json`.
+    pub(super) errors: Vec<Value>,
 }
 
 impl Console {
@@ -47,11 +56,62 @@ impl Console {
         let (out, err) = (io::stdout(), io::stderr());
         let (color_out, color_err) = (colored(out.is_terminal()), colored(err.is_terminal()));
         Self {
-            out: BufWriter::with_capacity(BUFFER_BYTES, out),
-            err,
+            out: BufWriter::with_capacity(BUFFER_BYTES, AboveProgress(out)),
+            err: AboveProgress(err),
+            color,
             color_out,
             color_err,
             moves: Moves::default(),
+            suggestions: Suggestions::default(),
+            errors: Vec::new(),
+        }
+    }
+
+    /// Opens the streams again, for work that runs at the same time.
+    pub(crate) fn reopened(&self) -> Self {
+        Self::new(self.color)
+    }
+
+    /// Prints a line on standard error. An error of that stream has nowhere to be reported.
+    pub(crate) fn warn(&mut self, text: &str) {
+        let text = self.suggestions.in_text(text);
+        let _ = writeln!(self.err(), "warning: {}", printable_line(&text));
+    }
+
+    /// Prints a line on standard output, and completes the commands in it.
+    pub(crate) fn print(&mut self, text: &str) -> Result<(), Failure> {
+        let text = self.suggestions.in_text(text);
+        Ok(writeln!(self.out, "{}", printable(&text))?)
+    }
+
+    /// Prints the help, the version, or an error of the command line.
+    pub(crate) fn print_usage(&mut self, error: &clap::Error) -> Result<Exit, Failure> {
+        // A closed pipe is not an error.
+        let _ = error.print();
+        if !error.use_stderr() {
+            return Ok(Exit::Success);
+        }
+        let text = error.to_string();
+        let message = text.split("\n\n").next().unwrap_or_default();
+        self.record_error(
+            codes::WRONG_USAGE,
+            message.trim_start_matches("error: "),
+            None,
+        );
+        Err(Failure::Usage)
+    }
+
+    fn record_error(&mut self, code: kit_lang::Code, message: &str, help: Option<&str>) {
+        self.errors.push(json!({
+            "code": code.as_str(), "severity": "error", "message": message, "help": help,
+        }));
+    }
+
+    /// Prints the errors so far on standard output, as an array in one line.
+    pub(crate) fn print_errors_as_json(&mut self) {
+        if !self.errors.is_empty() {
+            // The text on standard error has them too.
+            let _ = writeln!(self.out, "{}", json!(self.errors));
         }
     }
 
@@ -109,6 +169,15 @@ impl Console {
         } else {
             ("", "", "", "")
         };
+        let help = failure
+            .help
+            .as_deref()
+            .map(|help| self.suggestions.in_text(help));
+        let message = [&failure.message]
+            .into_iter()
+            .chain(&failure.causes)
+            .join("\n");
+        self.record_error(failure.code, &self.moves.in_text(&message), help.as_deref());
         let mut text = format!(
             "{bold}{red}error{plain}{bold}[{}]{plain}: {}\n",
             failure.code,
@@ -120,7 +189,7 @@ impl Console {
                 printable_line(&self.moves.in_text(cause))
             ));
         }
-        if let Some(help) = &failure.help {
+        if let Some(help) = &help {
             text.push_str(&format!("  {cyan}help:{plain} {}\n", printable(help)));
         }
         // An error on standard error has nowhere to be reported.

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use crate::output::plan::{
     change_line, counts, write_changed_values, write_list, write_missing_moves, write_moves,
+    write_refusal,
 };
 use crate::output::printable::printable_line;
 use crate::{Console, Failure};
@@ -115,15 +116,7 @@ impl ClusterDiff {
             } else {
                 "Refused"
             };
-            writeln!(
-                out,
-                "{title}: {} [{}]",
-                printable_line(&item.message),
-                item.code
-            )?;
-            if let Some(help) = &item.help {
-                writeln!(out, "  help: {}", printable_line(help))?;
-            }
+            write_refusal(title, item, out)?;
         }
         write_changed_values(&self.values, out)?;
         write_moves(&self.moves, out)?;

@@ -3,6 +3,7 @@
 use kit_compiler::Sources;
 use kit_lang::{Diagnostic, Severity};
 
+use crate::output::json_diagnostics;
 use crate::output::render::render;
 use crate::{Console, Failure};
 
@@ -53,6 +54,7 @@ impl Findings {
     /// Prints the diagnostics on standard error.
     pub(crate) fn show(&self, console: &mut Console) {
         if !self.diagnostics.is_empty() {
+            console.errors.extend(json_diagnostics::values(self));
             // An error on standard error does not change the result.
             let _ = render(self, console.color_err(), console.err());
         }

@@ -13,8 +13,8 @@ use crate::{Console, Exit, Failure, codes};
 /// Options for the output of diagnostics.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct DiagnosticArgs {
-    /// Output format: human, json, sarif or github
-    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    /// Output format
+    #[arg(long, value_enum, default_value_t)]
     format: DiagnosticFormat,
 
     /// Treat warnings as errors: all of them, or those of a code such as KIT6001; may be repeated
@@ -25,10 +25,8 @@ pub(crate) struct DiagnosticArgs {
 /// Output format of a result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// Text for people
     #[default]
     Human,
-    /// JSON
     Json,
 }
 
@@ -157,6 +155,17 @@ pub(crate) fn column_width<T>(rows: &[(String, T)]) -> usize {
         .filter(|width| *width <= MAX_ALIGNED)
         .max()
         .unwrap_or(0)
+}
+
+/// Returns the candidate that is most similar to `written`, if about a third differs at most.
+pub(crate) fn nearest<T: AsRef<str> + Ord>(
+    written: &str,
+    candidates: impl Iterator<Item = T>,
+) -> Option<T> {
+    let distances =
+        candidates.map(|name| (strsim::damerau_levenshtein(written, name.as_ref()), name));
+    let (distance, name) = distances.filter(|(distance, _)| *distance > 0).min()?;
+    (distance <= (written.chars().count() / 3).max(1)).then_some(name)
 }
 
 /// Formats a count: `no errors`, `1 error`, `2 errors`.

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use kit_lang::{Diagnostic, LineColumn, SourceId, Span};
+use kit_lang::{Diagnostic, LineColumn, Span};
 use serde::Serialize;
 
 use crate::codes;
@@ -13,11 +13,9 @@ use crate::output::formats::write_json;
 struct Entry<'a> {
     code: &'a str,
     severity: &'a str,
-    message: &'a str,
+    message: String,
     #[serde(flatten)]
     place: Location<'a>,
-    end_line: u32,
-    end_column: u32,
     labels: Vec<Label<'a>>,
     help: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,8 +35,6 @@ struct Fix<'a> {
 struct Edit<'a> {
     #[serde(flatten)]
     place: Location<'a>,
-    end_line: u32,
-    end_column: u32,
     replacement: &'a str,
 }
 
@@ -54,93 +50,72 @@ struct Location<'a> {
     file: &'a str,
     line: u32,
     column: u32,
+    end_line: u32,
+    end_column: u32,
 }
 
 /// Writes the diagnostics of all files. Lines and columns start at 1; columns count characters. The
 /// end is exclusive.
 pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
-    let rest: Vec<String> = all
-        .iter()
-        .map(|one| format!("and {} more errors", one.omitted))
-        .collect();
-    let mut entries: Vec<Entry<'_>> = Vec::new();
-    for (findings, rest) in all.iter().zip(&rest) {
-        entries.extend(
-            findings
-                .diagnostics
-                .iter()
-                .map(|found| entry(findings, found)),
-        );
-        if findings.omitted > 0
-            && let Some(last) = findings.diagnostics.last()
-        {
-            entries.push(Entry {
-                code: codes::NOT_LISTED.as_str(),
-                severity: "error",
-                message: rest,
-                labels: Vec::new(),
-                help: Some("fix the listed errors and check again"),
-                fix: None,
-                ..entry(findings, last)
-            });
-        }
-    }
-    write_json(out, &entries)
+    write_json(out, &Vec::from_iter(all.iter().flat_map(entries)))
+}
+
+/// Returns the elements that [`write`] has for one file.
+pub(crate) fn values(findings: &Findings) -> impl Iterator<Item = serde_json::Value> {
+    entries(findings).map(|entry| serde_json::json!(entry))
+}
+
+fn entries(findings: &Findings) -> impl Iterator<Item = Entry<'_>> {
+    let last = findings.diagnostics.last().filter(|_| findings.omitted > 0);
+    let rest = last.map(|last| Entry {
+        code: codes::NOT_LISTED.as_str(),
+        severity: "error",
+        message: format!("and {} more errors", findings.omitted),
+        labels: Vec::new(),
+        help: Some("fix the listed errors and check again"),
+        fix: None,
+        ..entry(findings, last)
+    });
+    let listed = findings.diagnostics.iter();
+    listed.map(|found| entry(findings, found)).chain(rest)
 }
 
 fn entry<'a>(findings: &'a Findings, found: &'a Diagnostic) -> Entry<'a> {
-    let end = position(
-        findings,
-        found.span.source,
-        found.span.end.max(found.span.start),
-    );
-    let labels = found.labels.iter();
+    let label = |label: &'a kit_lang::Label| Label {
+        place: place(findings, label.span),
+        message: &label.message,
+    };
+    let edit = |edit: &'a kit_lang::Edit| Edit {
+        place: place(findings, edit.span),
+        replacement: &edit.replacement,
+    };
     Entry {
         code: found.code.as_str(),
         severity: found.severity.as_str(),
-        message: &found.message,
+        message: found.message.clone(),
         place: place(findings, found.span),
-        end_line: end.line,
-        end_column: end.column,
-        labels: labels
-            .map(|label| Label {
-                place: place(findings, label.span),
-                message: &label.message,
-            })
-            .collect(),
+        labels: found.labels.iter().map(label).collect(),
         help: found.help.as_deref(),
         fix: found.fix.as_deref().map(|fix| Fix {
             title: &fix.title,
             safe: fix.safe,
-            edits: fix.edits.iter().map(|one| edit(findings, one)).collect(),
+            edits: fix.edits.iter().map(edit).collect(),
         }),
     }
 }
 
-fn edit<'a>(findings: &'a Findings, edit: &'a kit_lang::Edit) -> Edit<'a> {
-    let end = position(findings, edit.span.source, edit.span.end);
-    Edit {
-        place: place(findings, edit.span),
-        end_line: end.line,
-        end_column: end.column,
-        replacement: &edit.replacement,
-    }
-}
-
 fn place(findings: &Findings, span: Span) -> Location<'_> {
-    let start = position(findings, span.source, span.start);
-    let file = findings.sources.name(span.source);
+    let source = findings.sources.get(span.source);
+    let [start, end] = [span.start, span.end.max(span.start)].map(|offset| {
+        source.map_or(LineColumn { line: 1, column: 1 }, |source| {
+            source.position(offset)
+        })
+    });
     Location {
-        file,
+        file: findings.sources.name(span.source),
         line: start.line,
         column: start.column,
+        end_line: end.line,
+        end_column: end.column,
     }
-}
-
-fn position(findings: &Findings, source: SourceId, offset: u32) -> LineColumn {
-    let unknown = LineColumn { line: 1, column: 1 };
-    findings
-        .sources
-        .get(source)
-        .map_or(unknown, |source| source.position(offset))
 }

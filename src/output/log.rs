@@ -31,7 +31,7 @@ use crate::output::timestamp::now;
 /// Options of the log.
 #[derive(Debug, Default, Args)]
 pub(crate) struct LogOptions {
-    /// Format of the log on standard error: text or json. KIT_LOG=debug adds all requests
+    /// Format of the log on standard error: text or json. KIT_LOG=debug adds all requests and waits
     #[arg(
         long,
         value_name = "FORMAT",
@@ -62,7 +62,9 @@ impl LogOptions {
         let filter = level
             .from_env_lossy()
             .and(filter_fn(|metadata| metadata.target().starts_with("kit")));
-        let output = tracing_subscriber::fmt::layer().with_writer(|| Output);
+        let output = tracing_subscriber::fmt::layer()
+            .log_internal_errors(false)
+            .with_writer(|| progress::AboveProgress(io::stderr()));
         let layer = match self.log_format {
             LogFormat::Text => output.event_format(Text { color }).boxed(),
             LogFormat::Json => output.json().flatten_event(true).boxed(),
@@ -106,21 +108,6 @@ fn trace_layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>
     Some(json.with_filter(filter_fn(|metadata| metadata.target() == TRACE_TARGET)))
 }
 
-/// Standard error, above the progress line of a terminal.
-struct Output;
-
-impl Write for Output {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // Ignore write errors on standard error.
-        let _ = progress::suspended(|| io::stderr().write_all(bytes));
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Adds the events of controllers to the log.
 pub(crate) struct LoggedEvents;
 
@@ -141,6 +128,9 @@ impl EventSink for LoggedEvents {
             };
         }
         match report.level {
+            _ if event.is_routine() => log!(debug),
+            // The live lines show the effects.
+            Level::Info if progress::is_live() => log!(debug),
             Level::Debug => log!(debug),
             Level::Info => log!(info),
             Level::Warn => log!(warn),

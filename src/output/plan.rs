@@ -6,11 +6,13 @@ use itertools::Itertools as _;
 use kit_graph::{Properties, Value};
 use kit_operator::{ChangeKind, ChangedValue, CostForecast, DryRun, PlannedChange, Review};
 use kit_planner::Move;
+use kit_system::OperatorError;
 use similar::{ChangeTag, TextDiff};
 
-use crate::cluster::committed::{ParameterSource, ValueFrom};
+use crate::cluster::committed::{CompiledForCluster, ParameterSource, ValueFrom};
 use crate::output::formats::json_line;
 use crate::output::printable::printable_line;
+use crate::output::suggestions::Suggestions;
 use crate::{Console, Failure};
 
 /// Lines of one kind that are printed. JSON has all.
@@ -19,11 +21,10 @@ const MAX_LINES: usize = 40;
 /// Prints a plan for people.
 pub(crate) fn write(
     plan: &DryRun,
-    parameters: &[ParameterSource],
-    complete: &dyn Fn(&str) -> String,
+    compiled: &CompiledForCluster,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let color = console.color_out();
+    let (color, suggestions) = (console.color_out(), console.suggestions.clone());
     let out = console.out();
     write_heading(plan, out)?;
     for warning in &plan.warnings {
@@ -31,27 +32,19 @@ pub(crate) fn write(
     }
     write_missing_moves(&plan.missing_moves, out)?;
     if let Some(refused) = &plan.refused {
-        writeln!(
-            out,
-            "Refused: {} [{}]",
-            printable_line(&refused.message),
-            refused.code
-        )?;
-        if let Some(help) = &refused.help {
-            writeln!(out, "  help: {}", printable_line(help))?;
-        }
-        return Ok(());
+        return write_refusal("Refused", refused, out);
     }
     if let Some(why @ kit_planner::RESTORE_PAUSE) = plan.paused.as_deref() {
         writeln!(out, "Paused {why}.")?;
     } else if let Some(why) = &plan.paused {
         writeln!(
             out,
-            "Paused: {}. Changes start after `kitc resume`.",
-            printable_line(why)
+            "Paused: {}. Changes start after `{}`.",
+            printable_line(why),
+            suggestions.complete("kitc resume")
         )?;
     }
-    write_values(plan, parameters, out)?;
+    write_values(plan, compiled, out)?;
     write_moves(&plan.moves, out)?;
     if let Some(cost) = &plan.monthly_cost {
         writeln!(out, "{}", printable_line(&describe_cost(cost)))?;
@@ -77,7 +70,7 @@ pub(crate) fn write(
         return Ok(());
     }
     write_changes(&plan.changes, color, out)?;
-    write_forecast(plan, complete, out)
+    write_forecast(plan, &suggestions, out)
 }
 
 fn describe_cost(CostForecast { before, after }: &CostForecast) -> String {
@@ -86,6 +79,24 @@ fn describe_cost(CostForecast { before, after }: &CostForecast) -> String {
     format!(
         "Monthly cost: {before}{after}, without taxes, extra traffic and the volumes of former members"
     )
+}
+
+/// Prints why a change is refused.
+pub(crate) fn write_refusal(
+    title: &str,
+    why: &OperatorError,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    writeln!(
+        out,
+        "{title}: {} [{}]",
+        printable_line(&why.message),
+        why.code
+    )?;
+    if let Some(help) = &why.help {
+        writeln!(out, "  help: {}", printable_line(help))?;
+    }
+    Ok(())
 }
 
 /// Prints all lines, so that they can be pasted.
@@ -131,12 +142,22 @@ fn write_heading(plan: &DryRun, out: &mut impl Write) -> Result<(), Failure> {
 
 fn write_values(
     plan: &DryRun,
-    parameters: &[ParameterSource],
+    compiled: &CompiledForCluster,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    if !parameters.is_empty() {
+    if !compiled.parameters.is_empty() {
         writeln!(out, "Parameters:")?;
-        write_list(out, parameters, given)?;
+        write_list(out, &compiled.parameters, given)?;
+    }
+    if plan.base.as_ref() != Some(&plan.revision) {
+        for (secret, receivers) in kit_operator::secret_receivers(&compiled.graph) {
+            let line = format!("Secret {secret} goes to: {}", receivers.join(", "));
+            writeln!(out, "{}", printable_line(&line))?;
+        }
+        let files = compiled.stored_files().join(", ");
+        if !files.is_empty() {
+            writeln!(out, "Stored with the revision: {}", printable_line(&files))?;
+        }
     }
     write_changed_values(&plan.values, out)
 }
@@ -181,7 +202,7 @@ pub(crate) fn change_line(change: &PlannedChange, color: bool) -> String {
 /// Prints what blocks the plan, and its effects on the quorum and on services.
 fn write_forecast(
     plan: &DryRun,
-    complete: &dyn Fn(&str) -> String,
+    suggestions: &Suggestions,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     // Of a formed cluster, `kitc status` shows what is pending.
@@ -192,7 +213,11 @@ fn write_forecast(
     {
         writeln!(out, "{}", printable_line(&cause.text))?;
         for command in &cause.commands {
-            writeln!(out, "  Run: {}", printable_line(&complete(command)))?;
+            writeln!(
+                out,
+                "  Run: {}",
+                printable_line(&suggestions.complete(command))
+            )?;
         }
     }
     write_review(&plan.review, out)

@@ -1,6 +1,6 @@
 //! The status of a cluster as text.
 
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 
 use itertools::Itertools as _;
 use kit_operator::{Report, Row};
@@ -14,51 +14,37 @@ const MAX_COMMANDS: usize = 5;
 /// Data at risk that is printed with its remedy.
 const MAX_RISKS: usize = 5;
 
-/// Header lines up to this length get the quorum and the controller at their right.
-const MAX_LEFT: usize = 72;
+/// Columns of a usual terminal.
+const WIDTH: usize = 80;
 
-/// Prints the state for people. `complete` adds to a command what selects the cluster. `all` lists
-/// the nodes of large groups, and the facts of all nodes.
-pub(crate) fn write(
-    report: &Report,
-    all: bool,
-    complete: &dyn Fn(&str) -> String,
-    console: &mut Console,
-) -> Result<(), Failure> {
+/// Prints the state for people. `all` lists the nodes of large groups, with all columns and facts.
+pub(crate) fn write(report: &Report, all: bool, console: &mut Console) -> Result<(), Failure> {
     let color = console.color_out();
+    let suggestions = console.suggestions.clone();
+    let complete = |command: &str| suggestions.complete(command);
+    let is_terminal = std::io::stdout().is_terminal();
     let out = console.out();
-    let mut line = |text: &str| writeln!(out, "{}", printable_line(text));
-    let left = [
-        Some(format!(
-            "Cluster {}   {}",
-            report.cluster,
-            report.headline()
-        )),
-        report.revision_line(),
-    ];
-    let right = [
-        report.quorum.map(|quorum| quorum.to_string()),
-        report.controller_line(),
-    ];
-    let width = left
-        .iter()
-        .flatten()
-        .map(|text| text.chars().count())
-        .max()
-        .unwrap_or_default();
-    if width <= MAX_LEFT {
-        for (left, right) in left.iter().zip(&right) {
-            let (left, right) = (
-                left.as_deref().unwrap_or_default(),
-                right.as_deref().unwrap_or_default(),
-            );
-            if !left.is_empty() || !right.is_empty() {
-                line(format!("{left:<width$}   {right}").trim_end())?;
-            }
+    let mut line = |text: &str| {
+        let text = printable_line(&suggestions.in_text(text)).into_owned();
+        // Programs get one line for each statement, and a command must work when it is pasted.
+        match is_terminal && !text.starts_with("  Run: ") {
+            true => writeln!(out, "{}", wrapped(&text)),
+            false => writeln!(out, "{text}"),
         }
-    } else {
-        for text in left.iter().chain(&right).flatten() {
-            line(text)?;
+    };
+    line(&format!(
+        "Cluster {}   {}",
+        report.cluster,
+        report.headline()
+    ))?;
+    let quorum = report.quorum.map(|quorum| quorum.to_string());
+    let leadership = quorum
+        .into_iter()
+        .chain(report.controller_line())
+        .join("   ");
+    for text in [leadership].into_iter().chain(report.revision_line()) {
+        if !text.is_empty() {
+            line(&text)?;
         }
     }
     for cause in report.causes() {
@@ -119,13 +105,19 @@ pub(crate) fn write(
     if !report.destroyed {
         line("")?;
         let rows = report.rows(all);
-        table(&rows, color, out)?;
+        node_table(&rows, all, color, out)?;
         if all {
             for (first, current) in report.moves.iter() {
                 let text = format!("{current} has moved; tags and host names keep {first}");
                 writeln!(out, "{}", printable_line(&text))?;
             }
-            fact_table(report.fact_rows(), out)?;
+            let facts = report.fact_rows();
+            let columns = kit_operator::FACT_COLUMNS.iter().enumerate();
+            let columns =
+                columns.map(|(index, title)| column(title, facts.iter().map(|row| &row[index])));
+            if !facts.is_empty() {
+                writeln!(out, "\n{}", lines_of(&columns.collect_vec()).join("\n"))?;
+            }
         }
         if rows.len() < report.members.len() + report.unmanaged_nodes.len() {
             writeln!(
@@ -137,78 +129,78 @@ pub(crate) fn write(
     Ok(())
 }
 
-fn table(rows: &[Row], color: bool, out: &mut impl Write) -> Result<(), Failure> {
-    let header = [
-        "NAME",
-        "ROLE",
-        "STATUS",
-        "IP",
-        "PUBLIC IP",
-        "TYPE",
-        "MACHINE",
-        "VOLUME",
-        "DISK",
-        "AGE",
-    ]
-    .map(str::to_owned);
-    let cells = |row: &Row| {
-        [
-            &row.name,
-            &row.role,
-            &row.status,
-            &row.ip,
-            &row.public_ip,
-            &row.type_name,
-            &row.machine,
-            &row.volume,
-            &row.disk,
-            &row.age,
-        ]
-        .map(|cell| printable_line(cell).into_owned())
-    };
-    let values: Vec<[String; 10]> = rows.iter().map(cells).collect();
-    // A column without any value is left out: Docker machines have no type.
-    let is_empty: [bool; 10] =
-        std::array::from_fn(|column| values.iter().all(|cells| cells[column] == "-"));
-    let lines: Vec<[String; 10]> = std::iter::once(header).chain(values).collect();
-    let mut widths = [0; 10];
-    for line in &lines {
-        for (width, cell) in widths.iter_mut().zip(line) {
-            *width = (*width).max(cell.chars().count());
-        }
+/// Breaks a text between words.
+fn wrapped(text: &str) -> String {
+    let options = textwrap::Options::new(WIDTH)
+        .subsequent_indent("  ")
+        .word_separator(textwrap::WordSeparator::AsciiSpace)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+        .break_words(false);
+    textwrap::fill(text, options)
+}
+
+/// Prints the nodes. Unless `all`, the last columns are left out until the table fits.
+fn node_table(rows: &[Row], all: bool, color: bool, out: &mut impl Write) -> Result<(), Failure> {
+    /// Columns that are always shown: up to the host name.
+    const ALWAYS: usize = 4;
+    let of = |title, cell: fn(&Row) -> &String| column(title, rows.iter().map(cell));
+    let mut columns = vec![
+        of("NAME", |row| &row.name),
+        of("ROLE", |row| &row.role),
+        of("STATUS", |row| &row.status),
+        of("HOSTNAME", |row| &row.hostname),
+        of("IP", |row| &row.ip),
+        of("PUBLIC IP", |row| &row.public_ip),
+        of("DISK", |row| &row.disk),
+        of("TYPE", |row| &row.type_name),
+        of("AGE", |row| &row.age),
+    ];
+    if all {
+        columns.extend([
+            of("MACHINE", |row| &row.machine),
+            of("VOLUME", |row| &row.volume),
+        ]);
     }
-    for (index, cells) in lines.iter().enumerate() {
-        let columns = cells
+    // A column without any value is left out: Docker machines have no type.
+    columns.retain(|cells| cells[1..].iter().any(|cell| cell != "-"));
+    let is_too_wide = |columns: &[_]| {
+        lines_of(columns)
             .iter()
-            .zip(widths)
-            .zip(is_empty)
-            .filter(|(_, is_empty)| !is_empty);
-        let text: String = columns
-            .map(|((cell, width), _)| format!("{cell:<width$}  "))
-            .collect();
-        let is_ready = index.checked_sub(1).is_none_or(|index| rows[index].ready);
+            .any(|line| line.chars().count() > WIDTH)
+    };
+    while !all && columns.len() > ALWAYS && is_too_wide(&columns) {
+        columns.pop();
+    }
+    let are_ready = [true].into_iter().chain(rows.iter().map(|row| row.ready));
+    for (line, is_ready) in lines_of(&columns).iter().zip(are_ready) {
         match color && !is_ready {
-            true => writeln!(out, "\x1b[33m{}\x1b[0m", text.trim_end())?,
-            false => writeln!(out, "{}", text.trim_end())?,
+            true => writeln!(out, "\x1b[33m{line}\x1b[0m")?,
+            false => writeln!(out, "{line}")?,
         }
     }
     Ok(())
 }
 
-fn fact_table(mut rows: Vec<[String; 8]>, out: &mut impl Write) -> Result<(), Failure> {
-    if rows.is_empty() {
-        return Ok(());
+fn column<'a>(title: &str, cells: impl Iterator<Item = &'a String>) -> Vec<String> {
+    let cells = cells.map(|cell| printable_line(cell).into_owned());
+    [title.to_owned()].into_iter().chain(cells).collect()
+}
+
+/// Returns the lines of a table with these columns, which have the same length.
+fn lines_of(columns: &[Vec<String>]) -> Vec<String> {
+    let mut lines = vec![String::new(); columns.first().map_or(0, Vec::len)];
+    for cells in columns {
+        let width = cells
+            .iter()
+            .map(|cell| cell.chars().count())
+            .max()
+            .unwrap_or(0);
+        for (line, cell) in lines.iter_mut().zip(cells) {
+            *line += &format!("{cell:<width$}  ");
+        }
     }
-    rows.insert(0, kit_operator::FACT_COLUMNS.map(str::to_owned));
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let widths: [usize; 8] = std::array::from_fn(width);
-    writeln!(out)?;
-    for row in &rows {
-        let cells = row.iter().zip(widths);
-        let text = cells
-            .map(|(cell, width)| format!("{cell:<width$}"))
-            .join("  ");
-        writeln!(out, "{}", printable_line(text.trim_end()))?;
-    }
-    Ok(())
+    lines
+        .iter()
+        .map(|line| line.trim_end().to_owned())
+        .collect()
 }

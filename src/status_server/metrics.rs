@@ -108,7 +108,7 @@ fn health_of(report: &Report, out: &mut Exposition) {
     for (name, help, holds) in [
         (
             "kit_cluster_problem",
-            "1 if a person should look: `kitc status` exits with 1.",
+            "1 if a person should look: `kitc status` exits with 3.",
             report.health.needs_attention(),
         ),
         (

@@ -56,7 +56,7 @@ function causes({ state, controller_error }) {
 }
 
 function nodes(state) {
-  const all = ["name", "role", "status", "ip", "public_ip", "type", "machine", "volume", "disk", "age"];
+  const all = ["name", "role", "status", "hostname", "ip", "public_ip", "type", "machine", "volume", "disk", "age"];
   const names = all.filter((name) => state.rows.some((row) => row[name] !== "-"));
   const table = make("table"), head = make("thead"), body = make("tbody"), titles = make("tr");
   for (const name of names) titles.append(make("th", "", name.replace("_", " ").toUpperCase()));

@@ -105,7 +105,8 @@ async fn observe(
                         .entry(level_name(event.report.level))
                         .or_insert(0) += 1;
                 }
-                events.extend(own.into_iter().chain(copied));
+                let all = own.into_iter().chain(copied);
+                events.extend(all.filter(|event| !event.is_routine()));
                 events
                     .make_contiguous()
                     .sort_by_key(|event: &EventRecord| event.at);

@@ -1,6 +1,9 @@
 //! End-to-end tests of clusters on the simulated cloud at twenty times its speed. Each controller
 //! is a process that can be killed at any time. Nothing may be created twice or lost.
 
+mod conventions;
+mod watch;
+
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -129,7 +132,7 @@ impl Cluster {
     }
 
     fn status(&self) -> Value {
-        // The exit code is 1 if an action is required, which is common in these tests.
+        // The exit code is 3 if an action is required, which is common in these tests.
         let output = self.run(&["status", "--format", "json"]);
         serde_json::from_slice(&output.stdout)
             .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)))
@@ -437,13 +440,13 @@ fn apply_ends_if_a_paused_manager_blocks_the_update() {
 fn commit_scale_update_pause_and_rollback() {
     let cluster = Cluster::watched();
     let first = cluster.converged()["revision"].clone();
-    cluster.ok(&["commit", FILE, "--set", "size=6", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", FILE, "--set", "size=6", "--yes"]);
     let grown = cluster.until("six machines", |status| {
         status["converged"] == true && members(status, "workers").count() == 3
     });
     assert_single(&grown);
 
-    cluster.ok(&["commit", FILE, "--set", "size=5", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", FILE, "--set", "size=5", "--yes"]);
     cluster.until("five machines", |status| {
         status["converged"] == true && members(status, "workers").count() == 2
     });
@@ -452,7 +455,7 @@ fn commit_scale_update_pause_and_rollback() {
         again.contains("Plan: 1 to create\n"),
         "a slot that was removed is created: {again}"
     );
-    cluster.ok(&["commit", FILE, "--set", "size=6", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", FILE, "--set", "size=6", "--yes"]);
     cluster.until("six machines again", |status| {
         status["converged"] == true && members(status, "workers").count() == 3
     });
@@ -475,7 +478,8 @@ fn commit_scale_update_pause_and_rollback() {
     );
     assert!(plan.contains("Quorum: safe (3 managers now, "), "{plan}");
     let commit = cluster.run(&[
-        "commit",
+        "apply",
+        "--no-wait",
         FILE,
         "--set",
         "size=6",
@@ -546,13 +550,14 @@ fn commit_scale_update_pause_and_rollback() {
     copied_with(Path::new(FILE), &moved, "172.31.16.103", "172.31.16.104");
     let moved = moved.to_str().expect("a path");
     assert_eq!(
-        cluster.refused(&["commit", moved, "--set", "size=6", "--yes"]),
+        cluster.refused(&["apply", "--no-wait", moved, "--set", "size=6", "--yes"]),
         "KIT8007",
         "an IP never changes"
     );
     assert_eq!(
         cluster.refused(&[
-            "commit",
+            "apply",
+            "--no-wait",
             FILE,
             "--expect",
             "000000000000..000000000000",
@@ -568,7 +573,8 @@ fn commit_scale_update_pause_and_rollback() {
     );
 
     cluster.ok(&[
-        "commit",
+        "apply",
+        "--no-wait",
         FILE,
         "--set",
         "size=6",
@@ -605,8 +611,8 @@ fn commit_scale_update_pause_and_rollback() {
     assert_eq!(members(&back, "workers").count(), 1);
     assert_eq!(pairing(&back), pairing(&grown));
     // The same parameters give the same revision.
-    cluster.ok(&["commit", FILE, "--set", "size=5", "--yes"]);
-    let again = cluster.ok(&["commit", FILE, "--unset", "size", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", FILE, "--set", "size=5", "--yes"]);
+    let again = cluster.ok(&["apply", "--no-wait", FILE, "--unset", "size", "--yes"]);
     assert!(
         again.contains(&format!("committed revision {}", &digits[..12])),
         "{again}"
@@ -632,9 +638,16 @@ fn revisions_keep_given_parameters_and_no_defaults() {
             .to_owned()
     };
     let first = committed();
-    cluster.ok(&["commit", FILE, "--set", "size=5", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", FILE, "--set", "size=5", "--yes"]);
     let second = committed();
-    let planned = cluster.ok(&["commit", FILE, "--set", "machine_type=medium", "--yes"]);
+    let planned = cluster.ok(&[
+        "apply",
+        "--no-wait",
+        FILE,
+        "--set",
+        "machine_type=medium",
+        "--yes",
+    ]);
     assert_eq!(
         parameters(&planned),
         format!(
@@ -694,7 +707,7 @@ fn revisions_keep_given_parameters_and_no_defaults() {
 #[test]
 fn kept_parameters_that_do_not_fit_are_named() {
     let cluster = Cluster::applied();
-    cluster.ok(&["commit", FILE, "--set", "size=5", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", FILE, "--set", "size=5", "--yes"]);
     let file = cluster.path("changed.kit");
     let name = file.to_str().expect("a path").to_owned();
     let declared = "size: int = 4 where it > 3";
@@ -739,7 +752,14 @@ fn missing_parameter_says_that_the_cluster_does_not_answer() {
     let text = std::fs::read_to_string(FILE).expect("the example");
     let text = text.replace("size: int = 4", "size: int");
     std::fs::write(cluster.path("required.kit"), text).expect("written");
-    cluster.ok(&["commit", "required.kit", "--set", "size=5", "--yes"]);
+    cluster.ok(&[
+        "apply",
+        "--no-wait",
+        "required.kit",
+        "--set",
+        "size=5",
+        "--yes",
+    ]);
     cluster.ok(&[
         "simulate",
         "kill",
@@ -859,13 +879,13 @@ fn plan_changes_nothing_and_destroy_deletes_selection() {
     cluster.start_controllers();
     let volumes = pairing(&cluster.converged());
     assert_eq!(
-        cluster.refused(&["destroy", FILE, "--name", "other"]),
+        cluster.refused(&["destroy", FILE, "--yes", "other"]),
         "KIT8011"
     );
     let unasked = cluster.run(&["destroy", FILE]);
     let plan = String::from_utf8_lossy(&unasked.stdout).into_owned();
     assert!(
-        plan.contains("delete 4 machines, 1 resource and 0 volumes; keep 3 volumes"),
+        plan.contains("delete 4 machines, 1 resource and no volumes; keep 3 volumes"),
         "{plan}"
     );
     assert!(
@@ -878,17 +898,10 @@ fn plan_changes_nothing_and_destroy_deletes_selection() {
         "nothing is deleted before the confirmation"
     );
     assert_eq!(
-        cluster.refused(&["destroy", FILE, "--name", "demo", "--volumes", "vol-none"]),
+        cluster.refused(&["destroy", FILE, "--yes", "demo", "--volumes", "vol-none"]),
         "KIT8011"
     );
-    cluster.ok(&[
-        "destroy",
-        FILE,
-        "--name",
-        "demo",
-        "--volumes",
-        &volumes[0].2,
-    ]);
+    cluster.ok(&["destroy", FILE, "--yes", "demo", "--volumes", &volumes[0].2]);
     let left = cluster.ok(&["simulate", "status"]);
     assert!(
         !left.contains(&volumes[0].2) && left.contains(&volumes[1].2),
@@ -897,7 +910,7 @@ fn plan_changes_nothing_and_destroy_deletes_selection() {
     cluster.ok(&[
         "destroy",
         FILE,
-        "--name",
+        "--yes",
         "demo",
         "--volumes",
         &format!("{},{}", volumes[1].2, volumes[2].2),
@@ -991,7 +1004,6 @@ fn apply_after_destroy_reuses_volumes() {
     for command in [
         &["recover", FILE, "--yes"][..],
         &["recover", FILE],
-        &["commit", FILE, "--set", "size=6", "--yes"],
         &["history"],
         &["history", FILE],
         &["rollback", "--yes"],
@@ -1094,7 +1106,8 @@ fn shrink_then_grow_rejoins_managers() {
     let cluster = watch_resizable();
     let commit = |managers: &str| {
         cluster.ok(&[
-            "commit",
+            "apply",
+            "--no-wait",
             "resizable.kit",
             "--yes",
             "--set",
@@ -1138,7 +1151,8 @@ fn watch_survives_machine_loss_and_commit() {
     cluster.ok(&["simulate", "kill", "managers.m1"]);
     cluster.until("a leader", |status| status["leader"].is_string());
     cluster.ok(&[
-        "commit",
+        "apply",
+        "--no-wait",
         "resizable.kit",
         "--yes",
         "--set",
@@ -1210,7 +1224,7 @@ fn destroy_lists_unused_volumes_and_needs_full_list() {
     );
     let kept = cluster.ok(&["destroy", FILE, "--yes", "demo"]);
     assert!(
-        kept.contains("0 volumes deleted, 3 kept") && kept.contains(&volumes[0].2),
+        kept.contains("no volumes deleted, 3 kept") && kept.contains(&volumes[0].2),
         "{kept}"
     );
     let all = volumes
@@ -1238,7 +1252,7 @@ fn status_reports_elections_and_a_missing_controller() {
     );
     assert_eq!(
         cluster.run(&["status"]).status.code(),
-        Some(1),
+        Some(3),
         "without a controller there are no repairs"
     );
     cluster.ok(&["pause", FILE]);
@@ -1376,16 +1390,16 @@ fn lost_volume_needs_confirmation() {
     });
     assert_eq!(
         cluster.run(&["status"]).status.code(),
-        Some(1),
+        Some(3),
         "an action is required"
     );
-    cluster.ok(&["resume", "--replace-volume", "store.s1"]);
+    cluster.ok(&["replace", "store.s1", "--new-volume", "--yes"]);
     let renewed = cluster.until("new volume", |status| {
         status["converged"] == true && volume(status, "store.s1").is_string()
     });
     assert_ne!(volume(&renewed, "store.s1"), volume(&before, "store.s1"));
 
-    cluster.ok(&["resume", "--replace-volume", "store.s2"]);
+    cluster.ok(&["replace", "store.s2", "--new-volume", "--yes"]);
     // Longer than the leader's controller waits between reconciliations.
     sleep(Duration::from_secs(3));
     cluster.ok(&["simulate", "kill", "store.s2"]);
@@ -1417,27 +1431,34 @@ fn volume_is_restored_from_a_snapshot_or_a_retired_volume() {
     let before = cluster.converged();
     let volume = |status: &Value| member(status, "db.a")["volume"]["id"].clone();
     let begun = Instant::now();
-    while !cluster.run(&["restore", "db.a", "--list"]).status.success() {
+    while !cluster
+        .run(&["replace", "db.a", "--snapshots"])
+        .status
+        .success()
+    {
         assert!(begun.elapsed() < TIMEOUT, "no snapshot is taken");
         sleep(Duration::from_millis(100));
     }
 
-    assert_eq!(cluster.refused(&["restore", "db.b", "--list"]), "KIT8014");
     assert_eq!(
-        cluster.refused(&["restore", "managers.m1"]),
+        cluster.refused(&["replace", "db.b", "--snapshots"]),
+        "KIT8014"
+    );
+    assert_eq!(
+        cluster.refused(&["replace", "managers.m1", "--snapshot"]),
         "KIT8007",
         "it has no snapshots"
     );
     assert_eq!(
-        cluster.refused(&["restore", "db.a", "snap-1", "--yes"]),
+        cluster.refused(&["replace", "db.a", "--snapshot=snap-1", "--yes"]),
         "KIT8007"
     );
     assert_eq!(
-        cluster.refused(&["restore", "db.a"]),
+        cluster.refused(&["replace", "db.a", "--snapshot"]),
         "KIT8015",
         "it needs a confirmation"
     );
-    cluster.ok(&["restore", "db.a", "--yes"]);
+    cluster.ok(&["replace", "db.a", "--snapshot", "--yes"]);
     let is_new = |before: Value| {
         move |status: &Value| {
             status["converged"] == true && volume(status).is_string() && volume(status) != before
@@ -1451,20 +1472,20 @@ fn volume_is_restored_from_a_snapshot_or_a_retired_volume() {
             .to_string()
             .contains("KIT7020")
     });
-    cluster.ok(&["restore", "db.a", "--yes"]);
+    cluster.ok(&["replace", "db.a", "--snapshot", "--yes"]);
     cluster.until("restored volume", is_new(volume(&restored)));
 
     let first = volume(&before).as_str().expect("an ID").to_owned();
     assert!(
         cluster
-            .ok(&["restore", "db.a", "--list"])
+            .ok(&["replace", "db.a", "--snapshots"])
             .contains(&format!("{first}  retired volume"))
     );
     assert_eq!(
-        cluster.refused(&["restore", "db.a", "--volume", "vol-1", "--yes"]),
+        cluster.refused(&["replace", "db.a", "--volume", "vol-1", "--yes"]),
         "KIT8007"
     );
-    cluster.ok(&["restore", "db.a", "--volume", &first, "--yes"]);
+    cluster.ok(&["replace", "db.a", "--volume", &first, "--yes"]);
     cluster.until("first volume", |status| {
         status["converged"] == true && volume(status) == first
     });
@@ -1496,62 +1517,6 @@ fn machine_is_replaced_on_request() {
 }
 
 #[test]
-fn scale_commits_only_the_parameter_of_the_group() {
-    let cluster = Cluster::applied();
-    cluster.ok(&["scale", "workers=4", "--yes"]);
-    assert!(
-        cluster
-            .ok(&["commit", FILE, "--set", "size=7"])
-            .contains("is already committed")
-    );
-    assert_eq!(
-        cluster.refused(&["scale", "managers=5", "--yes"]),
-        "KIT0018"
-    );
-    assert_eq!(cluster.refused(&["scale", "wokers=5", "--yes"]), "KIT0018");
-    copied_with(
-        Path::new(FILE),
-        &cluster.path("edited.kit"),
-        "size - managers.count",
-        "size",
-    );
-    assert_eq!(
-        cluster.refused(&["scale", "edited.kit", "workers=5", "--yes"]),
-        "KIT0018"
-    );
-}
-
-#[test]
-fn scale_keeps_the_name_and_the_machines() {
-    let cluster = Cluster {
-        directory: tempfile::tempdir().expect("a directory"),
-        controllers: Vec::new(),
-    };
-    let larger = "= if size > 7 then \"large\" else machine_type";
-    copied_with(
-        Path::new(FILE),
-        &cluster.path("shop.kit"),
-        "= machine_type",
-        larger,
-    );
-    cluster.ok(&[
-        "apply",
-        "shop.kit",
-        "--yes",
-        "--pace",
-        "20",
-        "--set",
-        "name=shop",
-    ]);
-    assert!(
-        cluster
-            .ok(&["scale", "workers=4", "--yes"])
-            .contains("committed revision")
-    );
-    assert_eq!(cluster.refused(&["scale", "workers=5", "--yes"]), "KIT0018");
-}
-
-#[test]
 fn hook_scales_workers_and_apply_keeps_them() {
     let cluster = Cluster::watched();
     let wanted = cluster.path("wanted");
@@ -1565,7 +1530,7 @@ fn hook_scales_workers_and_apply_keeps_them() {
         "size - managers.count",
         &range,
     );
-    cluster.ok(&["commit", "range.kit", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", "range.kit", "--yes"]);
     let failed = cluster.until("the hook's error", |status| {
         status["conditions"][0]["code"] == "KIT7062"
     });
@@ -1588,10 +1553,6 @@ fn hook_scales_workers_and_apply_keeps_them() {
     );
     assert!(!cluster.ok(&["plan", "range.kit"]).contains("workers.3"));
     cluster.ok(&["apply", "wider.kit", "--yes"]);
-    assert_eq!(
-        cluster.refused(&["scale", "wider.kit", "workers=2", "--yes"]),
-        "KIT0018"
-    );
     cluster.ok(&["rollback", "--yes"]);
     assert_eq!(members(&cluster.converged(), "workers").count(), 3);
     scale_to("0", 1);
@@ -1766,8 +1727,8 @@ fn changes_that_cannot_work_are_refused_with_advice() {
             String::from_utf8_lossy(&plan.stdout).contains(advice) && !plan.status.success(),
             "{plan:?}"
         );
-        for command in ["apply", "commit"] {
-            let error = error_of(&cluster, &[command, "changed.kit", "--yes"]);
+        for options in [&["--yes"][..], &["--yes", "--no-wait"]] {
+            let error = error_of(&cluster, &[&["apply", "changed.kit"], options].concat());
             assert!(
                 error.contains("KIT8007") && error.contains(reason) && error.contains(advice),
                 "{error}"
@@ -1832,7 +1793,7 @@ fn change_that_an_older_controller_cannot_read_is_refused() {
         std::fs::write(directory.join("status.json"), status.to_string()).expect("written");
     };
     pretend_format_of("managers.m2", kit_model::STATE_FORMAT - 1);
-    let commit = ["commit", FILE, "--set", "size=5", "--yes"];
+    let commit = ["apply", "--no-wait", FILE, "--set", "size=5", "--yes"];
     for change in [
         &commit[..],
         &["replace", "workers.1", "--yes"],
@@ -1864,7 +1825,7 @@ fn every_command_with_json_output_prints_only_json() {
     .expect("written");
     let commands: &[&[&str]] = &[
         &["apply", "tested.kit", "--yes"],
-        &["apply", FILE, "--yes", "--no-follow"],
+        &["apply", FILE, "--yes", "--no-wait"],
         &["boot", "missing.json"],
         &["check", "wrong.kit", "--fix"],
         &["compile", FILE, "-o", "graph.json"],
@@ -1904,14 +1865,7 @@ fn every_command_with_json_output_prints_only_json() {
 /// Returns `command` and its subcommands, if their help offers `--format json`.
 fn commands_with_json(cluster: &Cluster, command: &[&str]) -> Vec<String> {
     let help = cluster.ok(&[command, &["--help"]].concat());
-    let mut found = Vec::from_iter(
-        help.contains("Output format: human or json")
-            .then(|| command.join(" ")),
-    );
-    found.extend(
-        help.contains("Output format: human, json")
-            .then(|| command.join(" ")),
-    );
+    let mut found = Vec::from_iter(help.contains("Output format").then(|| command.join(" ")));
     let listed = help
         .lines()
         .filter_map(|line| line.strip_prefix("  ")?.split_once("  "))
@@ -1939,7 +1893,7 @@ fn history_returns_the_committed_file_and_its_modules() {
     std::fs::create_dir_all(cluster.path("prod/parts")).expect("a directory");
     std::fs::write(cluster.path("prod/parts/site.kit"), module).expect("written");
     std::fs::write(cluster.path("prod/shop.kit"), &file).expect("written");
-    cluster.ok(&["commit", "prod/shop.kit", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", "prod/shop.kit", "--yes"]);
     assert_eq!(cluster.ok(&["history", "--source"]), file);
     assert_eq!(cluster.ok(&["history", "--source=parts/site.kit"]), module);
     assert!(
@@ -1972,12 +1926,15 @@ fn moved_cluster_keeps_its_machines_and_repairs_them_under_the_new_addresses() {
     assert!(plan.contains(lines), "{plan}");
 
     write(&format!("{renamed}{lines}"));
-    cluster.ok(&["commit", "new.kit", "--yes"]);
+    cluster.ok(&["apply", "--no-wait", "new.kit", "--yes"]);
     let after = cluster.converged();
     assert_eq!(machines(&after), machines(&before));
     assert_eq!(members(&after, "control").count(), 3);
     write(&renamed);
-    assert_eq!(cluster.refused(&["commit", "new.kit", "--yes"]), "KIT8007");
+    assert_eq!(
+        cluster.refused(&["apply", "--no-wait", "new.kit", "--yes"]),
+        "KIT8007"
+    );
 
     cluster.ok(&["simulate", "kill", "control.first"]);
     cluster.until("a new machine", |status| {

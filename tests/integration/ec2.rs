@@ -92,7 +92,7 @@ impl Account {
             "apply",
             "cluster.kit",
             "--yes",
-            "--no-follow",
+            "--no-wait",
             "--format",
             "json",
         ]);
@@ -272,8 +272,7 @@ fn running_cluster_is_changed_only_through_a_manager() {
     assert_eq!(account.form()["kind"], "summary");
     for command in [
         &["apply", "--yes"][..],
-        &["apply", "--yes", "--no-follow"],
-        &["commit", "--yes"],
+        &["apply", "--yes", "--no-wait"],
         &["plan"],
     ] {
         let error = account

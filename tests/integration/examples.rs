@@ -261,5 +261,5 @@ fn broken_pipe_is_no_error() {
         .output()
         .expect("bash runs");
     assert_eq!(output.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("KIT0005"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("KIT0004"));
 }

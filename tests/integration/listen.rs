@@ -194,7 +194,9 @@ impl Watch {
 
 /// Returns the report without timestamps.
 fn timeless(mut report: Value) -> Value {
-    report["observed_wall_ms"] = Value::Null;
+    for field in ["observed_wall_ms", "outputs", "file_differs"] {
+        report[field] = Value::Null;
+    }
     for controller in report["replicas"].as_array_mut().expect("a list") {
         controller["wall_ms"] = Value::Null;
     }
@@ -232,7 +234,7 @@ fn page_data_matches_status() {
             "`kitc events` does not print {event}"
         );
     }
-    let printed = cluster.ok(&["status"]);
+    let printed = cluster.ok(&["status", "--all"]);
     for row in live["state"]["rows"].as_array().expect("a list") {
         let cells = ["name", "role", "status", "ip", "machine", "volume"]
             .map(|name| row[name].as_str().expect(name));
@@ -327,7 +329,14 @@ fn planned_update_raises_no_problem() {
     let watch = cluster.watch(&["--yes", "--pace", "10"]);
     watch.healthy();
     let former = cluster.status()["leader"].clone();
-    cluster.ok(&["commit", FILE, "--set", "machine_type=medium", "--yes"]);
+    cluster.ok(&[
+        "apply",
+        "--no-wait",
+        FILE,
+        "--set",
+        "machine_type=medium",
+        "--yes",
+    ]);
     until("a finished update", || {
         let live = watch.live();
         assert_eq!(live["state"]["needs_attention"], false, "{live:#}");

@@ -376,7 +376,14 @@ async fn commands_work_on_and_through_a_manager() {
     );
     assert!(manager.via(&["resume"]).contains("resumed"));
 
-    let committed = manager.via(&[&["commit"], &given[..], &["--set", "size=5", "--yes"]].concat());
+    let committed = manager.via(
+        &[
+            &["apply", "--no-wait"],
+            &given[..],
+            &["--set", "size=5", "--yes"],
+        ]
+        .concat(),
+    );
     assert!(
         committed.contains("committed revision") && committed.contains(&first),
         "{committed}"
@@ -400,7 +407,8 @@ async fn commands_work_on_and_through_a_manager() {
     let before = manager.configs();
     let way = format!("ssh://admin@m1{}", manager.socket);
     let moved = manager.kitc(&[
-        "commit",
+        "apply",
+        "--no-wait",
         "cluster.kit",
         "--set",
         &set,

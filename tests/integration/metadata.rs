@@ -131,7 +131,7 @@ fn environment_variables_must_be_utf8() {
         .expect("kitc starts");
     let text = printed(output, Some(1));
     assert!(
-        text.contains("KIT0029")
+        text.contains("KIT0003")
             && text.contains("environment variable KIT_PARAM_NAME is not valid UTF-8"),
         "{text}"
     );
@@ -296,80 +296,6 @@ fn graph_contains_no_url_queries() {
 }
 
 #[test]
-fn metadata_values_are_stored_and_checked() {
-    let project = Project::new();
-    project.write(
-        "c.kit",
-        &asking_for(
-            "metadata vars {\n  workers: int\n  db { zone: \"a\" | \"b\" }\n}\nparam zone: string = meta.vars.db.zone",
-            "meta.vars.workers",
-        ),
-    );
-    let refused = project.refused(&["compile", "c.kit"]);
-    for part in [
-        "workers is not set for cluster asking",
-        "db.zone is not set",
-        "kitc metadata set workers=VALUE --cluster asking",
-    ] {
-        assert!(refused.contains(part), "{part}: {refused}");
-    }
-    // All errors are reported, and no value is set.
-    let refused = project.refused(&[
-        "metadata",
-        "set",
-        "workers=two",
-        "db.zone=c",
-        "sise=1",
-        "-f",
-        "c.kit",
-    ]);
-    for part in [
-        "`meta.vars.workers`: expected int, found `two`",
-        "`meta.vars.db.zone`: expected",
-        "unknown data source `meta.vars.sise`",
-    ] {
-        assert!(refused.contains(part), "{part}: {refused}");
-    }
-    assert!(!project.0.path().join(".kit").exists(), "no value is set");
-    let set = project.ok(&["metadata", "set", "workers=2", "db.zone=b", "-f", "c.kit"]);
-    assert!(
-        set.contains("workers: none -> \"2\"") && set.contains("version 1"),
-        "{set}"
-    );
-    assert_eq!(
-        project.ok(&["metadata", "cat", "vars.workers", "-f", "c.kit"]),
-        "2\n"
-    );
-    let explained = project.ok(&["explain", "workers.count", "c.kit"]);
-    assert!(
-        explained.contains("answered by the values of cluster asking (version 1) at 2"),
-        "{explained}"
-    );
-    assert_eq!(
-        project.json(&["compile", "c.kit"])["lookups"],
-        serde_json::json!({ "vars.db.zone": "b", "vars.workers": 2 })
-    );
-    // Without the file nothing is checked but the name.
-    project.ok(&["metadata", "set", "workers=many", "--cluster", "asking"]);
-    let refused = project.refused(&["compile", "c.kit"]);
-    assert!(
-        refused.contains("expected int, found `many`") || refused.contains("cannot be `many`"),
-        "{refused}"
-    );
-    assert!(
-        project
-            .refused(&["metadata", "set", "no-name=1", "--cluster", "asking"])
-            .contains("KIT8021")
-    );
-    project.ok(&["metadata", "unset", "workers", "--cluster", "asking"]);
-    assert!(
-        project
-            .refused(&["compile", "c.kit"])
-            .contains("workers is not set")
-    );
-}
-
-#[test]
 fn snapshot_replaces_all_data_sources() {
     let project = Project::new();
     let url = page(&["3\n"]);
@@ -460,7 +386,7 @@ fn revisions_keep_answers_until_refresh() {
     let refreshed = project.json(&["plan", "c.kit", "--refresh", "--format", "json"]);
     assert_ne!(refreshed["base"], refreshed["revision"], "{refreshed}");
     assert_eq!(refreshed["values"][0]["after"], 2, "{refreshed}");
-    let committed = project.ok(&["commit", "c.kit", "--refresh", "--yes"]);
+    let committed = project.ok(&["apply", "--no-wait", "c.kit", "--refresh", "--yes"]);
     assert!(committed.contains("committed revision"), "{committed}");
     let plan = project.json(&["plan", "c.kit", "--format", "json"]);
     assert_eq!(plan["base"], plan["revision"], "{plan}");

@@ -222,7 +222,7 @@ fn plugin_needs_consent_for_its_hash() {
         "apply cluster.kit --yes",
         "status cluster.kit",
         "destroy cluster.kit",
-        "conformance cluster.kit",
+        "test --conformance cluster.kit",
     ] {
         let (code, text) = project.kitc_allowing(&first, arguments);
         assert_eq!(code, 1, "{arguments}: {text}");
@@ -484,7 +484,8 @@ fn conformance_names_the_promise_that_a_plugin_breaks() {
     ] {
         project.set_plugin(&[edit]);
         let filter = promise.replace(' ', "_");
-        let (code, text) = project.kitc(&format!("conformance cluster.kit --filter {filter}"));
+        let (code, text) =
+            project.kitc(&format!("test --conformance cluster.kit --filter {filter}"));
         assert_eq!(code, 1, "{text}");
         assert_has(&text, &format!("BROKEN {promise}\n"));
         assert!(
@@ -523,7 +524,7 @@ fn correct_plugin_keeps_all_promises_next_to_a_cluster() {
     let before: Value = serde_json::from_str(&project.objects()).unwrap();
     let log = "print(json.dumps([request, answer]), file=open(\"log\", \"a\"), flush=True)";
     project.set_plugin(&[(BEFORE_ANSWER, &format!("{log}\n{BEFORE_ANSWER}"))]);
-    let (code, text) = project.kitc("conformance cluster.kit");
+    let (code, text) = project.kitc("test --conformance cluster.kit");
     assert_eq!(code, 0, "{text}");
     assert_has(&text, "kept, 0 broken");
     let after: Value = serde_json::from_str(&project.objects()).unwrap();

@@ -215,18 +215,12 @@ fn two_environments_of_one_cluster_are_an_error() {
 fn command_never_acts_on_the_cluster_of_another_environment() {
     let repository = Repository::with_cluster();
     for command in [
-        "pause",
-        "resume",
-        "status",
-        "rollback",
-        "rebalance",
-        "history",
-        "destroy",
+        "pause", "resume", "status", "rollback", "history", "destroy",
     ] {
         let outcome = repository.kitc(&format!("{command} envs/prod.kit"));
         assert_outcome(outcome, 1, &["cluster prod does not exist"]);
     }
-    for command in ["replace", "drain", "reboot", "restore", "ssh", "logs"] {
+    for command in ["replace", "drain", "reboot", "ssh"] {
         let outcome = repository.kitc(&format!("{command} envs/prod.kit workers.1"));
         assert_outcome(outcome, 1, &["cluster prod does not exist"]);
     }
@@ -307,7 +301,7 @@ fn expect_refuses_another_target_or_start() {
     let repository = Repository::with_cluster();
     let reviewed = repository.plan("--set size=3");
     let history = repository.kitc("history");
-    for command in ["apply", "commit"] {
+    for command in ["apply", "apply --no-wait"] {
         let other_size = repository.pinned(command, "--set size=5", &reviewed);
         assert_outcome(other_size, 1, &["KIT8065"]);
         repository.write("token", "two");
@@ -318,9 +312,9 @@ fn expect_refuses_another_target_or_start() {
     assert_eq!(repository.kitc("history"), history);
 
     let colleague = repository.plan("--set size=2");
-    let committed = repository.pinned("commit", "--set size=2", &colleague);
+    let committed = repository.pinned("apply --no-wait", "--set size=2", &colleague);
     assert_outcome(committed, 0, &["committed revision"]);
-    for command in ["apply", "commit"] {
+    for command in ["apply", "apply --no-wait"] {
         let outdated = repository.pinned(command, "--set size=3", &reviewed);
         assert_outcome(outdated, 1, &["KIT8006"]);
     }
@@ -333,7 +327,7 @@ fn only_one_of_several_pinned_commits_wins_a_race() {
     let plans = options.map(|options| (options, repository.plan(options)));
     let outcomes = std::thread::scope(|scope| {
         let threads = plans.map(|(options, plan)| {
-            scope.spawn(move || repository.pinned("commit", options, &plan))
+            scope.spawn(move || repository.pinned("apply --no-wait", options, &plan))
         });
         threads.map(|thread| thread.join().expect("it ends"))
     });
@@ -654,13 +648,15 @@ fn policies_judge_the_revision_that_is_committed() {
     let rule = "use std/any\nparam groups: map<any.Group>\nrequire groups[\"workers\"].count <= 3 else \"too many\"\n";
     repository.write("rules/all.kit", rule);
     let history = repository.kitc("history");
-    for command in ["plan", "apply --yes", "commit --yes"] {
+    for command in ["plan", "apply --yes", "apply --no-wait --yes"] {
         let outcome = repository.kitc(&format!("{command} {DEV} --set size=4 --policy rules"));
         assert_outcome(outcome, 1, &["too many"]);
     }
     assert_eq!(repository.kitc("history"), history);
     assert_outcome(
-        repository.kitc(&format!("commit {DEV} --set size=3 --policy rules --yes")),
+        repository.kitc(&format!(
+            "apply --no-wait {DEV} --set size=3 --policy rules --yes"
+        )),
         0,
         &[],
     );
@@ -745,7 +741,7 @@ fn expect_refuses_another_stored_file() {
         "require file(\"notes.txt\") != \"\" && spare",
     );
     assert_outcome(
-        repository.pinned("commit", "--set size=3", &reviewed),
+        repository.pinned("apply --no-wait", "--set size=3", &reviewed),
         1,
         &["KIT8065"],
     );

@@ -571,7 +571,8 @@ fn clusters_store_no_secrets() {
     ]);
     assert!(planned.contains("Plan: no changes"), "{planned}");
     project.ok(&[
-        "commit",
+        "apply",
+        "--no-wait",
         "demo.kit",
         "--set",
         &token(2),

@@ -39,7 +39,7 @@ pub use monitor::{Monitor, PublishedMonitor};
 pub use paced_listing::{PacedListing, SwarmFingerprint};
 pub use request_log::{describe_failure, logged};
 pub use revision::{RevisionError, spec_of};
-pub use revision_cache::{RevisionCache, envelope, open_envelope};
+pub use revision_cache::RevisionCache;
 pub use state_directory::{CACHED_STATE, StateDirectory};
 pub use status_file::{
     MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY, status_in,

@@ -127,7 +127,7 @@ impl RevisionCache {
 
 /// Wraps `content` with its kind, its name and a checksum. [`open_envelope`] detects a file that
 /// was damaged or renamed.
-pub fn envelope(kind: &str, name: &str, content: &[u8]) -> Vec<u8> {
+fn envelope(kind: &str, name: &str, content: &[u8]) -> Vec<u8> {
     let first = format!("{kind} {name}\n");
     let mut bytes = format!(
         "{first}{}\n",
@@ -139,7 +139,7 @@ pub fn envelope(kind: &str, name: &str, content: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the name and the content of a file of this kind.
-pub fn open_envelope<'a>(
+fn open_envelope<'a>(
     path: &Path,
     bytes: &'a [u8],
     kind: &str,

@@ -14,7 +14,10 @@ use crate::{
 
 /// Format that controllers of this version write. They also read that of the version before.
 /// A new field of the standard library raises it too, because older controllers would ignore it.
-pub const STATE_FORMAT: u32 = 13;
+pub const STATE_FORMAT: u32 = 14;
+
+/// First format whose controllers read encrypted configs.
+pub const SEALED_FORMAT: u32 = 14;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every
 /// write to each manager.

@@ -67,8 +67,8 @@ pub use capabilities::{
 };
 pub use cluster_state::{
     Approval, ClusterState, Commit, Failures, LeaseHolder, LeaseState, MAX_STATE_BYTES,
-    STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned, VolumeSource,
-    VoterRecord,
+    SEALED_FORMAT, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned,
+    VolumeSource, VoterRecord,
 };
 pub use codes::condition_pages;
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};

@@ -11,8 +11,6 @@ pub struct MetadataQuery {
     pub arguments: Vec<(String, Value)>,
     /// Provider of the cluster, if it is known and the query depends on it.
     pub provider: Option<Instance>,
-    /// Name of the cluster, if it is known.
-    pub cluster: Option<String>,
 }
 
 /// Answer of a data source.

@@ -536,6 +536,63 @@ impl Condition {
         )
     }
 
+    /// True for a wait that creations, updates and removals have without any fault.
+    #[must_use]
+    pub const fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Self::NotFormed
+                | Self::NoQuorum { .. }
+                | Self::WouldLoseQuorum { .. }
+                | Self::ServiceQuorum { .. }
+                | Self::PreviousLease { .. }
+                | Self::MachinePending { .. }
+                | Self::ShuttingDown { .. }
+                | Self::VolumeCreating
+                | Self::VolumeBusy { .. }
+                | Self::IpHeldByMachine { .. }
+                | Self::Joining { .. }
+                | Self::AfterElection { .. }
+                | Self::Stabilizing { .. }
+                | Self::AnotherDisrupted { .. }
+                | Self::Budget { .. }
+                | Self::Draining { .. }
+                | Self::NoEffectYet { .. }
+                | Self::TooManyOperations
+                | Self::DependsOn { .. }
+                | Self::TransferringLeadership
+                | Self::NodeUnknown { .. }
+                | Self::Demoting { .. }
+                | Self::CreatingNodes { .. }
+                | Self::NextAfter { .. }
+                | Self::WaitingForRemoval { .. }
+                | Self::LeavingService { .. }
+                | Self::LeavingLoadBalancer { .. }
+                | Self::JoiningLoadBalancer { .. }
+                | Self::SetupRunning { .. }
+                | Self::HostBusy { .. }
+                | Self::PlannedReboot { .. }
+                | Self::NodeStillReady { .. }
+                | Self::WaitingForSuccessor { .. }
+                | Self::ServiceBudget { .. }
+                | Self::WaitingForTasks { .. }
+                | Self::MovingTasks { .. }
+                | Self::RestoringService { .. }
+                | Self::HealthCheck { .. }
+                | Self::PinningService { .. }
+                | Self::Withdrawing { .. }
+                | Self::Announcing { .. }
+                | Self::ProbingPorts { .. }
+                | Self::RolloutRunning { .. }
+                | Self::ElectionUnsafe { .. }
+                | Self::WatchingTasks { .. }
+                | Self::ServiceDown {
+                    grace_left: None,
+                    ..
+                }
+        )
+    }
+
     /// True if the file or an operator has put off the change, perhaps for days.
     #[must_use]
     pub const fn is_postponed(&self) -> bool {
@@ -547,7 +604,11 @@ impl Condition {
     #[must_use]
     pub fn command(&self, address: Option<&Address>) -> Option<String> {
         let address = address
-            .map(|address| format!(" {address}"))
+            // A shell would interpret the brackets and quotes of a key.
+            .map(|address| match address.as_str().contains('[') {
+                true => format!(" '{address}'"),
+                false => format!(" {address}"),
+            })
             .unwrap_or_default();
         Some(match self {
             Self::Paused { .. }
@@ -555,20 +616,20 @@ impl Condition {
             | Self::StateFull { .. } => "kitc resume".to_owned(),
             Self::VolumeDeleted {
                 has_snapshots: true,
-            } => format!("kitc restore{address}"),
+            } => format!("kitc replace{address} --snapshot"),
             Self::VolumeDeleted { .. }
             | Self::NewNode {
                 keeps_disk: false, ..
             } => {
-                format!("kitc resume --replace-volume{address}")
+                format!("kitc replace{address} --new-volume")
             }
-            Self::NewNode { .. } => format!("kitc resume --rejoin{address}"),
+            Self::NewNode { .. } => format!("kitc replace{address} --rejoin"),
             Self::PausedAfterFailures { .. } | Self::MemberPaused { .. } => {
                 format!("kitc resume{address}")
             }
             Self::UpdateStopped { because, .. } => format!("kitc resume {because}"),
             Self::ServiceHarmed(harm) => format!("kitc resume {}", harm.address),
-            Self::ServiceWouldEnd { .. } => format!("kitc resume --allow-outage{address}"),
+            Self::ServiceWouldEnd { .. } => "kitc apply --allow-outage".to_owned(),
             Self::RecoveryFailed { .. } | Self::NeedsRecovery { .. } => "kitc recover".to_owned(),
             Self::PromotedByHand { node } => format!("docker node demote {node}"),
             Self::MassFailure { .. } | Self::WrongIp { .. } => format!("kitc replace{address}"),
@@ -602,12 +663,11 @@ impl Condition {
             Self::SwarmUnreadable { .. } => "KIT7010",
             Self::RevisionUnreadable { .. } => "KIT7011",
             Self::ConfirmingAbsence { .. } => "KIT7012",
-            Self::StateUnknown { .. } => "KIT7013",
+            Self::StateUnknown { .. } | Self::VolumeUnknown { .. } => "KIT7013",
             Self::MachinePending { .. } => "KIT7014",
             Self::MachineStopping { .. } => "KIT7015",
             Self::ShuttingDown { .. } => "KIT7016",
-            Self::VolumeCreating => "KIT7017",
-            Self::VolumeBusy { .. } => "KIT7018",
+            Self::VolumeBusy { .. } | Self::VolumeCreating => "KIT7018",
             Self::VolumeInUse { .. } => "KIT7019",
             Self::VolumeDeleted { .. } => "KIT7020",
             Self::IpHeldByMachine { .. } => "KIT7021",
@@ -622,28 +682,24 @@ impl Condition {
             Self::OutcomeUnknown { .. } | Self::LateRequest { .. } => "KIT7030",
             Self::WouldLoseQuorum { .. } | Self::ServiceQuorum { .. } => "KIT7031",
             Self::StaleVoter { .. } => "KIT7032",
-            Self::AnotherDisrupted { .. } => "KIT7033",
+            Self::AnotherDisrupted { .. } | Self::NextAfter { .. } => "KIT7033",
             Self::Budget { .. } => "KIT7034",
             Self::Draining { .. } => "KIT7035",
             Self::MassFailure { .. } => "KIT7036",
             Self::PausedAfterFailures { .. } => "KIT7037",
             Self::UpdateStopped { .. } => "KIT7038",
             Self::Backoff { .. } | Self::NoEffectYet { .. } => "KIT7039",
-            Self::NeedsOutage => "KIT7040",
+            Self::NeedsOutage | Self::OperatorTerminates { .. } => "KIT7040",
             Self::CannotReproduce => "KIT7041",
             Self::TooManyOperations => "KIT7042",
             Self::NoQuorum { .. } => "KIT7044",
             Self::RecoveryPending { .. } => "KIT7045",
-            Self::DependsOn { .. } => "KIT7046",
+            Self::DependsOn { .. } | Self::WaitingForRemoval { .. } => "KIT7046",
             Self::TransferringLeadership => "KIT7047",
             Self::NodeUnknown { .. } => "KIT7048",
             Self::Demoting { .. } => "KIT7049",
             Self::CreatingNodes { .. } => "KIT7050",
-            Self::VolumeUnknown { .. } => "KIT7051",
-            Self::NextAfter { .. } => "KIT7052",
-            Self::WaitingForRemoval { .. } => "KIT7053",
             Self::StoreCorrupt { .. } => "KIT7054",
-            Self::OperatorTerminates { .. } => "KIT7055",
             Self::RecoveryFailed { .. } => "KIT7056",
             Self::NodeStillReady { .. } => "KIT7057",
             Self::HostRestarts { .. } => "KIT7063",

@@ -95,6 +95,9 @@ pub struct Node {
     /// Source address of its connection to the managers. `None` for the leader and before the first
     /// connection.
     pub ip: Option<IpAddr>,
+    /// Host name, as its Docker Engine reports it. `None` for simulated nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_name: Option<String>,
     /// Wanted role.
     pub role: NodeRole,
     /// Availability for tasks.

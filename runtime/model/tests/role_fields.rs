@@ -1,7 +1,7 @@
 //! An older controller ignores a field that it does not know, without an error. Only a higher
 //! `STATE_FORMAT` makes a commit wait until all managers know the field.
 
-/// Fields of the roles and of their records, as of `STATE_FORMAT` 13.
+/// Fields of the roles and of their records, as of `STATE_FORMAT` 14.
 const KNOWN_FIELDS: &str = "
     plain.Node: labels grace start_timeout
     stateful.Member: data run health join promote remove grace start_timeout
@@ -11,11 +11,10 @@ const KNOWN_FIELDS: &str = "
     swarm.Maintenance: days start length time_zone updates
     swarm.Readiness: port ip delay
     swarm.Backup: recipients upload every
-    swarm.Manager: labels grace start_timeout tasks update health readiness nodes maintenance
-        prune_images_above notify metrics_port metrics_ip overlay_pool overlay_prefix data_path_port
-        ingress_mtu backup
-    swarm.Worker: labels grace start_timeout update health readiness nodes maintenance prune_images_above
-        autoscale
+    swarm._Member: labels grace start_timeout health readiness nodes maintenance prune_images_above
+    swarm.Manager: grace tasks update notify metrics_port metrics_ip overlay_pool overlay_prefix
+        data_path_port ingress_mtu backup
+    swarm.Worker: update autoscale
     swarm.Autoscale: command prometheus query interval cooldown
 ";
 
@@ -27,7 +26,7 @@ fn new_field_of_a_role_needs_a_decision_about_the_state_format() {
         for line in module.text.lines() {
             match Vec::from_iter(line.split(' '))[..] {
                 ["type", name, ..] | ["extern", "role", name, ..] => {
-                    found.push(format!("{}.{name}:", module.name))
+                    found.push(format!("{}.{}:", module.name, name.trim_end_matches(':')))
                 }
                 ["", "", word, ..] => found.extend(word.strip_suffix(':').map(str::to_owned)),
                 _ => {}

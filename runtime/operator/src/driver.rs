@@ -166,7 +166,7 @@ impl<'a> Driver<'a> {
             return Ok(None);
         }
         let mut request = self.describe(step);
-        self.progress.step(&format!("{request} ({})", step.why));
+        self.progress.request(&format!("{request} ({})", step.why));
         let call = operator.call(&step.address, step.action.clone());
         let lease_guard = LeaseGuard::operator();
         let admission = || {

@@ -8,7 +8,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{ClusterState, Condition, Spec, Versioned};
+use itertools::Itertools as _;
+use kit_model::{Address, ClusterState, Condition, GroupSpec, Spec, Versioned};
 use kit_planner::{Drift, DriftKind, drift};
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use crate::driver::launches::SeenTerminations;
 use crate::recovery::automatic::Lost;
 use crate::services::health_of_services;
 use crate::status::conditions::about_address;
-use crate::{ClusterView, Operator, Progress, Result};
+use crate::{ClusterView, Operator, Progress, Result, TargetProgress};
 
 /// Interval between checks. Short for a person, and few requests for the provider.
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
@@ -95,11 +96,11 @@ impl Operator {
                     let since = *complete_since.get_or_insert_with(Instant::now);
                     let is_early = since.elapsed() < RETURN_PATIENCE && !poller.is_over();
                     let Some(name) = returning_service(&view).filter(|_| is_early) else {
-                        show(progress, spec, &[], "done");
+                        show(progress, spec, &[], Some(&view), "");
                         return Ok(view);
                     };
                     let text = format!("service {name} to start");
-                    show(progress, spec, &[], &text);
+                    show(progress, spec, &[], Some(&view), &text);
                     text
                 }
                 Ok((Ok(found), view)) => {
@@ -110,9 +111,18 @@ impl Operator {
                     self.check_refusals(&view, &mut refusals)?;
                     self.check_launches(view.require_inventory()?, &mut terminations, progress)?;
                     self.check_action_required(self.require_state(&view)?, spec)?;
-                    let text = view.leader_listing_error().unwrap_or(summary(&found));
-                    show(progress, spec, &found, &text);
-                    text
+                    let of_cluster = found.iter().find(|drift| drift.address.is_none());
+                    let text = view
+                        .leader_listing_error()
+                        .or(of_cluster.map(|drift| drift.why.clone()));
+                    show(
+                        progress,
+                        spec,
+                        &found,
+                        Some(&view),
+                        text.as_deref().unwrap_or_default(),
+                    );
+                    text.unwrap_or(summary(&found))
                 }
                 Ok((Err(why), view)) => {
                     if let Some(over) = self.if_destroyed(Some(spec)).await {
@@ -218,27 +228,38 @@ fn is_queued(drift: &Drift, view: &ClusterView) -> bool {
             .all(|address| view.operation_of(address).is_none())
 }
 
-/// Returns the number of resources, members and slots.
-pub(crate) fn targets_of(spec: &Spec) -> usize {
-    spec.resources.len()
-        + spec
-            .groups
-            .values()
-            .map(|group| group.count as usize)
-            .sum::<usize>()
+/// Returns the resources, members and slots.
+pub(crate) fn targets_of(spec: &Spec) -> impl Iterator<Item = Address> {
+    let resources = spec
+        .resources
+        .iter()
+        .map(|resource| resource.address.clone());
+    resources.chain(spec.groups.values().flat_map(GroupSpec::addresses))
 }
 
-/// True if a resource, member or slot of `spec` is not ready or outdated.
-fn is_unfinished(drift: &Drift, spec: &Spec) -> bool {
-    let is_wanted = |address| spec.contains(address) || spec.resource(address).is_some();
-    drift.kind != DriftKind::Stabilizing && drift.address.iter().any(is_wanted)
-}
-
-/// Shows how much of `spec` is up to date, and what the command waits for.
-fn show(progress: &dyn Progress, spec: &Spec, found: &[Drift], text: &str) {
-    let total = targets_of(spec);
-    let unfinished = found.iter().filter(|drift| is_unfinished(drift, spec));
-    progress.waiting(total.saturating_sub(unfinished.count()), total, text);
+/// Shows the state of each target of `spec`, and of machines that it no longer has.
+fn show(
+    progress: &dyn Progress,
+    spec: &Spec,
+    found: &[Drift],
+    view: Option<&ClusterView>,
+    text: &str,
+) {
+    let found = found.iter().rev();
+    let drifts =
+        BTreeMap::from_iter(found.filter_map(|drift| Some((drift.address.as_ref()?, drift))));
+    let addresses = targets_of(spec).chain(drifts.keys().copied().cloned());
+    let targets = addresses.unique().map(|address| {
+        let drift = drifts.get(&address);
+        TargetProgress {
+            waits_for: drift.map(|drift| drift.why.clone()),
+            is_queued: drift
+                .zip(view)
+                .is_some_and(|(drift, view)| is_queued(drift, view)),
+            address,
+        }
+    });
+    progress.targets(targets.collect(), text);
 }
 
 /// The first few differences, and the number of the others.

@@ -1,5 +1,4 @@
-//! Inputs of a cluster's file that Kit stores: secrets, their key, and the values of `meta.vars`.
+//! Inputs of a cluster's file that Kit stores: secrets and their key.
 
 pub(crate) mod cluster_key;
 mod secrets;
-pub(crate) mod vars;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use kit_controller::PacedListing;
 use kit_model::{
-    ClusterClaim, ClusterUid, Hosts, Inventory, Now, Provider, ProviderError, Spec, Wording,
+    Address, ClusterClaim, ClusterUid, Hosts, Inventory, Now, Provider, ProviderError, Spec,
+    Wording,
 };
 use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
@@ -26,11 +27,25 @@ pub trait Progress: Send + Sync {
     /// Something was done or decided.
     fn step(&self, message: &str);
 
-    /// `done` of `total` are up to date. The message is what the command waits for.
-    fn waiting(&self, done: usize, total: usize, message: &str);
+    /// A request is sent to the provider.
+    fn request(&self, message: &str);
 
-    /// The message is what the command waits for. The last counts stay.
+    /// The state of each resource, member and slot. `message` is what else the command waits for, or
+    /// empty.
+    fn targets(&self, targets: Vec<TargetProgress>, message: &str);
+
+    /// The message is what the command waits for. The last targets stay.
     fn waits_for(&self, message: &str);
+}
+
+/// State of a resource, member or slot on its way to a revision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TargetProgress {
+    pub address: Address,
+    /// Its difference to the revision. None if it is up to date.
+    pub waits_for: Option<String>,
+    /// True if it only waits for its turn.
+    pub is_queued: bool,
 }
 
 impl Operator {

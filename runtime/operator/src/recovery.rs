@@ -21,7 +21,7 @@ use crate::{Operator, Progress, Result, Route};
 
 /// Advice for a cluster that may have no Swarm state left.
 const FROM_BACKUP: &str =
-    "if all managers have lost their Swarm state, `kitc recover --from-backup` restores a backup";
+    "if all managers have lost their Swarm state, `kitc restore` restores a backup";
 
 /// Options of a recovery.
 #[derive(Debug, Default)]

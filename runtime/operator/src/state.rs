@@ -131,7 +131,7 @@ impl Operator {
     /// Error for a manager that answers without the cluster state that the cluster once had.
     pub(crate) fn state_lost(&self) -> OperatorError {
         let help = if self.has_hosts() {
-            "run `kitc release FILE` and then `kitc apply FILE`: Kit takes the Swarm over again, and its services keep running"
+            "run `kitc destroy FILE --keep-swarm` and then `kitc apply FILE`: Kit takes the Swarm over again, and its services keep running"
         } else {
             "`kitc explain KIT7004` has the steps that replace this Swarm with a backup"
         };

@@ -238,6 +238,7 @@ mod tests {
             availability: Availability::Active,
             state,
             manager: None,
+            host_name: None,
             running_tasks: 0,
             labels: std::sync::Arc::default(),
             version: 1,

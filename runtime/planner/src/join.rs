@@ -426,6 +426,7 @@ mod tests {
                 leader: false,
                 reachability: Reachability::Unreachable,
             }),
+            host_name: None,
             running_tasks: 0,
             labels: std::sync::Arc::default(),
             version: 1,

@@ -307,6 +307,7 @@ mod tests {
                 leader: false,
                 reachability,
             }),
+            host_name: None,
             running_tasks: 0,
             labels: std::sync::Arc::default(),
             version: 1,

@@ -1,4 +1,4 @@
-//! Which services `kitc rebalance` restarts: those that Docker's scheduler would then spread more
+//! Which services `kitc apply --rebalance` restarts: those that Docker's scheduler would then spread more
 //! evenly.
 
 use std::collections::BTreeMap;

@@ -21,7 +21,7 @@ use crate::repair::{self, RepairStep, leader_request, with_boot};
 
 /// Reason of the pause between [`begin_restore`] and [`finish_restore`].
 pub const RESTORE_PAUSE: &str =
-    "until `kitc recover --from-backup` has finished; if it was interrupted, run it again";
+    "until `kitc restore` has finished; if it was interrupted, run it again";
 
 /// Returns the generation of the restored manager, which becomes the epoch. `epoch` is that of the
 /// backup, which is `age` old.

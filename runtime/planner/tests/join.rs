@@ -56,6 +56,7 @@ fn node(address: &str, generation: u64) -> Node {
         availability: Availability::Active,
         state: NodeState::Ready,
         manager: None,
+        host_name: None,
         running_tasks: 0,
         labels: Arc::default(),
         version: 1,

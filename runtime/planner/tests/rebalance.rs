@@ -1,4 +1,4 @@
-//! Which services `kitc rebalance` restarts.
+//! Which services `kitc apply --rebalance` restarts.
 
 mod cluster;
 

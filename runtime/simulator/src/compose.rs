@@ -15,13 +15,12 @@ use kit_model::{
     BUDGET_LABEL, Constraint, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, ORDER_LABEL, ServiceMode,
     SwarmService,
 };
-use kit_simulator::StackService;
 use serde::Deserialize;
 use serde_json::Value;
 
 use self::document::DocumentError;
 use self::variables::Variables;
-use crate::{Failure, codes};
+use crate::StackService;
 
 /// Docker's default interval of health checks. The first one runs after it.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(30);
@@ -99,32 +98,39 @@ fn wrong(field: &'static str, value: &str, expected: impl Into<String>) -> Servi
 
 /// Services of all files, without their jobs.
 #[derive(Debug, Default)]
-pub(super) struct Stacks {
-    pub(super) services: Vec<StackService>,
+pub struct Stacks {
+    pub services: Vec<StackService>,
     /// Results of reading the files that their author may not expect.
-    pub(super) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
-/// Reads the files of `--stack [NAME=]FILE`. Later files of a stack override earlier ones.
+/// Reason why Compose files cannot be simulated.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct StackError {
+    /// Names the file or the service.
+    pub message: String,
+    pub help: Option<String>,
+}
+
+/// Parses the files of `--stack [NAME=]FILE`, with these environment variables. `read` returns the
+/// text at a path. Later files of a stack override earlier ones.
 ///
 /// # Errors
 /// If a file cannot be read, or is no valid Compose file.
-pub(super) fn read_stacks(arguments: &[String]) -> Result<Stacks, Failure> {
-    let values = std::env::vars_os()
-        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let variables = Variables {
-        values: values.collect(),
-        ..Variables::default()
-    };
-    parse_stacks(arguments, |path| std::fs::read_to_string(path), variables)
-}
-
-fn parse_stacks(
+pub fn parse_stacks(
     arguments: &[String],
     read: impl Fn(&str) -> std::io::Result<String>,
-    mut variables: Variables,
-) -> Result<Stacks, Failure> {
-    let failure = |message| Failure::new(codes::NOT_SIMULATED, message);
+    values: BTreeMap<String, String>,
+) -> Result<Stacks, StackError> {
+    let mut variables = Variables {
+        values,
+        ..Variables::default()
+    };
+    let failure = |message| StackError {
+        message,
+        help: None,
+    };
     let mut stacks = Stacks::default();
     let mut documents: BTreeMap<String, Value> = BTreeMap::new();
     for argument in arguments {
@@ -162,7 +168,10 @@ fn parse_stacks(
                 Ok(service) => stacks.services.push(service),
                 Err(error) => {
                     let failure = failure(format!("service {name}: {error}"));
-                    return Err(unset.into_iter().fold(failure, Failure::with_help));
+                    return Err(StackError {
+                        help: unset,
+                        ..failure
+                    });
                 }
             }
         }

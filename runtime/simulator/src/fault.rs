@@ -96,7 +96,7 @@ faults! {
     Resize "resize" Operator 0 "commits fewer managers, or the former number again";
     Rollback "rollback" Operator 0 "commits the previous revision again, if there is one";
     Replace "replace" At 0 "orders a new machine for the member, with `kitc replace`";
-    Restore "restore" At 0 "restores the member's volume from a snapshot of this moment, with `kitc restore`";
+    Restore "restore" At 0 "restores the member's volume from a snapshot of this moment, with `kitc replace --snapshot`";
     Pause "pause" Everywhere 60 "pauses the cluster, then resumes it";
     PauseMember "pause-member" For 120 "pauses the member, then resumes it";
     Reboot "reboot" Operator 0 "reboots all hosts, with `kitc reboot`";

@@ -11,6 +11,7 @@
 //! ```
 
 mod cluster;
+mod compose;
 mod fault;
 mod history;
 mod invariants;
@@ -22,6 +23,7 @@ mod simulation;
 mod stack;
 
 pub use cluster::{MAX_MACHINES, SimulatedCluster, SimulatedClusterError, shape_of};
+pub use compose::{StackError, Stacks, parse_stacks};
 pub use fault::{
     FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_TIME, Origin, Shape, Target,
     parse_time,

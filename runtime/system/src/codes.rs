@@ -43,7 +43,6 @@ codes! {
     CANNOT_APPLY = "KIT8018", "this cluster cannot be applied";
     SIM_REFUSED = "KIT8019", "the simulated cloud refused the request";
     DESTROYED = "KIT8020", "the cluster was destroyed; its volumes are kept";
-    BAD_VARS = "KIT8021", "invalid value for the cluster";
     NOT_ALL_SEEN = "KIT8022", "the provider does not show the whole cluster";
     BEGUN_IN_PART = "KIT8023", "only a part of the cluster was created";
     CANNOT_ADOPT = "KIT8024", "an existing resource cannot be adopted";

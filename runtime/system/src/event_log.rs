@@ -60,6 +60,13 @@ impl EventRecord {
             report,
         }
     }
+
+    /// True for the start or the end of a wait that needs no attention.
+    #[must_use]
+    pub fn is_routine(&self) -> bool {
+        let reason = self.report.reason.as_ref();
+        self.report.kind == "resolved" || reason.is_some_and(kit_model::Condition::is_routine)
+    }
 }
 
 /// Returns a report without an address.

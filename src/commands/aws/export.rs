@@ -1,6 +1,5 @@
 //! `kitc aws export`: exports a cluster as a CloudFormation template, which then starts it.
 
-#[cfg(feature = "aws")]
 use std::io::Write as _;
 use std::path::PathBuf;
 
@@ -37,7 +36,6 @@ impl CloudFormation {
     }
 }
 
-#[cfg(feature = "aws")]
 fn template(options: &CloudFormation, console: &mut Console) -> Result<serde_json::Value, Failure> {
     use kit_model::{Generation, Token};
 
@@ -93,12 +91,6 @@ fn template(options: &CloudFormation, console: &mut Console) -> Result<serde_jso
     stack.template().map_err(cannot)
 }
 
-#[cfg(not(feature = "aws"))]
-fn template(_asked: &CloudFormation, _console: &mut Console) -> Result<serde_json::Value, Failure> {
-    Err(cannot(crate::providers::BUILT_WITHOUT_EC2))
-}
-
-#[cfg(feature = "aws")]
 impl Input {
     /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and
     /// those that the template can ask for.

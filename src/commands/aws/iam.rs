@@ -1,5 +1,7 @@
 //! `kitc aws iam`: IAM policies for a cluster on EC2, and its managers' role.
 
+use std::io::Write as _;
+
 use clap::{Args, ValueEnum};
 use kit_model::Address;
 
@@ -11,7 +13,7 @@ use crate::{Console, Exit, Failure};
 /// Print the IAM policies that a cluster on EC2 needs, or create its managers' role
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  kitc aws iam cluster.kit                                  policy for apply, commit and destroy
+  kitc aws iam cluster.kit                                  policy for apply and destroy
   kitc aws iam cluster.kit --of administrator               policy for `kitc aws iam --apply`
   kitc aws iam cluster.kit --of managers                    policy of the managers' role
   kitc aws iam cluster.kit --of importer net.vpc=vpc-0123   policy for `kitc aws import`
@@ -60,10 +62,7 @@ enum Principal {
 
 impl Iam {
     /// Compiles the file, and prints the policy or creates the role.
-    #[cfg(feature = "aws")]
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        use std::io::Write as _;
-
         let graph = self.input.graph(console)?;
         let kind = &graph.cluster.provider.kind;
         if kind != kit_aws::PROVIDER {
@@ -96,23 +95,10 @@ impl Iam {
         writeln!(console.out(), "{policy:#}")?;
         Ok(Exit::Success)
     }
-
-    /// Reports that this build does not support EC2.
-    #[cfg(not(feature = "aws"))]
-    pub(crate) async fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
-        let Self {
-            input: _,
-            resources: _,
-            of: _,
-            apply: _,
-        } = self;
-        Err(cannot(crate::providers::BUILT_WITHOUT_EC2))
-    }
 }
 
 /// Creates the managers' role and instance profile if they are missing, and adds missing
 /// permissions.
-#[cfg(feature = "aws")]
 async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
     use kit_model::Provider as _;
 

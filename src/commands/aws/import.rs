@@ -1,14 +1,16 @@
 //! `kitc aws import`: adopts existing EC2 resources into a cluster.
 
-#[cfg(feature = "aws")]
 use std::io::Write as _;
 
 use clap::Args;
 use kit_model::Address;
+use kit_provider::Revision;
 
 use crate::cluster::ClusterArgs;
 use crate::input::Input;
 use crate::input::arguments::Expected;
+use crate::output::confirm;
+use crate::output::printable::printable;
 use crate::{Console, Exit, Failure};
 
 /// Adopt existing EC2 resources into a cluster
@@ -49,13 +51,7 @@ pub(crate) fn adoption(text: &str) -> Result<(Address, String), Expected> {
 
 impl Import {
     /// Shows the resources, prompts and adopts them.
-    #[cfg(feature = "aws")]
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        use kit_provider::Revision;
-
-        use crate::output::confirm;
-        use crate::output::printable::printable;
-
         let graph = self
             .input
             .cluster_graph(&self.cluster_args, console)
@@ -94,7 +90,8 @@ impl Import {
                 let why = format!(
                     "the committed revision does not contain {new}, so the managers would terminate its machine"
                 );
-                let help = "run `kitc apply FILE --no-follow` first; the managers then wait for the import";
+                let help =
+                    "run `kitc apply FILE --no-wait` first; the managers then wait for the import";
                 return Err(failure(why).with_help(help));
             }
         }
@@ -122,17 +119,5 @@ impl Import {
             printable(&cluster.name)
         )?;
         Ok(Exit::Success)
-    }
-
-    /// Reports that this build does not support EC2.
-    #[cfg(not(feature = "aws"))]
-    pub(crate) async fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
-        let Self {
-            input: _,
-            resources: _,
-            cluster_args: _,
-            yes: _,
-        } = self;
-        Err(super::cannot(crate::providers::BUILT_WITHOUT_EC2))
     }
 }

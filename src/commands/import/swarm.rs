@@ -12,8 +12,11 @@ use kit_ssh::{FoundNode, FoundSwarm};
 use kit_system::codes;
 use kit_system::ssh::SshLogin;
 
+use crate::cluster::ClusterArgs;
 use crate::commands::apply::Apply;
 use crate::commands::init::quoted;
+use crate::input::Input;
+use crate::input::arguments::InputArgs;
 use crate::output::findings::Findings;
 use crate::output::printable::printable_line;
 use crate::{Console, Exit, Failure, files};
@@ -30,7 +33,7 @@ Reads the nodes from the manager in --via, writes the file, shows the plan and p
 its containers are never restarted. You need a login to each node, as root or with sudo.
 
 Answer `no` to edit the file first; `kitc apply FILE` then takes the Swarm over. It also continues
-after Ctrl-C. `kitc release FILE` takes everything back.")]
+after Ctrl-C. `kitc destroy FILE --keep-swarm` takes everything back.")]
 pub(crate) struct Swarm {
     /// File to create
     #[arg(default_value = "cluster.kit")]
@@ -79,10 +82,14 @@ impl Swarm {
             )?;
         }
         let help = format!("edit the file if you like; `kitc apply {file}` continues");
-        Apply::of_file(self.file, self.yes)
-            .run(console)
-            .await
-            .map_err(|failure| failure.with_help_for(codes::NOT_CONFIRMED, help))
+        Apply::of_input(
+            Input::new(self.file, InputArgs::default()),
+            ClusterArgs::default(),
+            self.yes,
+        )
+        .run(console)
+        .await
+        .map_err(|failure| failure.with_help_for(codes::NOT_CONFIRMED, help))
     }
 }
 
@@ -161,7 +168,7 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
     fields.extend(login.port().map(|port| format!("port = {port}")));
     let mut text = format!(
         "## A Swarm that Kit took over.\n\nuse std/ssh\nuse std/swarm\n\n\
-         cluster {{\nname = {}\nprovider = ssh.Provider {{}}\nleader = managers\n}}\n\n\
+         cluster {{\nname = {}\nprovider = ssh.Provider {{}}\n}}\n\n\
          ## Add a `power` script, so that Kit can restart a host that hangs.\nlet host = ssh.Machine {{ {} }}\n",
         quoted(name),
         fields.join(", ")
@@ -171,7 +178,7 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
         let mut used = ["count", "machine", "members", "name"]
             .map(str::to_owned)
             .into();
-        let (mut members, mut nodes) = (String::new(), String::new());
+        let mut members = String::new();
         for node in swarm
             .nodes
             .iter()
@@ -181,17 +188,9 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
             let host = (node.id == swarm.manager && login.host() != ip)
                 .then(|| format!(", host = {}", quoted(login.host())));
             let id = quoted(&member_id(&node.hostname, &mut used));
-            if let Some(settings) = node_settings(node) {
-                let _ = writeln!(nodes, "{id} = {{ {settings} }}");
-            }
-            let _ = writeln!(
-                members,
-                "member {id} {{ ip = {ip}{} }}",
-                host.unwrap_or_default()
-            );
-        }
-        if !nodes.is_empty() {
-            let _ = write!(members, "\nnodes = {{\n{nodes}}}\n");
+            let settings = node_settings(node).map(|settings| format!(", node = {{ {settings} }}"));
+            let fields = host.into_iter().chain(settings).join("");
+            let _ = writeln!(members, "member {id} {{ ip = {ip}{fields} }}");
         }
         if !members.is_empty() {
             let pool = if is_manager {
@@ -332,7 +331,7 @@ mod tests {
         assert!(!text.contains("kit.labels"), "{text}");
         assert_eq!(text.matches("  member ").count(), names.len() - 1, "{text}");
         assert!(
-            text.contains(r#"{ ip = 10.0.0.1, host = "swarm.example.org" }"#),
+            text.contains(r#"{ ip = 10.0.0.1, host = "swarm.example.org", "#),
             "{text}"
         );
     }

@@ -2,19 +2,16 @@
 
 use std::path::Path;
 
-use kit_compiler::{Answer, Evaluation, Inputs, MAX_LOOKUP_ROUNDS, ParamValue, evaluate};
+use kit_compiler::{Evaluation, Inputs, MAX_LOOKUP_ROUNDS, evaluate};
 use kit_graph::Value;
 use kit_lang::ast::{AstNode as _, Decl, Expr};
 use kit_lang::{Diagnostic, SourceId, Span};
 
+use super::SourceArgs;
 use crate::data_sources::{AnswerOrigin, DataSourceResolver};
-use crate::input::arguments::InputArgs;
-use crate::input::load::{load, load_modules};
+use crate::input::load::{cluster_file, load, load_modules};
 use crate::output::findings::Findings;
 use crate::{Console, Failure, codes, files};
-
-/// Prefix of the values that operators set for a cluster.
-const VARS: &str = "vars.";
 
 /// Name of the declaration that is added to the file for the query.
 const NAME: &str = "kitc_asked";
@@ -33,42 +30,16 @@ pub(super) struct Question {
     findings: Findings,
     inputs: Inputs,
     root: SourceId,
-    /// Source of the argument, a path or an assignment, and its offset in the text of the file.
+    /// Source of the argument, and its offset in the text of the file.
     path: SourceId,
     begins: u32,
 }
 
-/// Form of the argument.
-#[derive(Clone, Copy)]
-enum Written<'t> {
-    Path,
-    /// An assignment to a path below `vars`.
-    Assignment(&'t str),
-}
-
 impl Question {
-    /// Creates the query of `path` in `file`, or in the standard library. Prints all errors.
-    pub(super) fn new(
-        path: &str,
-        file: Option<&Path>,
-        input_args: &InputArgs,
-        console: &mut Console,
-    ) -> Result<Self, Failure> {
-        Self::read(path, Written::Path, file, input_args)?.validated(console)
-    }
-
-    /// Returns the query if it has no errors. Prints them otherwise.
-    fn validated(self, console: &mut Console) -> Result<Self, Failure> {
-        self.findings.fail_on_errors(console)?;
-        Ok(self)
-    }
-
-    fn read(
-        path: &str,
-        by: Written<'_>,
-        file: Option<&Path>,
-        input_args: &InputArgs,
-    ) -> Result<Self, Failure> {
+    /// Creates the query of `path` in the file of `source_args`, or in the standard library.
+    pub(super) fn read(path: &str, source_args: &SourceArgs) -> Result<Self, Failure> {
+        let file = source_args.file.as_deref().map(cluster_file);
+        let file = file.as_deref();
         let written = path.strip_prefix("meta.").unwrap_or(path);
         let mut findings = Findings::default();
         let (name, own) = match file {
@@ -86,20 +57,14 @@ impl Question {
         let text = format!("{before}{written}\n");
         is_path(&text, written)?;
         let root = findings.sources.add(name, text);
-        let (path, begins) = match by {
-            Written::Path => (findings.sources.add("PATH", written), before.len()),
-            Written::Assignment(text) => (
-                findings.sources.add("NAME=VALUE", text),
-                before.len() + VARS.len(),
-            ),
-        };
-        let begins = u32::try_from(begins).unwrap_or(u32::MAX);
+        let path = findings.sources.add("PATH", written);
+        let begins = u32::try_from(before.len()).unwrap_or(u32::MAX);
         load_modules(
             file.unwrap_or(Path::new(files::STANDARD_INPUT)),
             root,
             &mut findings,
         );
-        let (inputs, input_errors) = input_args.read(&mut findings.sources);
+        let (inputs, input_errors) = source_args.inputs().read(&mut findings.sources);
         findings.diagnostics.extend(input_errors);
         let file = file.unwrap_or(Path::new("")).to_owned();
         Ok(Self {
@@ -117,6 +82,7 @@ impl Question {
         &mut self,
         console: &mut Console,
     ) -> Result<(Value, Option<AnswerOrigin>), Failure> {
+        self.findings.fail_on_errors(console)?;
         let mut resolver = DataSourceResolver::for_file(&self.file);
         match self.ask(&mut resolver) {
             Some(value) => Ok((value, resolver.into_origins().into_values().next_back())),
@@ -125,49 +91,6 @@ impl Question {
                 Err(Failure::Reported)
             }
         }
-    }
-
-    /// Checks that `value` is a valid answer. Returns the name of the cluster.
-    fn with_answer(&mut self, value: &str, console: &mut Console) -> Result<String, Failure> {
-        let mut cluster = None;
-        let length = self.findings.sources.text(self.path).len();
-        let span = Span::from_bytes(self.path, length.saturating_sub(value.len())..length);
-        let mut step = evaluate(&mut self.findings.sources, self.root, &self.inputs, NAME);
-        if let Evaluation::Need(lookups) = &step {
-            let answers: Vec<(String, Answer)> = lookups
-                .iter()
-                .map(|lookup| {
-                    cluster.clone_from(&lookup.cluster);
-                    let value = ParamValue::Text(value.to_owned());
-                    (
-                        lookup.key.clone(),
-                        Answer {
-                            value,
-                            by: "this value".to_owned(),
-                            span: Some(span),
-                            parts: None,
-                        },
-                    )
-                })
-                .collect();
-            self.inputs.answer(answers);
-            step = evaluate(&mut self.findings.sources, self.root, &self.inputs, NAME);
-        }
-        if let Evaluation::Failed(mut found) = step {
-            // Remove labels in the added declaration: the user did not write it.
-            for one in &mut found.diagnostics {
-                one.labels.retain(|label| {
-                    label.span.source != self.root || label.span.end <= self.begins
-                });
-            }
-            self.found(found);
-            self.findings.show(console);
-            return Err(Failure::Reported);
-        }
-        cluster.ok_or_else(|| {
-            Failure::new(codes::NO_METADATA, "the cluster name is not known")
-                .with_help("add --cluster NAME")
-        })
     }
 
     fn ask(&mut self, resolver: &mut DataSourceResolver) -> Option<Value> {
@@ -252,32 +175,10 @@ fn is_path(text: &str, written: &str) -> Result<(), Failure> {
 }
 
 /// Returns the answer of a path. None on any error.
-pub(super) fn value_if_any(
-    path: &str,
-    file: Option<&Path>,
-    input_args: &InputArgs,
-) -> Option<Value> {
-    let mut question = Question::read(path, Written::Path, file, input_args).ok()?;
+pub(super) fn value_if_any(path: &str, source_args: &SourceArgs) -> Option<Value> {
+    let mut question = Question::read(path, source_args).ok()?;
     if question.findings.has_errors() {
         return None;
     }
     question.ask(&mut DataSourceResolver::for_file(&question.file))
-}
-
-/// Checks an assignment against the declarations of the file. Returns the name of the file's
-/// cluster.
-pub(super) fn checked_value(
-    assignment: &str,
-    file: &Path,
-    input_args: &InputArgs,
-    console: &mut Console,
-) -> Result<String, Failure> {
-    let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));
-    let question = Question::read(
-        &format!("{VARS}{name}"),
-        Written::Assignment(assignment),
-        Some(file),
-        input_args,
-    )?;
-    question.validated(console)?.with_answer(value, console)
 }

@@ -10,12 +10,12 @@ use serde_json::json;
 use super::{ListArgs, SourceArgs, no_path, query};
 use crate::input::load::{cluster_file, load_program};
 use crate::output::findings::Findings;
-use crate::output::formats::{Format, column_width, json_line};
+use crate::output::formats::{Format, column_width, json_line, nearest};
 use crate::output::printable::printable;
 use crate::{Console, Exit, Failure};
 
 /// Prefixes of data sources that need no network, so that `tree` can show their values.
-const CHEAP: [&str; 3] = ["env.", "vars.", "sim."];
+const CHEAP: [&str; 2] = ["env.", "sim."];
 
 /// Lists the data sources directly below a path.
 pub(super) fn ls(below: &ListArgs, console: &mut Console) -> Result<Exit, Failure> {
@@ -91,15 +91,10 @@ fn at<'n>(roots: &'n [MetadataNode], path: &str) -> Result<Vec<&'n MetadataNode>
     let words = path.strip_prefix("meta.").unwrap_or(path);
     for word in words.split(['.', '/']).filter(|word| !word.is_empty()) {
         let Some(found) = here.iter().copied().find(|node| node.name == word) else {
-            let near = here
-                .iter()
-                .map(|node| (strsim::damerau_levenshtein(word, &node.name), node))
-                .min_by_key(|(distance, _)| *distance);
-            let help = match near {
-                Some((distance, node)) if distance <= (word.chars().count() / 3).max(1) => {
-                    format!("did you mean {}?", node.path)
-                }
-                Some(_) => {
+            let help = match nearest(word, here.iter().map(|node| node.name.as_str())) {
+                Some(name) if walked.is_empty() => format!("did you mean {name}?"),
+                Some(name) => format!("did you mean {walked}.{name}?"),
+                None if !here.is_empty() => {
                     format!(
                         "available: {}",
                         here.iter().map(|node| &node.path).join(", ")
@@ -181,11 +176,7 @@ fn cheap_value(node: &MetadataNode, source_args: &SourceArgs) -> Option<kit_grap
     if !CHEAP.iter().any(|cheap| node.path.starts_with(cheap)) {
         return None;
     }
-    query::value_if_any(
-        &node.path,
-        source_args.file.as_deref(),
-        &source_args.input_args,
-    )
+    query::value_if_any(&node.path, source_args)
 }
 
 fn in_json(node: &MetadataNode, source_args: &SourceArgs) -> serde_json::Value {

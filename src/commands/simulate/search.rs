@@ -2,19 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SearchNode, SimulatedCluster, Simulator};
 use parking_lot::Mutex;
 
-use super::{Finding, Results, Simulate, Source, check_placement, print_findings, redraw};
+use super::{Finding, Results, Simulate, Source, check_placement, on_all_cores, print_findings};
 use crate::output::formats::Format;
 use crate::{Console, Exit, Failure, codes};
-
-/// Number of cases between two updates of the progress line.
-const PROGRESS_STEP: usize = 20;
 
 /// Cases of one operation that the search has run.
 #[derive(serde::Serialize)]
@@ -111,7 +107,7 @@ impl Simulate {
             results.broken.values(),
         );
         if is_human {
-            print_findings(&findings, &results, runs, begun.elapsed(), console)?;
+            print_findings(&findings, &results, begun.elapsed(), console)?;
         } else {
             let findings = Vec::from_iter(findings.iter().map(Finding::to_json));
             let covered = Vec::from_iter(operations.iter().map(|operation| &operation.coverage));
@@ -128,7 +124,7 @@ impl Simulate {
 impl Search {
     /// Runs `events` without a further fault, which gives the steps to search.
     fn prepare(&mut self, name: &'static str, events: Vec<Fault>) -> Operation {
-        let roots = self.run_all(name, &[events]);
+        let roots = self.run_all(&[events]);
         let singles = Vec::from_iter(self.cases(&roots).map(|(node, fault)| node.with(fault)));
         Operation {
             coverage: Coverage {
@@ -144,7 +140,7 @@ impl Search {
     }
 
     fn run_single_faults(&mut self, operation: &mut Operation) {
-        operation.nodes = self.run_all(operation.coverage.operation, &operation.singles);
+        operation.nodes = self.run_all(&operation.singles);
         operation.coverage.possible_pairs = self.cases(&operation.nodes).count();
     }
 
@@ -165,7 +161,7 @@ impl Search {
             let distance = (coverage.possible_pairs / coverage.pairs.max(1)).max(1);
             let chosen = self.cases(nodes).step_by(distance).take(coverage.pairs);
             let pairs = Vec::from_iter(chosen.map(|(node, fault)| node.with(fault)));
-            self.run_all("pairs", &pairs);
+            self.run_all(&pairs);
         }
         (wanted, possible)
     }
@@ -181,35 +177,24 @@ impl Search {
     }
 
     /// Runs the schedules on all cores, and returns their nodes in the same order.
-    fn run_all(&mut self, title: &str, schedules: &[Vec<Fault>]) -> Vec<SearchNode> {
-        let (next, nodes) = (AtomicUsize::new(0), Mutex::new(vec![None; schedules.len()]));
-        let work = || {
-            while let index = next.fetch_add(1, Ordering::Relaxed)
-                && let Some(schedule) = schedules.get(index)
-            {
-                let (node, run) = SearchNode::run(&self.simulator, schedule.clone());
-                nodes.lock()[index] = Some(node);
-                let mut results = self.results.lock();
-                results.add((self.runs + index) as u64, run);
-                if let Some(expected) = self.expected
-                    && self.shows_progress
-                    && index.is_multiple_of(PROGRESS_STEP)
-                {
-                    let (done, failed) = (self.runs + index, results.broken.len());
-                    redraw(&format!(
-                        "{title}: case {done} of {expected}, {failed} failed"
-                    ));
-                }
-            }
-        };
-        std::thread::scope(|scope| {
-            for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-                scope.spawn(work);
-            }
-        });
-        if self.shows_progress {
-            redraw("");
-        }
+    fn run_all(&mut self, schedules: &[Vec<Fault>]) -> Vec<SearchNode> {
+        let nodes = Mutex::new(vec![None; schedules.len()]);
+        let expected = self
+            .expected
+            .filter(|_| self.shows_progress)
+            .map(|runs| runs as u64);
+        on_all_cores(
+            schedules.len() as u64,
+            || (),
+            |(), index| {
+                let (node, run) =
+                    SearchNode::run(&self.simulator, schedules[index as usize].clone());
+                nodes.lock()[index as usize] = Some(node);
+                self.results
+                    .lock()
+                    .add(self.runs as u64 + index, run, expected);
+            },
+        );
         self.runs += schedules.len();
         nodes.into_inner().into_iter().flatten().collect()
     }

@@ -1,96 +1,67 @@
-//! `kitc inventory`: prints the running machines in the format of Ansible's inventory scripts.
+//! `kitc status --format ansible`: prints the running machines in the format of Ansible's inventory scripts.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
-use clap::Args;
 use kit_model::{Role, Spec};
+use kit_operator::Operator;
 use serde_json::{Value, json};
 
-use crate::cluster::AnyCluster;
+use crate::cluster::ClusterArgs;
 use crate::cluster::hosts::{Access, Host, Hosts};
 use crate::{Console, Exit, Failure, codes};
 
-/// Print the running machines as a dynamic inventory for Ansible
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  kitc inventory
-  printf '#!/bin/sh\\nexec kitc inventory \"$@\"\\n' > hosts && chmod +x hosts
-  ansible -i hosts workers -m ping")]
-pub(crate) struct Inventory {
-    #[command(flatten)]
-    cluster: AnyCluster,
-
-    /// Print all groups and hosts; this is the default
-    #[arg(long, conflicts_with = "host")]
-    list: bool,
-
-    /// Print only the variables of this host
-    #[arg(long, value_name = "ADDRESS")]
-    host: Option<String>,
-}
-
-impl Inventory {
-    /// Prints the inventory as JSON.
-    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let Hosts { spec, running } = Hosts::of(
-            &self.cluster.operator(console).await?,
-            &self.cluster.cluster_args,
-            None,
-            None,
-        )
-        .await?;
-        let spec = spec?;
-        let mut groups: BTreeMap<String, Vec<String>> = spec
-            .groups
-            .keys()
-            .map(|it| (group_name(&spec.moves.current(it)), Vec::new()))
-            .collect();
-        let mut hosts = BTreeMap::new();
-        for host in &running {
-            if host.address.as_str().contains('{') {
-                let why = format!(
-                    "invalid member {:?}: Ansible would read it as a template",
-                    host.address.as_str()
-                );
-                return Err(Failure::new(codes::NO_LOGIN, why));
-            }
-            let role = spec.group_of(&host.address).map(|group| match group.role {
-                Role::Manager => "kit_managers",
-                Role::Worker => "kit_workers",
-                Role::Plain => "kit_plain",
-                Role::Stateful => "kit_stateful",
-            });
-            let address = host.address.current(&spec.moves);
-            for group in [
-                Some(address.group()),
-                role,
-                host.is_leader.then_some("kit_leader"),
-            ]
-            .into_iter()
-            .flatten()
-            {
-                groups
-                    .entry(group_name(group))
-                    .or_default()
-                    .push(address.to_string());
-            }
-            hosts.insert(address.to_string(), variables(&spec, host));
+/// Prints the inventory as JSON.
+pub(super) async fn write(
+    operator: &Operator,
+    cluster_args: &ClusterArgs,
+    console: &mut Console,
+) -> Result<Exit, Failure> {
+    let Hosts { spec, running } = Hosts::of(operator, cluster_args, None, None).await?;
+    let spec = spec?;
+    let mut groups: BTreeMap<String, Vec<String>> = spec
+        .groups
+        .keys()
+        .map(|it| (group_name(&spec.moves.current(it)), Vec::new()))
+        .collect();
+    let mut hosts = BTreeMap::new();
+    for host in &running {
+        if host.address.as_str().contains('{') {
+            let why = format!(
+                "invalid member {:?}: Ansible would read it as a template",
+                host.address.as_str()
+            );
+            return Err(Failure::new(codes::NO_LOGIN, why));
         }
-        let printed = match &self.host {
-            Some(host) => hosts.remove(host.as_str()).unwrap_or_else(|| json!({})),
-            None => {
-                let groups = groups
-                    .into_iter()
-                    .map(|(name, hosts)| (name, json!({ "hosts": hosts })));
-                groups
-                    .chain([("_meta".to_owned(), json!({ "hostvars": hosts }))])
-                    .collect()
-            }
-        };
-        writeln!(console.out(), "{printed:#}")?;
-        Ok(Exit::Success)
+        let role = spec.group_of(&host.address).map(|group| match group.role {
+            Role::Manager => "kit_managers",
+            Role::Worker => "kit_workers",
+            Role::Plain => "kit_plain",
+            Role::Stateful => "kit_stateful",
+        });
+        let address = host.address.current(&spec.moves);
+        for group in [
+            Some(address.group()),
+            role,
+            host.is_leader.then_some("kit_leader"),
+        ]
+        .into_iter()
+        .flatten()
+        {
+            groups
+                .entry(group_name(group))
+                .or_default()
+                .push(address.to_string());
+        }
+        hosts.insert(address.to_string(), variables(&spec, host));
     }
+    let groups = groups
+        .into_iter()
+        .map(|(name, hosts)| (name, json!({ "hosts": hosts })));
+    let printed =
+        Value::from_iter(groups.chain([("_meta".to_owned(), json!({ "hostvars": hosts }))]));
+    writeln!(console.out(), "{printed:#}")?;
+    Ok(Exit::Success)
 }
 
 /// Returns a name that Ansible accepts for a group: `zones["a"].workers` becomes `zones_a_workers`.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use kit_loader::{Files as _, Project};
 
 use crate::input::find_files::{Found, below, is_kit};
+use crate::input::load::cluster_file_of;
 use crate::{Failure, files};
 
 /// A file and its tests.
@@ -18,6 +19,8 @@ pub(crate) struct Unit {
     pub(crate) tests: Option<PathBuf>,
     /// True if the tests in the file itself run too.
     pub(crate) own: bool,
+    /// The environment file that gives the parameters.
+    pub(crate) environment: Option<PathBuf>,
 }
 
 /// Returns each file once, in the order of `paths`, and what was skipped. Files in a directory are
@@ -33,6 +36,12 @@ pub(crate) fn units(paths: &[PathBuf]) -> Result<(Vec<Unit>, Found), Failure> {
                 .iter()
                 .filter_map(|path| with_tests(path))
                 .collect()
+        } else if let Some(cluster) = cluster_file_of(path) {
+            let environment = Some(path.clone());
+            BTreeSet::from([Unit {
+                environment,
+                ..named(&cluster)
+            }])
         } else {
             BTreeSet::from([named(path)])
         };
@@ -53,6 +62,7 @@ fn named(path: &Path) -> Unit {
             file,
             tests: Some(path.to_owned()),
             own: false,
+            environment: None,
         };
     }
     let tests = kit_loader::tests_of(path).filter(|tests| tests.is_file());
@@ -60,6 +70,7 @@ fn named(path: &Path) -> Unit {
         file: path.to_owned(),
         tests,
         own: true,
+        environment: None,
     }
 }
 

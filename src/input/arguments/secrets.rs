@@ -3,6 +3,7 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use kit_compiler::{Inputs, Sources};
 use kit_lang::{Diagnostic, Span};
@@ -107,7 +108,13 @@ fn text_of(secret: Secret<'_>) -> Result<String, SecretError> {
             value.into_encoded_bytes()
         }
         Secret::StandardInput => {
-            read_limited(std::io::stdin()).map_err(SecretError::StandardInput)?
+            // It can be read only once, but a command may compile its file again.
+            static READ: OnceLock<Vec<u8>> = OnceLock::new();
+            let bytes = match READ.get() {
+                Some(_) => Vec::new(),
+                None => read_limited(std::io::stdin()).map_err(SecretError::StandardInput)?,
+            };
+            READ.get_or_init(|| bytes).clone()
         }
         Secret::File(path) => {
             let unreadable = |error| SecretError::File(path.to_owned(), error);

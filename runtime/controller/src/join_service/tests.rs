@@ -535,6 +535,7 @@ fn node(address: &str) -> Node {
         availability: Availability::Active,
         state: NodeState::Ready,
         manager: None,
+        host_name: None,
         running_tasks: 0,
         labels: std::sync::Arc::default(),
         version: 1,

@@ -208,7 +208,7 @@ impl Operator {
             archive: Some(backup.to_archive().with_code(codes::BAD_BACKUP)?),
         };
         let help = format!(
-            "`kitc logs {}` shows its boot; run the same command again to start over",
+            "`kitc ssh {} --logs` shows its boot; run the same command again to start over",
             origin.member
         );
         while let Some(waits_for) = run.round().await? {

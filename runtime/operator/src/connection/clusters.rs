@@ -131,12 +131,22 @@ impl Clusters<'_> {
     /// # Errors
     /// If there is none, there are several, or its files cannot be read.
     pub fn find(&self, cluster: Option<&str>) -> Result<Connection> {
-        let has_cluster = |name: &str| self.has_cloud(name) || self.stored_provider(name).is_some();
-        let name = self.choose(cluster, has_cluster)?;
+        let name = self.choose(cluster, |name| self.has(name))?;
         match self.stored_provider(&name) {
             Some(definition) if !self.has_cloud(&name) => self.load(&name, definition),
             _ => Ok(SimulatedCloud::load(&name, self.directory)?.connection()),
         }
+    }
+
+    /// True if a command without a file and a name finds `cluster`, or will once that exists.
+    #[must_use]
+    pub fn is_only(&self, cluster: &str) -> bool {
+        let other = self.choose(None, |name| name != cluster && self.has(name));
+        other.is_err_and(|error| error.code == codes::NO_CLUSTER)
+    }
+
+    fn has(&self, cluster: &str) -> bool {
+        self.has_cloud(cluster) || self.stored_provider(cluster).is_some()
     }
 
     /// Connects to a cluster through a provider that is open already. Writes nothing.

@@ -12,8 +12,6 @@ use super::Endpoints;
 use super::search::{NOT_CONNECTED, inventory_of};
 use crate::{Connection, Result};
 
-const TAKE_BACKUP: [&str; 4] = boot_arguments("--backup");
-
 /// Returns the arguments for a mode of `kitc boot`. [`AccessError::of_kitc`] decodes its error.
 pub(crate) const fn boot_arguments(mode: &str) -> [&str; 4] {
     ["boot", mode, "--format", "json"]
@@ -30,8 +28,20 @@ impl Connection {
                     .and_then(|backup| backup.to_archive())
                     .map_err(AccessError::other)
             }
-            Endpoints::ThroughManager(_, tunnel) => Ok(tunnel.pipe_kitc(&TAKE_BACKUP).await?),
-            _ => self.pipe_kitc(member, &TAKE_BACKUP, &[]).await,
+            _ => self.ask_boot(member, "--backup").await,
+        }
+    }
+
+    /// Returns the output of a mode of `kitc boot` on `member`, the manager that this route reaches.
+    pub(crate) async fn ask_boot(
+        &self,
+        member: &Address,
+        mode: &str,
+    ) -> Result<Vec<u8>, AccessError> {
+        let arguments = boot_arguments(mode);
+        match &self.endpoints {
+            Endpoints::ThroughManager(_, tunnel) => Ok(tunnel.pipe_kitc(&arguments).await?),
+            _ => self.pipe_kitc(member, &arguments, &[]).await,
         }
     }
 

@@ -196,6 +196,10 @@ impl Connection {
         if let Some(first) = machine.boot_revision(&boot.revision).filter(|_| boot.seed) {
             self.cache_first_revision(member, &Revision::of(&first)?)
                 .await?;
+            // Before the first key is stored. After an error, the leader tries again and logs it.
+            if matches!(engine.cluster_state().await, Ok(None)) {
+                let _ = engine.seal_configs().await;
+            }
         }
 
         JoinService::new(

@@ -12,12 +12,32 @@ impl Operator {
     /// not lead there.
     ///
     /// # Errors
-    /// If the Swarm does not answer.
+    /// If the Swarm does not answer, or this user cannot become root on a manager.
     pub async fn swarm_key(&self) -> Result<Option<ClusterKey>> {
-        Ok(self
-            .ask_a_manager(async |manager| manager.key().await)
-            .await?
-            .flatten())
+        if self.route() == Route::OnManager || self.is_swarm_key_sealed().await? != Some(true) {
+            let key = self.ask_a_manager(async |manager| manager.key().await);
+            return Ok(key.await?.flatten());
+        }
+        let manager = self.reach_for(None).await?.via;
+        let bytes = self.connection.ask_boot(&manager, "--key").await;
+        let key =
+            bytes.and_then(|bytes| Ok(bytes.try_into().map_err(|_| "its answer is no key")?));
+        let key = key.map_err(|error| {
+            let what = format!("cannot read the key of the cluster's secrets on {manager}");
+            OperatorError::caused_by(codes::NO_MANAGER_ANSWERS, what, error)
+                .with_help("to give a secret, your user needs sudo on the managers")
+        });
+        Ok(Some(ClusterKey::new(key?)))
+    }
+
+    /// Returns whether the cluster's key is encrypted. None if its Swarm has no key, or this route
+    /// does not lead there.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer.
+    pub async fn is_swarm_key_sealed(&self) -> Result<Option<bool>> {
+        let is_sealed = self.ask_a_manager(async |manager| manager.is_key_sealed().await);
+        Ok(is_sealed.await?.flatten())
     }
 
     /// Stores the cluster's key in its Swarm, if this route leads there.

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use kit_controller::{Monitor, spec_of};
 use kit_graph::Graph;
-use kit_model::{Address, Leadership, Level, RevisionId, Spec, StateStore as _};
+use kit_model::{
+    Address, Leadership, Level, RevisionId, SEALED_FORMAT, Spec, StateStore as _, StoreError,
+};
 use kit_swarm::ManagerEngine;
 use kit_system::AnyError;
 use kit_system::event_log::{EventRecord, EventSink, report};
@@ -127,14 +129,27 @@ impl ThisManager {
         Ok(committed)
     }
 
-    /// Restores the service that protects Kit's configs against cleanup jobs. A person may delete it.
+    /// Encrypts Kit's configs, once the format of the cluster state has stopped older controllers.
+    async fn seal_configs(&self) -> Result<(), StoreError> {
+        match self.engine.cluster_state().await? {
+            Some(state) if state.value.format >= SEALED_FORMAT => self.engine.seal_configs().await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Restores the seal, and the service that protects Kit's configs against cleanup jobs. A person
+    /// may delete them.
     async fn guard_configs_while_leading(self) {
         loop {
-            if self.leads().await
-                && let Err(error) = self.engine.guard_configs().await
-            {
-                tracing::warn!("cannot protect Kit's configs against deletion: {error}");
+            if self.leads().await {
+                if let Err(error) = self.seal_configs().await {
+                    tracing::warn!("cannot encrypt Kit's secrets in Docker's configs: {error}");
+                }
+                if let Err(error) = self.engine.guard_configs().await {
+                    tracing::warn!("cannot protect Kit's configs against deletion: {error}");
+                }
             }
+            self.engine.copy_seal().await;
             sleep(GUARD_EVERY).await;
         }
     }

@@ -119,7 +119,7 @@ impl Driver<'_> {
                     _ => "run `kitc apply` again: it replaces the machine",
                 };
                 let help = format!(
-                    "`kitc logs {address}` shows more. If the file is wrong, correct it and {next}"
+                    "`kitc ssh {address} --logs` shows more. If the file is wrong, correct it and {next}"
                 );
                 return Err(error.with_causes(log.messages).with_help(help));
             }

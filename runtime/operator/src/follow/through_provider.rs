@@ -8,7 +8,7 @@ use kit_planner::{Drift, DriftKind, drift};
 use kit_provider::Revision;
 use kit_system::{OperatorError, codes};
 
-use super::{is_unfinished, not_up_to_date, show, summary};
+use super::{not_up_to_date, show, summary};
 use crate::recovery::automatic::Lost;
 use crate::{Operator, Progress, Result};
 
@@ -123,11 +123,11 @@ impl Operator {
                 Ok(inventory) => {
                     let found = missing_parts(spec, &inventory)?;
                     if found.is_empty() {
-                        show(progress, spec, &[], "done");
+                        show(progress, spec, &[], None, "");
                         return Ok(());
                     }
                     let text = summary(&found);
-                    show(progress, spec, &found, &text);
+                    show(progress, spec, &found, None, "");
                     self.recover_if_lost(spec, &mut lost, progress).await;
                     text
                 }
@@ -175,7 +175,10 @@ fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<Drift>> {
                 && spec.has_volume(address)
                 && !inventory.has_joined(address)
         }
-        _ => is_unfinished(drift, spec),
+        _ => {
+            let is_wanted = |address| spec.contains(address) || spec.resource(address).is_some();
+            drift.kind != DriftKind::Stabilizing && drift.address.iter().any(is_wanted)
+        }
     });
     Ok(found)
 }

@@ -22,7 +22,7 @@ use crate::follow::targets_of;
 use crate::hosts::describe_host_problem;
 use crate::operator::within;
 use crate::recovery::managers::Managers;
-use crate::{Operator, Progress, Result, Route};
+use crate::{Operator, Progress, Result, Route, TargetProgress};
 
 /// Interval at which the first manager is asked for the error of its boot.
 const BOOT_CHECK_EVERY: Duration = Duration::from_secs(10);
@@ -61,7 +61,6 @@ impl Operator {
             .await?;
         let (uid, spec) = (self.claim().await?.uid, &*revision.spec);
         let mut driver = Driver::new(self, &uid, spec, timeout, progress);
-        let total = targets_of(spec);
         let mut waits_for = String::new();
         let (mut is_prepared, mut created_first_manager) = (false, false);
         let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
@@ -112,9 +111,7 @@ impl Operator {
                             .or(driver.first_condition(&plan))
                             .unwrap_or(waits_for);
                     }
-                    // Members count once they are ready, which is later.
-                    let done = inventory.resources.iter().filter(|live| live.ready).count();
-                    progress.waiting(done.min(total), total, &waits_for);
+                    progress.targets(first_targets(spec, &inventory), &waits_for);
                 }
                 Err(error) => waits_for = error.in_one_line(),
             }
@@ -125,7 +122,7 @@ impl Operator {
         let help = if boot_error.is_some() && !driver.boots.unreachable.is_empty() {
             LOGIN_HELP
         } else if self.route() == Route::ProviderOnly {
-            "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
+            "run the same command again to continue; if the first manager runs, `kitc ssh MEMBER --logs` shows its boot"
         } else {
             "run the same command again to continue"
         };
@@ -252,6 +249,25 @@ impl Operator {
             .unwrap_or_default();
         sent.lines().any(|line| line == revision.as_str())
     }
+}
+
+/// Returns the targets of a cluster without a Swarm.
+fn first_targets(spec: &Spec, inventory: &Inventory) -> Vec<TargetProgress> {
+    let target = |address: Address| {
+        let is_first = spec.seed().is_some_and(|seed| seed.address == address);
+        let waits_for = match inventory.resource(&address) {
+            Some(resource) if resource.ready => None,
+            _ if is_first => Some("starts the Swarm"),
+            _ if spec.contains(&address) => Some("waits for the first manager"),
+            _ => Some("is being created"),
+        };
+        TargetProgress {
+            waits_for: waits_for.map(str::to_owned),
+            is_queued: !is_first,
+            address,
+        }
+    };
+    targets_of(spec).map(target).collect()
 }
 
 impl Driver<'_> {

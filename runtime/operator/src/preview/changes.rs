@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use itertools::Itertools as _;
 use kit_graph::{Properties, Value};
 use kit_model::{
-    Address, ClusterState, GroupSpec, Inventory, Machine, MachineState, ResourceSpec, Spec,
-    SwarmView, VolumeSpec, Wording, changes_in_place,
+    Address, Approval, ClusterState, GroupSpec, Inventory, Machine, MachineState, ResourceSpec,
+    Spec, SwarmView, VolumeSpec, Wording, changes_in_place,
 };
 use kit_planner::{ObservedMember, observe_members};
 use serde::Serialize;
@@ -122,6 +122,7 @@ pub(super) fn changes(
             };
             let change = comparison
                 .new_machine(&member, inventory, &pinned, &keeps)
+                .or_else(|| Some((Replace, pending_order(address, &member, state?, &keeps)?)))
                 .or_else(|| Some((Update, comparison.update(inventory.wording())?)));
             changes.extend(change.map(|(change, why)| planned(address, change, why)));
         }
@@ -139,6 +140,27 @@ pub(super) fn changes(
         changes.push(deletion);
     }
     changes
+}
+
+/// Describes an order of `kitc replace` that is not carried out yet.
+fn pending_order(
+    address: &Address,
+    member: &ObservedMember<'_>,
+    state: &ClusterState,
+    keeps: &str,
+) -> Option<String> {
+    let mut orders = state.approvals.iter().filter(|it| it.member() == *address);
+    orders.find_map(|order| match order {
+        Approval::Replace { after, .. } => {
+            let is_pending = member
+                .live()
+                .any(|machine| machine.ownership.generation < *after);
+            is_pending.then(|| format!("an operator has ordered its replacement{keeps}"))
+        }
+        _ => order
+            .is_order()
+            .then(|| "an operator has ordered another volume for it".to_owned()),
+    })
 }
 
 const REMOVE_HOST: &str =

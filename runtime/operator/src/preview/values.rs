@@ -22,7 +22,8 @@ pub struct ChangedValue {
 
 /// Returns the values that differ between two graphs, in order of address, and then the changed
 /// secrets.
-pub(crate) fn changed_values(before: &Revision, after: &Revision) -> Vec<ChangedValue> {
+#[must_use]
+pub fn changed_values(before: &Revision, after: &Revision) -> Vec<ChangedValue> {
     let moves = kit_planner::addresses_in_plan(&before.spec, &after.spec);
     let (Ok(before), Ok(after)) = (&before.graph(), &after.graph()) else {
         return Vec::new();
@@ -51,6 +52,27 @@ pub(crate) fn changed_values(before: &Revision, after: &Revision) -> Vec<Changed
         }
     });
     values.chain(secrets).collect()
+}
+
+/// Returns the addresses of the values that have a secret, by the secret's name.
+#[must_use]
+pub fn secret_receivers(graph: &Graph) -> BTreeMap<String, Vec<String>> {
+    let mut receivers: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    if graph.secrets().is_empty() {
+        return receivers;
+    }
+    for (address, leaf) in leaves(&graph.clone().as_written()) {
+        let mut names = std::collections::BTreeSet::new();
+        let properties = kit_graph::Properties::from_iter([(String::new(), leaf.value)]);
+        kit_graph::secrets_in(&properties, &mut names);
+        for name in names {
+            receivers
+                .entry(name.to_owned())
+                .or_default()
+                .push(address.clone());
+        }
+    }
+    receivers
 }
 
 /// Returns the keys whose values differ between two maps, in order, with both values.

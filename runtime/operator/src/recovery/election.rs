@@ -145,7 +145,7 @@ impl RecoveryRun<'_> {
             }
             [member] => &format!(
                 "`kitc recover --force-new-cluster {member}` starts the Swarm again from the state of that manager; its last changes \
-                 may be missing. Then `kitc resume --replace-volume MEMBER` gives each of the others an empty volume"
+                 may be missing. Then `kitc replace MEMBER --new-volume` gives each of the others an empty volume"
             ),
             _ => {
                 "stop Docker on all but one manager, and run `docker swarm init --force-new-cluster` on that one"
@@ -193,7 +193,7 @@ impl RecoveryRun<'_> {
                 "`kitc simulate start-docker {}` starts their Docker",
                 failing.iter().join(" ")
             ),
-            _ => format!("`kitc logs {first}` shows the log of its Docker"),
+            _ => format!("`kitc ssh {first} --logs` shows the log of its Docker"),
         };
         help += ". The managers elect a leader by themselves once Docker works on most of them";
         if self.chosen.is_some() {

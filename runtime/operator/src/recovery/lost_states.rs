@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::managers::{LEADER_TIMEOUT, Managers};
 use crate::{ConditionReport, Route};
 
-const RESTORE: &str = "kitc recover --from-backup BACKUP --identity KEY";
+const RESTORE: &str = "kitc restore BACKUP --identity KEY";
 
 /// Answer of one manager about its Raft log.
 #[derive(Clone, Copy, PartialEq)]
@@ -76,7 +76,7 @@ impl LostStates {
             message += &format!("; that of {} is unknown", self.unknown.iter().join(", "));
         }
         if self.survivors.is_empty() {
-            message += ". If that is lost too, `kitc recover --from-backup` restores a backup";
+            message += ". If that is lost too, `kitc restore` restores a backup";
         }
         message
     }

@@ -9,7 +9,7 @@ use crate::ClusterView;
 
 const USE_A_VOLUME: &str = "move it into a named volume, such as `volumes: [\"data:/data\"]`";
 
-const LABEL_ITS_MEMBERS: &str = "give the members with its data a label in `nodes`, and add a \
+const LABEL_ITS_MEMBERS: &str = "give the members with its data a label in `node`, and add a \
     constraint on it and `max_replicas_per_node: 1`";
 
 /// Data that the failure of a machine would delete or leave behind.

@@ -175,7 +175,7 @@ impl Operator {
         match wanted {
             _ if of_file != Active && of_file != wanted => Err(cannot(
                 match group.nodes.get(address).and_then(|node| node.availability) {
-                    Some(_) => "the file sets its `availability` in `nodes`",
+                    Some(_) => "the file sets its `availability` in the member's `node`",
                     None => "its group has `tasks = false`",
                 },
             )),

@@ -135,7 +135,7 @@ impl Operator {
         };
         Err(not_converged(why).with_help(format!(
             "`docker service ps --no-trunc {name}` on a manager shows its tasks; \
-             once they run, `kitc rebalance` restores its update settings"
+             once they run, `kitc apply --rebalance` restores its update settings"
         )))
     }
 

@@ -82,6 +82,22 @@ impl Operator {
         Ok(committed.spec)
     }
 
+    /// Gives the cluster state the current format, once all managers are upgraded. The leader then
+    /// converts what older controllers have stored.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer, or a controller reads only an older format.
+    pub async fn finish_upgrade(&self) -> Result<()> {
+        self.spec_to_change(None).await?;
+        let raise = |state: &ClusterState| {
+            Ok(ClusterState {
+                format: STATE_FORMAT,
+                ..state.clone()
+            })
+        };
+        self.change_state(None, None, &raise).await.map(drop)
+    }
+
     /// Returns the newest format that the controller of `member` reads.
     async fn format_of(&self, member: &Address) -> Option<u32> {
         let status: PublishedVersion = self.controller_json(member, STATUS).await?;

@@ -42,7 +42,7 @@ pub enum Health {
 }
 
 impl Health {
-    /// True if a person should look at the cluster. `kitc status` then exits with 1.
+    /// True if a person should look at the cluster. `kitc status` then exits with 3.
     #[must_use]
     pub const fn needs_attention(self) -> bool {
         !matches!(

@@ -175,6 +175,8 @@ pub struct VolumeReport {
 pub struct NodeReport {
     /// The Swarm's ID.
     pub id: NodeId,
+    /// Its host name, as in `docker node ls`.
+    pub host_name: Option<String>,
     /// Its role in the Swarm. It is a manager from its promotion until it has lost its vote.
     pub role: NodeRole,
     /// The address from which it connects to the managers. None for the leader.
@@ -343,6 +345,8 @@ impl NodeReport {
     pub(super) fn new(node: &Node) -> Self {
         Self {
             id: node.id.clone(),
+            host_name: (node.host_name.clone())
+                .or_else(|| node.address.as_ref().map(Address::host_name)),
             role: node.manager.map_or(node.role, |_| NodeRole::Manager),
             ip: node.ip,
             state: node.state,

@@ -215,7 +215,7 @@ fn data_path_warning(member: &MemberReport, spec: &Spec) -> Option<String> {
     (used != wanted).then(|| {
         format!(
             "{address} sends overlay traffic from {used}, and its `data_path_ip` is {wanted}. Docker changes that only when the \
-             member joins as a new node; to keep it, write `data_path_ip = {used}` in `nodes`"
+             member joins as a new node; to keep it, write `data_path_ip = {used}` in its `node`"
         )
     })
 }

@@ -19,6 +19,8 @@ pub struct Row {
     pub role: String,
     /// `Ready`, `Ready, outdated`, `NotReady`.
     pub status: String,
+    /// The host name of its node.
+    pub hostname: String,
     /// The private IP address.
     pub ip: String,
     /// The public IP address.
@@ -110,6 +112,7 @@ impl Row {
             name: none(),
             role: none(),
             status: none(),
+            hostname: none(),
             ip: none(),
             public_ip: none(),
             type_name: none(),
@@ -142,6 +145,7 @@ impl NodeReport {
             name: self.id.to_string(),
             role: self.role_name().to_owned(),
             status: format!("{}, not in the file", state.name()),
+            hostname: cell(&self.host_name),
             ip: cell(self.ip),
             ready: state == MemberState::Ready,
             ..Row::empty()
@@ -214,6 +218,7 @@ impl MemberReport {
             name: self.address.to_string(),
             role: self.role().to_owned(),
             status: self.status(),
+            hostname: cell(self.nodes.iter().flat_map(|node| &node.host_name).unique()),
             ip: cell(self.ip),
             public_ip: cell(newest.and_then(|machine| machine.public_ip)),
             type_name: cell(newest.and_then(|machine| machine.type_name.as_ref())),

@@ -1255,6 +1255,7 @@ pub fn node(id: &str, address: &Address, generation: u64, voter: bool) -> Node {
             leader: leads,
             reachability: Reachability::Reachable,
         }),
+        host_name: None,
         running_tasks: 0,
         labels: Arc::new(record.into_iter().collect()),
         version: 7,

@@ -389,7 +389,6 @@ async fn operator_policy_matches_calls() {
             ("owner".to_owned(), "136693071363".into()),
         ],
         provider: Some((*provider).clone()),
-        cluster: None,
     };
     let asked = tokio::task::spawn_blocking(move || AwsSource.look_up(&question)).await;
     asked.expect("asked").expect("an image");

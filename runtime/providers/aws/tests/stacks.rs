@@ -15,7 +15,6 @@ fn ask(path: &str, stack: &str, name: &str) -> MetadataAnswer {
             ("name".to_owned(), name.into()),
         ],
         provider: Some((*provider).clone()),
-        cluster: None,
     };
     AwsSource.look_up(&question).expect("an answer")
 }

@@ -95,7 +95,7 @@ impl Engine {
         if has_record(&volumes, &name, FORMED) && volumes.iter().all(|it| it.name != name) {
             // A new volume with the same name would look like the one that had the state.
             let why = format!(
-                "volume {name} with the state of {address} is gone; `kitc resume --replace-volume {address}` creates an empty one"
+                "volume {name} with the state of {address} is gone; `kitc replace {address} --new-volume` creates an empty one"
             );
             return Err(CloudError::fatal("StateLost", why));
         }

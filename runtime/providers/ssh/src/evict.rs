@@ -136,6 +136,7 @@ mod tests {
             availability: Availability::Active,
             state: NodeState::Ready,
             manager: None,
+            host_name: None,
             running_tasks: 0,
             labels: Default::default(),
             version: 1,

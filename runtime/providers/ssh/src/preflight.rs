@@ -101,7 +101,7 @@ impl Candidate {
             .map(|it| &it.enrollment.address);
         let finding = if let Some(other) = other {
             format!(
-                "it belongs to another cluster, {}; `kitc release` with the file of that cluster frees it",
+                "it belongs to another cluster, {}; `kitc destroy --keep-swarm` with the file of that cluster frees it",
                 other.cluster
             )
         } else if let Some(former) =

@@ -21,10 +21,7 @@ fn parse(files: &[(&str, &str)]) -> Result<Stacks, String> {
             .1
             .to_owned())
     };
-    parse_stacks(&arguments, read, variables()).map_err(|failure| match failure {
-        Failure::Coded(failure) => failure.message,
-        other => panic!("{other:?}"),
-    })
+    parse_stacks(&arguments, read, variables().values).map_err(|error| error.message)
 }
 
 fn data_of(service: &StackService) -> String {

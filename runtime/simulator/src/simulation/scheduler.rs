@@ -372,7 +372,7 @@ impl Simulation {
                     self.check_invariants(Event::BudgetExceeded(&what));
                 }
             }
-            // Only `kitc rebalance` sends it.
+            // Only `kitc apply --rebalance` sends it.
             ServiceChange::Spread { .. } => {}
         }
         self.advance_tasks();

@@ -113,7 +113,7 @@ impl Report {
         let key = format!("{kind} {id}");
         if let Some(first) = self.ids.get(&key) {
             let error = Diagnostic::error(
-                codes::DUPLICATE_ID,
+                codes::NOT_GROUPS,
                 at.span,
                 format!("duplicate {kind} \"{id}\""),
             );

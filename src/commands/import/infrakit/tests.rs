@@ -90,7 +90,7 @@ fn examples_of_code_pages_are_right() {
         assert_eq!(problems(&converted.text), "", "{}", converted.text);
         count += 1;
     }
-    assert_eq!(count, 4);
+    assert_eq!(count, 3);
 }
 
 /// Adds the JSON pointers of a value and of all values in it.
@@ -193,7 +193,7 @@ fn all_errors_are_reported() {
     assert_eq!(
         shown,
         [
-            "KIT0033 duplicate logical ID \"10.0.1.11\"",
+            "KIT0031 duplicate logical ID \"10.0.1.11\"",
             "KIT0031 [0].Properties.Instance.Plugin: expected the name of a plugin, found a number",
             "KIT0031 group \"w\" has no `Flavor`",
             "KIT0031 [1].Properties.Allocation: expected either `Size` or `LogicalIDs`",

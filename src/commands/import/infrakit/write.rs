@@ -155,7 +155,9 @@ fn group(part: &Part) -> String {
     if let Some(count) = part.count {
         text += &format!("  count = {count}\n");
     }
-    if !part.labels.is_empty() {
+    // An empty map says that the labels of the machine are not meant for the node.
+    let has_machine_labels = part.machine.iter().any(|(name, _)| *name == "labels");
+    if !part.labels.is_empty() || has_machine_labels && part.role != Role::Plain {
         let labels = part
             .labels
             .iter()

@@ -284,6 +284,7 @@ fn prober(id: &str, role: Role, state: MemberState, closed: &[&str]) -> MemberRe
         ..kit_model::NetworkFacts::default()
     };
     let node = crate::NodeReport {
+        host_name: None,
         id: id.into(),
         role: kit_model::NodeRole::Worker,
         ip: None,

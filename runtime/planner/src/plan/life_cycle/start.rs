@@ -61,7 +61,7 @@ impl<'s> Planner<'s> {
                 && member.observed.nodes.is_empty() =>
             {
                 format!(
-                    "not joined within `start_timeout`; if its volume is from a removed node, run `kitc resume --rejoin {}`",
+                    "not joined within `start_timeout`; if its volume is from a removed node, run `kitc replace {} --rejoin`",
                     member.address
                 )
             }

@@ -463,7 +463,6 @@ ec2.create_network_interface(SubnetId='{other_subnet}', PrivateIpAddress='{}')",
                 .map(|(name, value)| (name.to_owned(), value.into()))
                 .into(),
             provider: Some(spec(&world).provider),
-            cluster: None,
         };
         format!(
             "{:?}",

@@ -150,6 +150,7 @@ impl SimCloud {
             availability: entry.availability,
             state,
             manager,
+            host_name: None,
             running_tasks: self.tasks_of(entry, state),
             labels: entry.labels.clone(),
             version: entry.version,

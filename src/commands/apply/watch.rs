@@ -1,0 +1,225 @@
+//! `kitc apply FILE --watch`: follows the cluster's revisions, and the edits of the file.
+
+use std::convert::Infallible;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use itertools::Itertools as _;
+use kit_model::{RevisionId, Spec};
+use kit_operator::{DestroyOutcome, Operator};
+use kit_provider::Revision;
+use kit_system::codes;
+use tokio::time::sleep;
+
+use super::{Apply, RETRY_INTERVAL};
+use crate::cluster::committed::CompiledForCluster;
+use crate::input::Input;
+use crate::output::progress::{ProgressDisplay, write_line};
+use crate::{Console, Failure, files};
+
+/// Interval between looks at the files. An edit counts once they have not changed for this long,
+/// because an editor or Git may be in the middle of it.
+const FILE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Interval between checks that the cluster exists. It is long, because each queries the provider.
+const PROVIDER_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Apply {
+    /// Runs until the cluster is destroyed.
+    pub(super) async fn watch(
+        &self,
+        operator: &Operator,
+        (compiled, spec): (&CompiledForCluster, &Spec),
+        begun: Instant,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        let mut for_edits = console.reopened();
+        let input = self.input().filter(|input| !files::is_stdio(&input.file));
+        let edits = async { Some(self.follow_edits(input?, compiled, &mut for_edits).await) };
+        tokio::select! {
+            Err(failure) = self.follow_commits(operator, begun, console) => Err(failure),
+            Some(never) = edits => match never {},
+            () = until_destroyed(operator, spec) => Ok(()),
+        }
+    }
+
+    /// Shows the progress of each committed revision, and the status once the cluster has it.
+    async fn follow_commits(
+        &self,
+        operator: &Operator,
+        mut begun: Instant,
+        console: &mut Console,
+    ) -> Result<Infallible, Failure> {
+        let (mut reached, mut obstacle) = (None, None);
+        loop {
+            if let Ok((id, graph)) = operator.committed_graph().await
+                && reached.as_ref() != Some(&id)
+            {
+                let spec = Revision::of(&graph)?.spec;
+                let progress = ProgressDisplay::new(&spec.moves);
+                let followed = operator
+                    .follow(&spec, self.time_limit(&spec), &progress)
+                    .await;
+                drop(progress);
+                match followed {
+                    Ok(_)
+                        if self
+                            .summarize(operator, &graph, &spec, begun, console)
+                            .await
+                            .is_err() => {}
+                    Ok(_) => (reached, obstacle) = (Some(id), None),
+                    Err(error) if error.code == codes::DESTROYED => return Err(error.into()),
+                    Err(error) if error.code == codes::BASE_MOVED => {}
+                    Err(error) => {
+                        if obstacle.replace(error.message.clone()).as_ref() != Some(&error.message)
+                        {
+                            console.warn(&format!("{}; --watch continues", error.in_one_line()));
+                        }
+                    }
+                }
+            }
+            sleep(RETRY_INTERVAL).await;
+            if obstacle.is_none() {
+                begun = Instant::now();
+            }
+        }
+    }
+
+    /// Handles each edit of the files. An error is printed, and changes nothing.
+    async fn follow_edits(
+        &self,
+        input: Input,
+        compiled: &CompiledForCluster,
+        console: &mut Console,
+    ) -> Infallible {
+        let cluster = &compiled.graph.cluster.name;
+        let mut history = FileHistory {
+            applied: self.cluster_args.applied_revision(cluster, &input.file),
+            last: RevisionId::new(compiled.graph.hash.as_str()),
+        };
+        let mut paths = input.source_names();
+        let mut handled = stamps(&paths);
+        let mut seen = handled.clone();
+        loop {
+            sleep(FILE_INTERVAL).await;
+            if std::mem::replace(&mut seen, stamps(&paths)) != seen || seen == handled {
+                continue;
+            }
+            // A broken file no longer names its modules.
+            paths = paths
+                .into_iter()
+                .chain(input.source_names())
+                .unique()
+                .collect();
+            handled = stamps(&paths);
+            write_line(&format!(
+                "{} or a file that it reads has changed",
+                files::display_path(&input.file)
+            ));
+            if let Err(failure) = self
+                .apply_edit(&input, cluster, &mut history, console)
+                .await
+            {
+                console.fail(&failure);
+                console.warn("the edit was not committed; --watch continues");
+            }
+            let _ = console.flush();
+        }
+    }
+
+    /// Shows the plan, and commits it with `--yes`. The other consents of the command line, and
+    /// `--refresh`, were for its first plan.
+    async fn apply_edit(
+        &self,
+        input: &Input,
+        cluster: &str,
+        history: &mut FileHistory,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        let mut cluster_args = self.cluster_args.reopened();
+        cluster_args.select(cluster.to_owned());
+        let mut edit = Self::of_input(input.clone(), cluster_args, true).without_wait();
+        (edit.format, edit.run_hooks, edit.expect) =
+            (self.format, self.run_hooks, self.expect.clone());
+        edit.keep.policies.clone_from(&self.keep.policies);
+        let compiled = edit.compile(console).await?;
+        let revision = Revision::of(&compiled.graph)?;
+        let id = &revision.spec.revision;
+        let before = std::mem::replace(&mut history.last, id.clone());
+        let committed = compiled.committed_revision();
+        if committed.is_some_and(|committed| [&before, id].contains(&committed)) {
+            history.applied = committed.cloned();
+        }
+        let is_stale = committed.is_none() || committed != history.applied.as_ref();
+        edit.consent.dry_run = !compiled.is_committed() && (is_stale || !self.consent.yes);
+        Box::pin(edit.converge(&compiled, &revision, None, console)).await?;
+        match edit.consent.dry_run {
+            true if is_stale => console.warn(STALE_FILE),
+            true => write_line(
+                &console
+                    .suggestions
+                    .in_text("`kitc apply FILE` commits this plan"),
+            ),
+            false => history.applied = Some(id.clone()),
+        }
+        Ok(())
+    }
+}
+
+/// Warning for a file that may lack the changes of the committed revision.
+pub(super) const STALE_FILE: &str = "the committed revision does not come from this copy of the file, so --watch does not commit it. \
+    `kitc history --source` prints the committed file; `kitc apply FILE` commits this one";
+
+/// Revisions that a watched file has had.
+struct FileHistory {
+    /// The last one that was the committed revision, too. An edit is committed only on top of it.
+    applied: Option<RevisionId>,
+    /// The one of the last text without errors. Another command may commit it.
+    last: RevisionId,
+}
+
+/// Returns values that change with each write to one of the files.
+fn stamps(paths: &[PathBuf]) -> Vec<Option<[i128; 4]>> {
+    let stamp = |file: std::fs::Metadata| {
+        [
+            file.ino().into(),
+            file.size().into(),
+            file.ctime().into(),
+            file.ctime_nsec().into(),
+        ]
+    };
+    paths
+        .iter()
+        .map(|path| path.metadata().ok().map(stamp))
+        .collect()
+}
+
+/// Waits until the cluster is destroyed, and says so. A new cluster of the same name is another one.
+pub(super) async fn until_destroyed(operator: &Operator, spec: &Spec) {
+    let mut uid = None;
+    let volumes = loop {
+        match &uid {
+            None => {
+                uid = operator
+                    .cluster_claim()
+                    .await
+                    .ok()
+                    .flatten()
+                    .map(|claim| claim.uid)
+            }
+            Some(uid) => match operator.over(uid, Some(spec)).await {
+                Some(DestroyOutcome::Gone) => break "no volumes are left".to_owned(),
+                Some(DestroyOutcome::Kept(ids)) => {
+                    break format!("volumes {} are kept", ids.iter().join(", "));
+                }
+                None => {}
+            },
+        }
+        sleep(PROVIDER_INTERVAL.max(operator.provider().listing_pace().longest)).await;
+    };
+    write_line(&format!(
+        "cluster {} was destroyed; {volumes}",
+        operator.cluster()
+    ));
+}
