@@ -294,6 +294,8 @@ fn cluster_lifecycle_on_a_real_engine() {
         for _ in 0..2 {
             place("first").store_swarm_key(&key).await.expect("kept");
         }
+        let is_sealed = place("second").is_swarm_key_sealed().await;
+        assert_eq!(is_sealed.expect("an answer"), Some(true));
         let kept = place("second").swarm_key().await.expect("an answer");
         assert_eq!(kept.map(|kept| *kept.expose()), Some(*key.expose()));
         place("second")

@@ -142,9 +142,7 @@ impl ManagerEngine {
     /// Copies the key of the encrypted configs from this manager's Raft files, while they can be
     /// read. Errors are ignored: they appear when a config is decrypted.
     pub async fn copy_seal(&self) {
-        if let Ok(Some(_)) = sealed::inspect_seal(&self.engine, &self.names).await {
-            let _ = sealed::identity(&self.names).await;
-        }
+        let _ = sealed::identity(&self.engine, &self.names).await;
     }
 
     /// Returns whether the cluster's key is encrypted. None if the Swarm has no key.

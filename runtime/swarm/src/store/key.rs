@@ -17,7 +17,7 @@ pub(crate) async fn read(
     let Some(config) = sealed::find(engine, names, name).await? else {
         return Ok(None);
     };
-    let bytes = sealed::open(names, &config).await?;
+    let bytes = sealed::open(engine, names, &config).await?;
     // The error must not repeat the data.
     let invalid = |_| StoreError::Corrupt(format!("config {name} has no key of {KEY_BYTES} bytes"));
     bytes.as_slice().try_into().map(Some).map_err(invalid)
@@ -41,7 +41,7 @@ pub(crate) async fn store(
         Some(config) if names.is_sealed(&config.name) => {
             config.labels.get(DIGEST_LABEL) == Some(&digest)
         }
-        Some(config) => *sealed::open(names, &config).await? == key,
+        Some(config) => *sealed::open(engine, names, &config).await? == key,
         None => false,
     })
 }

@@ -78,6 +78,7 @@ pub(super) async fn create(
 
 /// Returns the plain data of a config. Only root on a manager can read an encrypted one.
 pub(super) async fn open(
+    engine: &Engine,
     names: &Names,
     config: &StoredConfig,
 ) -> Result<Zeroizing<Vec<u8>>, StoreError> {
@@ -87,9 +88,13 @@ pub(super) async fn open(
     if !names.is_sealed(name) {
         return Ok(Zeroizing::new(data));
     }
-    let unavailable = |why| StoreError::Unavailable(format!("cannot decrypt config {name}: {why}"));
-    let identity = identity(names).await.map_err(unavailable)?;
-    let absent = || unavailable(format!("this manager lacks secret {}", names.seal()));
+    let identity = identity(engine, names).await?;
+    let absent = || {
+        let seal = names.seal();
+        StoreError::Unavailable(format!(
+            "cannot decrypt config {name}: this manager lacks secret {seal}"
+        ))
+    };
     age::decrypt(&identity.ok_or_else(absent)?, &data)
         .map(Zeroizing::new)
         .map_err(|error| StoreError::Corrupt(format!("cannot decrypt config {name}: {error}")))
@@ -99,10 +104,25 @@ pub(super) async fn open(
 /// Only for root on the manager of `engine`.
 pub(crate) async fn seal_all(engine: &Engine, names: &Names) -> Result<(), StoreError> {
     if inspect_seal(engine, names).await?.is_none() {
-        // This fails if no manager could read the seal. If a person has deleted it, the configs
-        // need its former key.
-        let identity = identity(names).await.map_err(StoreError::Unavailable)?;
-        let identity = identity.unwrap_or_else(Identity::generate);
+        let identity = match identity(engine, names).await? {
+            // A person has deleted the seal, and the configs need its key.
+            Some(former) => former,
+            None if !all_named(engine, &names.sealed(names.prefix()))
+                .await?
+                .is_empty() =>
+            {
+                let why = format!(
+                    "secret {} was deleted, and this manager has no copy",
+                    names.seal()
+                );
+                return Err(StoreError::Corrupt(why));
+            }
+            None => {
+                // This fails if no manager could read the seal.
+                search_raft_files(|_| None).await?;
+                Identity::generate()
+            }
+        };
         let data = Zeroizing::new(marker(names) + identity.to_string().expose_secret());
         let spec = json!({
             "Name": names.seal(),
@@ -119,7 +139,7 @@ pub(crate) async fn seal_all(engine: &Engine, names: &Names) -> Result<(), Store
         configs.extend(inspect(engine, &key).await?);
     }
     for plain in configs.iter().filter(|it| !is_pending_deletion(it)) {
-        let (data, mut labels) = (open(names, plain).await?, plain.labels.clone());
+        let (data, mut labels) = (open(engine, names, plain).await?, plain.labels.clone());
         if !plain.name.starts_with(&names.secrets()) {
             labels.insert(DIGEST_LABEL.to_owned(), sha256_hex(&data));
         }
@@ -127,7 +147,7 @@ pub(crate) async fn seal_all(engine: &Engine, names: &Names) -> Result<(), Store
         // The only readable copy is never deleted.
         if let Some(sealed) = inspect(engine, &names.sealed(&plain.name)).await?
             && !is_pending_deletion(&sealed)
-            && open(names, &sealed).await? == data
+            && open(engine, names, &sealed).await? == data
         {
             super::remove(engine, names, &plain.id).await?;
         }
@@ -136,7 +156,7 @@ pub(crate) async fn seal_all(engine: &Engine, names: &Names) -> Result<(), Store
 }
 
 /// Returns the seal as Docker's API shows it.
-pub(crate) async fn inspect_seal(
+pub(super) async fn inspect_seal(
     engine: &Engine,
     names: &Names,
 ) -> Result<Option<Value>, EngineError> {
@@ -157,30 +177,63 @@ pub(crate) async fn remove_seal(engine: &Engine, names: &Names) -> Result<(), En
     }
 }
 
-/// Returns the private key on this manager's disk. None if its Raft files have no seal.
+/// Returns the private key of the seal from this manager's disk. Without a seal, it is the last one
+/// that this manager has read.
 ///
-/// The first call stores a copy, because autolock makes these files unreadable.
-pub(crate) async fn identity(names: &Names) -> Result<Option<Identity>, String> {
-    let (marker, copy) = (marker(names), copy_path(names));
-    let read = move || {
-        let parse = |bytes: &[u8]| str::from_utf8(bytes).ok()?.parse::<Identity>().ok();
-        let stored = atomic_file::read_limited(&copy, IDENTITY_BYTES).unwrap_or_default();
-        if let Some(identity) = stored.and_then(|bytes| parse(&bytes)) {
-            return Ok(Some(identity));
-        }
-        let found = raft_data::find_map(Path::new(ENGINE_STATE), |data| {
-            memchr::memmem::find_iter(data, &marker)
-                .find_map(|at| parse(data.get(at + marker.len()..)?.get(..IDENTITY_BYTES)?))
-        })?;
-        if let Some(identity) = &found {
-            // Without the copy, the next call reads the Raft files again.
-            let text = identity.to_string();
-            let _ = atomic_file::replace_private(&copy, text.expose_secret().as_bytes());
-        }
-        Ok(found)
+/// The first call stores a copy, because autolock makes the Raft files unreadable.
+pub(crate) async fn identity(
+    engine: &Engine,
+    names: &Names,
+) -> Result<Option<Identity>, StoreError> {
+    let path = copy_path(names);
+    let copy = atomic_file::read_limited(&path, IDENTITY_BYTES).unwrap_or_default();
+    let copy = copy.and_then(|bytes| parse_identity(&bytes));
+    let Some(seal) = inspect_seal(engine, names).await? else {
+        return Ok(copy);
     };
-    let read = spawn_blocking(read).await;
-    read.map_err(|error| error.to_string())?
+    let recipient = seal["Spec"]["Labels"][RECIPIENT_LABEL]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned();
+    // A restored backup may have another seal.
+    if copy
+        .as_ref()
+        .is_some_and(|copy| copy.to_public().to_string() == recipient)
+    {
+        return Ok(copy);
+    }
+    let marker = marker(names);
+    let found = search_raft_files(move |data| find_identity(data, &marker, &recipient)).await?;
+    if let Some(identity) = &found {
+        // Without the copy, the next call reads the Raft files again.
+        let _ =
+            atomic_file::replace_private(&path, identity.to_string().expose_secret().as_bytes());
+    }
+    Ok(found)
+}
+
+async fn search_raft_files(
+    find: impl Fn(&[u8]) -> Option<Identity> + Send + 'static,
+) -> Result<Option<Identity>, StoreError> {
+    let found = spawn_blocking(|| raft_data::find_map(Path::new(ENGINE_STATE), find)).await;
+    let found = found.unwrap_or_else(|error| Err(error.to_string()));
+    found.map_err(|why| {
+        StoreError::Unavailable(format!(
+            "cannot read the key of the encrypted configs: {why}"
+        ))
+    })
+}
+
+/// Returns the private key of `recipient` after a `marker`. Others do not count, because each node
+/// writes into the Raft store, for example its labels.
+fn find_identity(data: &[u8], marker: &str, recipient: &str) -> Option<Identity> {
+    memchr::memmem::find_iter(data, marker)
+        .filter_map(|at| parse_identity(data.get(at + marker.len()..)?.get(..IDENTITY_BYTES)?))
+        .find(|identity| identity.to_public().to_string() == recipient)
+}
+
+fn parse_identity(bytes: &[u8]) -> Option<Identity> {
+    str::from_utf8(bytes).ok()?.parse().ok()
 }
 
 /// Returns the text before the private key in the seal, by which it is found in the Raft files.
@@ -190,4 +243,21 @@ fn marker(names: &Names) -> String {
 
 fn copy_path(names: &Names) -> PathBuf {
     Path::new(ENGINE_STATE).join("kit").join(names.seal())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_key_of_the_seal_is_found() {
+        let [other, own] = [Identity::generate(), Identity::generate()];
+        let entry = |key: &Identity| format!("\0seal={}\0", key.to_string().expose_secret());
+        let recipient = own.to_public().to_string();
+        let find = |data: String| {
+            find_identity(data.as_bytes(), "seal=", &recipient).map(|key| entry(&key))
+        };
+        assert_eq!(find(entry(&other) + &entry(&own)), Some(entry(&own)));
+        assert_eq!(find(entry(&other) + "seal=AGE"), None);
+    }
 }

@@ -34,7 +34,7 @@ pub(crate) async fn read(
         return Ok(None);
     };
     // The error must not repeat the data.
-    str::from_utf8(&sealed::open(names, &stored).await?)
+    str::from_utf8(&sealed::open(engine, names, &stored).await?)
         .map(|text| Some(SecretText::new(text.to_owned())))
         .map_err(|_| StoreError::Corrupt(format!("config {} is not valid UTF-8", stored.name)))
 }
