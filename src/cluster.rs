@@ -37,7 +37,7 @@ use crate::{Console, Failure, codes, files};
 /// File in a cluster's state directory that names the `.kit` file that was applied last.
 const CLUSTER_FILE: &str = "file";
 
-/// File next to it, with the revision that this `.kit` file had then.
+/// File next to it, with the revision that this `.kit` file had then, and a hash of its `--set`.
 const APPLIED_REVISION: &str = "file-revision";
 
 /// Options that select a cluster and how to reach it.
@@ -480,32 +480,34 @@ impl ClusterArgs {
 
     /// Remembers that `file` has the committed `revision`. After an error, suggested commands lack
     /// the file, and `--watch` commits nothing at its next start.
-    pub(crate) fn remember_file(&self, cluster: &str, file: &Path, revision: &RevisionId) {
-        if let Ok(file) = file.canonicalize() {
+    pub(crate) fn remember_file(&self, cluster: &str, input: &Input, revision: &RevisionId) {
+        if let Ok(file) = input.file.canonicalize() {
             let directory = self.clusters().directory_of(cluster);
-            let revision = revision.as_str().as_bytes();
+            let applied = format!(
+                "{revision} {}",
+                input.input_args.hash_of_set().unwrap_or_default()
+            );
             let _ = kit_system::private_directory::create(&directory);
-            let _ = files::write_atomically(&directory.join(APPLIED_REVISION), revision).and_then(
-                |()| {
+            let _ = files::write_atomically(&directory.join(APPLIED_REVISION), applied.as_bytes())
+                .and_then(|()| {
                     files::write_atomically(
                         &directory.join(CLUSTER_FILE),
                         file.as_os_str().as_encoded_bytes(),
                     )
-                },
-            );
+                });
         }
     }
 
-    /// Returns the committed revision that `file` had last, if this machine has applied no other
-    /// file since.
-    pub(crate) fn applied_revision(&self, cluster: &str, file: &Path) -> Option<RevisionId> {
-        let is_same =
-            self.remembered_file(cluster)?.canonicalize().ok()? == file.canonicalize().ok()?;
+    /// Returns the committed revision that `input` had last, if this machine has applied no other
+    /// file since, and no other `--set` that this one would undo.
+    pub(crate) fn applied_revision(&self, cluster: &str, input: &Input) -> Option<RevisionId> {
         let path = self.clusters().directory_of(cluster).join(APPLIED_REVISION);
-        std::fs::read_to_string(path)
-            .ok()
-            .filter(|_| is_same)
-            .map(RevisionId::new)
+        let applied = std::fs::read_to_string(path).ok()?;
+        let (revision, set) = applied.split_once(' ')?;
+        let is_same = self.remembered_file(cluster)?.canonicalize().ok()?
+            == input.file.canonicalize().ok()?
+            && input.input_args.hash_of_set().is_none_or(|own| own == set);
+        is_same.then(|| RevisionId::new(revision))
     }
 
     /// Returns the file that `cluster` was changed with last from this machine, if it still exists.
@@ -541,9 +543,27 @@ impl ClusterArgs {
         }
     }
 
-    /// Returns the selected simulated cluster, or the only one.
-    pub(crate) fn simulated(&self) -> Result<SimulatedCloud, Failure> {
-        Ok(self.clusters().find_simulated(self.cluster.as_deref())?)
+    /// Returns the simulated cluster of `file`, or else the selected or the only one.
+    pub(crate) fn simulated(
+        &self,
+        file: Option<PathBuf>,
+        console: &mut Console,
+    ) -> Result<SimulatedCloud, Failure> {
+        let mut name = self.cluster.clone();
+        if let Some(file) = file {
+            let of_file = Input::new(file.clone(), InputArgs::default())
+                .cluster(console)?
+                .name;
+            environment::check_name(&file, of_file.as_deref())?;
+            let unknown = || {
+                Failure::new(
+                    NO_CLUSTER,
+                    "the file does not determine the cluster's name: use --cluster NAME",
+                )
+            };
+            self.same(name.insert(of_file.ok_or_else(unknown)?))?;
+        }
+        Ok(self.clusters().find_simulated(name.as_deref())?)
     }
 }
 

@@ -105,6 +105,9 @@ impl ChangeArgs {
             .await
             .map_err(|error| instead_of_file(error.into(), Some(argument)))?;
         plan::write_review(&review, console.out())?;
+        if self.consent.dry_run {
+            console.print(&format!("Without --dry-run: {question}"))?;
+        }
         self.consent.confirm(&review, question, console)
     }
 

@@ -17,7 +17,7 @@ use kit_model::{Address, Consent, Hook, RevisionId, Spec};
 use kit_operator::{ControllerSet, DryRun, Operator, Order, Progress as _, Route};
 use kit_provider::Revision;
 use kit_system::OperatorError;
-use kit_system::codes::BASE_MOVED;
+use kit_system::codes::{BASE_MOVED, DESTROYED};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -134,6 +134,10 @@ pub(crate) struct Apply {
     /// Run a new simulated cloud this many times faster than real time
     #[arg(long, value_name = "TIMES", requires = "file", value_parser = clap::value_parser!(u32).range(1..=i64::from(kit_operator::MAX_PACE)))]
     pace: Option<u32>,
+
+    /// True for an edit that `--watch` has noticed. It never creates a cluster.
+    #[arg(skip)]
+    is_edit: bool,
 }
 
 impl Apply {
@@ -395,9 +399,9 @@ impl Apply {
     }
 
     fn remember_file(&self, spec: &Spec) {
-        if let Some(file) = &self.file {
+        if let Some(input) = self.input() {
             self.cluster_args
-                .remember_file(&spec.cluster, file, &spec.revision);
+                .remember_file(&spec.cluster, &input, &spec.revision);
         }
     }
 
@@ -435,6 +439,10 @@ impl Apply {
             None => DryRun::of_nothing(revision),
         };
         compiled.check_base_revision(&planned)?;
+        if self.is_edit && planned.base.is_none() {
+            let why = format!("cluster {} was destroyed", planned.cluster);
+            return Err(Failure::new(DESTROYED, why));
+        }
         if self.format == Format::Human {
             plan::write(&planned, compiled, console)?;
             console.flush()?;
@@ -449,8 +457,9 @@ impl Apply {
         if let Some(expected) = &self.expect {
             expected.check(compiled, &planned)?;
         }
-        let applied = (self.file.as_ref())
-            .and_then(|file| self.cluster_args.applied_revision(&planned.cluster, file));
+        let applied = self
+            .input()
+            .and_then(|input| self.cluster_args.applied_revision(&planned.cluster, &input));
         let mut change = ConfirmedChange {
             revision,
             consent: Consent::default(),

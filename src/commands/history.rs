@@ -99,6 +99,13 @@ impl History {
                         )?;
                     }
                 }
+                if history.len() > 2 {
+                    console.flush()?;
+                    writeln!(
+                        console.err(),
+                        "Each revision is listed once, with its differences from the one below it."
+                    )?;
+                }
             }
         }
         Ok(Exit::Success)

@@ -2,6 +2,7 @@
 //! simulated cluster, and shows its actual state.
 
 use std::io::Write as _;
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use kit_model::Address;
@@ -80,7 +81,7 @@ struct StatusArgs {
 
 impl Sim {
     /// Injects the fault, or prints the state.
-    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+    pub(crate) fn run(self, file: Option<PathBuf>, console: &mut Console) -> Result<Exit, Failure> {
         use Target::{Ip, Machine};
         let (on, done, fault) = match self.verb {
             Verb::Kill(on) => (on, "killed", Machine(CloudFault::Kill)),
@@ -110,9 +111,9 @@ impl Sim {
                 Ip(CloudFault::UnmanagedResource),
             ),
             Verb::Leave(on) => (on, "free again", Ip(CloudFault::RemoveUnmanaged)),
-            Verb::Status(seen) => return seen.status(console),
+            Verb::Status(seen) => return seen.status(file, console),
         };
-        let cloud = on.cluster_args.simulated()?;
+        let cloud = on.cluster_args.simulated(file, console)?;
         console.moves = cloud.moves()?;
         check_targets_exist(
             &cloud,
@@ -193,8 +194,8 @@ const LEADER: &str = "leader";
 const MAX_NAMED: usize = 8;
 
 impl StatusArgs {
-    fn status(&self, console: &mut Console) -> Result<Exit, Failure> {
-        let connection = self.cluster_args.simulated()?;
+    fn status(&self, file: Option<PathBuf>, console: &mut Console) -> Result<Exit, Failure> {
+        let connection = self.cluster_args.simulated(file, console)?;
         let moves = connection.moves()?;
         for line in connection.truth(self.all)? {
             writeln!(console.out(), "{}", printable(&moves.in_text(&line)))?;

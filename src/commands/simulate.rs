@@ -212,7 +212,7 @@ fn capitalised(text: &str) -> String {
 #[derive(Debug)]
 pub(crate) enum SimulateOrInject {
     Simulate(Box<Simulate>),
-    Inject(Box<Sim>),
+    Inject(Box<Sim>, Option<PathBuf>),
 }
 
 impl Args for SimulateOrInject {
@@ -243,7 +243,10 @@ impl FromArgMatches for SimulateOrInject {
                     why,
                 ));
             }
-            Some(_) => Self::Inject(Box::new(Sim::from_arg_matches(matches)?)),
+            Some(_) => Self::Inject(
+                Box::new(Sim::from_arg_matches(matches)?),
+                matches.get_one("file").cloned(),
+            ),
             None => Self::Simulate(Box::new(Simulate::from_arg_matches(matches)?)),
         })
     }
@@ -253,28 +256,22 @@ impl FromArgMatches for SimulateOrInject {
     }
 }
 
-/// Returns an argument of [`Simulate`] that is on the command line. clap's own check would count
+/// Returns an option of [`Simulate`] that is on the command line. clap's own check would count
 /// global options too.
 fn own_option(matches: &ArgMatches) -> Option<String> {
     let command = Simulate::augment_args(Command::new("simulate"));
     let is_set = |id: &clap::Id| {
         matches.value_source(id.as_str()) == Some(clap::parser::ValueSource::CommandLine)
     };
-    let option = command
-        .get_arguments()
-        .find(|option| is_set(option.get_id()))?;
-    Some(
-        option
-            .get_long()
-            .map_or_else(|| "file".to_owned(), |long| format!("--{long}")),
-    )
+    let mut options = command.get_arguments().filter(|it| is_set(it.get_id()));
+    options.find_map(|option| Some(format!("--{}", option.get_long()?)))
 }
 
 impl SimulateOrInject {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         match self {
             Self::Simulate(command) => command.run(console),
-            Self::Inject(command) => command.run(console),
+            Self::Inject(command, file) => command.run(file, console),
         }
     }
 }

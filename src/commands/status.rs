@@ -100,7 +100,7 @@ impl Status {
             Some(true) => Some("the file differs from the committed revision; `kitc plan FILE` shows how"),
             None if is_compared => Some("the file has errors or lacks inputs, so it may differ from the committed revision; `kitc plan FILE` shows which"),
             _ => None,
-        }.map(str::to_owned));
+        }.map(|text| console.suggestions.in_text(text).to_string()));
         if self.format == Format::Json {
             let known = match report.via.is_some() {
                 true => operator.committed_graph().await.ok(),
@@ -121,7 +121,7 @@ impl Status {
         } else {
             write(&report, self.all, console)?;
         }
-        Ok(if report.health.needs_attention() {
+        Ok(if report.health.needs_attention() || report.destroyed {
             Exit::Attention
         } else {
             Exit::Success

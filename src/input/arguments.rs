@@ -71,6 +71,11 @@ pub(crate) fn assignment(text: &str) -> Result<String, Expected> {
 type Load<'l> = dyn Fn(&Path, &mut Sources) -> (SourceId, Option<Diagnostic>) + 'l;
 
 impl InputArgs {
+    /// Returns a hash of the options `--set`. None without any.
+    pub(crate) fn hash_of_set(&self) -> Option<String> {
+        (!self.set.is_empty()).then(|| kit_graph::sha256_hex(self.set.join("\n").as_bytes()))
+    }
+
     /// Returns the inputs of a command that has no `--secret`.
     pub(crate) fn without_secrets(
         set: Vec<String>,

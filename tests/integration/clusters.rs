@@ -990,7 +990,7 @@ fn apply_after_destroy_reuses_volumes() {
     cluster.ok(&["destroy", FILE, "--yes", "demo"]);
     let status = cluster.run(&["status"]);
     let printed = String::from_utf8_lossy(&status.stdout).into_owned();
-    assert_eq!(status.status.code(), Some(0), "{printed}");
+    assert_eq!(status.status.code(), Some(3), "{printed}");
     assert!(
         printed.contains("Cluster demo   Destroyed")
             && volumes.iter().all(|id| printed.contains(id)),

@@ -224,6 +224,8 @@ fn command_never_acts_on_the_cluster_of_another_environment() {
         let outcome = repository.kitc(&format!("{command} envs/prod.kit workers.1"));
         assert_outcome(outcome, 1, &["cluster prod does not exist"]);
     }
+    let injected = repository.kitc("simulate envs/prod.kit kill leader");
+    assert_outcome(injected, 1, &["prod"]);
     let late = repository.kitc("--color never pause --reason x envs/prod.kit");
     assert_outcome(late, 1, &["cluster prod does not exist"]);
     for command in ["pause envs/prod.kit", "plan envs/prod.kit"] {

@@ -65,7 +65,7 @@ pub enum SimulatedClusterError {
     #[error("the runtime cannot apply this cluster: {0}")]
     Spec(String),
     /// It has no managers, so nothing would repair it.
-    #[error("the cluster has no managers (`leader = managers`), so nothing would repair it")]
+    #[error("the cluster has no managers, so nothing would repair it")]
     NoLeader,
     /// It has more than [`MAX_MACHINES`].
     #[error("the cluster has {0} machines; the maximum is {MAX_MACHINES}")]

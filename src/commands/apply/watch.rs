@@ -95,7 +95,7 @@ impl Apply {
     ) -> Infallible {
         let cluster = &compiled.graph.cluster.name;
         let mut history = FileHistory {
-            applied: self.cluster_args.applied_revision(cluster, &input.file),
+            applied: self.cluster_args.applied_revision(cluster, &input),
             last: RevisionId::new(compiled.graph.hash.as_str()),
         };
         let mut paths = input.source_names();
@@ -142,6 +142,7 @@ impl Apply {
         let mut edit = Self::of_input(input.clone(), cluster_args, true).without_wait();
         (edit.format, edit.run_hooks, edit.expect) =
             (self.format, self.run_hooks, self.expect.clone());
+        edit.is_edit = true;
         edit.keep.policies.clone_from(&self.keep.policies);
         let compiled = edit.compile(console).await?;
         let revision = Revision::of(&compiled.graph)?;
@@ -152,9 +153,10 @@ impl Apply {
             history.applied = committed.cloned();
         }
         let is_stale = committed.is_none() || committed != history.applied.as_ref();
-        edit.consent.dry_run = !compiled.is_committed() && (is_stale || !self.consent.yes);
+        edit.consent.dry_run = compiled.is_committed() || is_stale || !self.consent.yes;
         Box::pin(edit.converge(&compiled, &revision, None, console)).await?;
         match edit.consent.dry_run {
+            true if compiled.is_committed() => {}
             true if is_stale => console.warn(STALE_FILE),
             true => write_line(
                 &console

@@ -97,3 +97,30 @@ fn stale_copy_never_undoes_a_commit() {
     watched.write("shop.kit", 4);
     watched.wait_for("Healthy: 7 nodes");
 }
+
+#[test]
+fn restart_never_undoes_a_later_parameter() {
+    let mut watched = Watched::new();
+    for set in ["machine_type=medium", "machine_type=small"] {
+        watched.0.ok(&["apply", "shop.kit", "--set", set, "--yes"]);
+    }
+    let history = watched.0.ok(&["history"]);
+    watched.start(&["--yes", "--set", "machine_type=medium"]);
+    watched.wait_for("--watch does not commit it");
+    assert_eq!(watched.0.ok(&["history"]), history);
+}
+
+#[test]
+fn edit_never_starts_a_destroyed_cluster() {
+    let mut watched = Watched::new();
+    watched.start(&["--yes"]);
+    watched.0.ok(&["destroy", "--yes", "demo"]);
+    watched.write("shop.kit", 2);
+    let (_, watch) = watched.0.controllers.last_mut().expect("the watch");
+    let begun = Instant::now();
+    while watch.try_wait().expect("its state").is_none() {
+        assert!(begun.elapsed() < TIMEOUT, "the watch does not end");
+        sleep(Duration::from_millis(100));
+    }
+    assert_eq!(watched.0.status()["health"], "destroyed");
+}

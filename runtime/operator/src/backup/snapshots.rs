@@ -46,7 +46,7 @@ impl Operator {
         if snapshots.is_empty() && retired.is_empty() {
             return Err(OperatorError::new(
                 codes::CHANGE_REFUSED,
-                format!("{address} has no snapshots: {why}"),
+                format!("{address} has no retired volume, and no snapshots: {why}"),
             ));
         }
         Ok((snapshots, retired))
