@@ -60,7 +60,8 @@ impl Operator {
 
     /// True if the cluster was destroyed and its volumes were kept.
     pub async fn is_destroyed(&self, spec: &Spec) -> bool {
-        self.if_destroyed(Some(spec)).await.is_some()
+        // A manager that answers outweighs a listing without machines.
+        self.connection.manager().is_none() && self.if_destroyed(Some(spec)).await.is_some()
     }
 
     /// Returns the error of a command that needs a running cluster, if this one was destroyed.
