@@ -442,7 +442,7 @@ async fn commands_work_on_and_through_a_manager() {
     // Only a running controller knows why two managers are missing.
     let status = manager.kitc(&["status", "--format", "json", "--via", &way]);
     let printed = String::from_utf8_lossy(&status.stdout).into_owned();
-    assert_eq!(status.status.code(), Some(1), "{printed}");
+    assert_eq!(status.status.code(), Some(3), "{printed}");
     assert!(
         printed.contains("\"conditions_on\": null")
             && printed.contains("\"member\": \"managers.m1\""),
