@@ -13,7 +13,7 @@ pub fn module(path: &str) -> Option<&'static Module> {
 
 /// Returns the syntax tree of a module. It is parsed once in a process.
 #[must_use]
-pub fn parsed(module: &Module) -> Parse {
+pub(crate) fn parsed(module: &Module) -> Parse {
     static TREES: [OnceLock<Parse>; MODULES.len()] = [const { OnceLock::new() }; MODULES.len()];
     match MODULES.iter().position(|other| other.path == module.path) {
         Some(index) => TREES[index]

@@ -3,9 +3,9 @@
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Once, OnceLock};
+use std::sync::OnceLock;
 
-use kit_compiler::{Sources, stdlib};
+use kit_compiler::Sources;
 use kit_lang::{Diagnostic, MAX_SOURCE_BYTES, SourceId, Span};
 use kit_loader::{Files, Joined, Locked, Project};
 
@@ -67,7 +67,6 @@ impl Findings {
         let (source, unreadable) = load(path, &mut self.sources);
         let is_read = unreadable.is_none();
         self.diagnostics.extend(unreadable);
-        parse_standard_modules(self.sources.text(source));
         is_read.then_some(source)
     }
 
@@ -85,24 +84,6 @@ impl Findings {
             kit_loader::is_named_as_parameters(path)
         }
     }
-}
-
-/// Starts to parse the standard modules that the first file of this process uses, on other cores.
-/// They take half of the time of a small check.
-fn parse_standard_modules(text: &str) {
-    /// Number of lines at the top of a file in which `use` is expected.
-    const HEAD_LINES: usize = 50;
-    static STARTED: Once = Once::new();
-    STARTED.call_once(|| {
-        let paths = text
-            .lines()
-            .take(HEAD_LINES)
-            .filter_map(|line| line.strip_prefix("use "));
-        for module in paths.filter_map(stdlib::module) {
-            // Without a thread, the compiler parses the module when it needs it.
-            let _ = std::thread::Builder::new().spawn(|| stdlib::parsed(module));
-        }
-    });
 }
 
 /// Reads a file and all modules that it uses. Errors are added to `findings`. None if the file

@@ -63,6 +63,12 @@ impl Project {
     }
 
     fn is_ignored(&self, path: &Path) -> bool {
+        // Git ignores no tracked file, and its start would double the time of a check.
+        let index = fs::read(self.root.join(".git/index")).unwrap_or_default();
+        let below = path.strip_prefix(&self.root).unwrap_or(path);
+        if tracked_paths(&index).any(|name| name == below.as_os_str().as_encoded_bytes()) {
+            return false;
+        }
         let mut git = Self::git(&self.root);
         git.args(["check-ignore", "--quiet", "--"]).arg(path);
         self.is_repository && git.output().is_ok_and(|output| output.status.success())
@@ -119,6 +125,23 @@ impl Files for Project {
             None
         }
     }
+}
+
+/// Returns the paths in a Git index of version 2 with SHA-1, and none of another version
+/// (gitformat-index).
+fn tracked_paths(index: &[u8]) -> impl Iterator<Item = &[u8]> {
+    /// Offset of the path in an entry. The two bytes before it are its length, and flags.
+    const PATH: usize = 62;
+    let header = index.strip_prefix(b"DIRC\0\0\0\x02");
+    let (count, mut rest) = header
+        .and_then(<[u8]>::split_first_chunk)
+        .unwrap_or((&[0; 4], &[]));
+    (0..u32::from_be_bytes(*count)).map_while(move |_| {
+        let length = usize::from(u16::from_be_bytes(*rest.get(PATH - 2..)?.first_chunk()?));
+        let path = rest.get(PATH..PATH + length)?;
+        rest = rest.get((PATH + length + 1).next_multiple_of(8)..)?;
+        Some(path)
+    })
 }
 
 fn repository_of(directory: &Path) -> Option<&Path> {
