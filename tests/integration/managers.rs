@@ -28,15 +28,12 @@ struct Manager {
 
 impl Drop for Manager {
     fn drop(&mut self) {
-        let ours = self.docker(&[
-            "volume",
-            "ls",
-            "-q",
-            "--filter",
-            &format!("label=kit.uid={UID}"),
-        ]);
-        for volume in String::from_utf8_lossy(&ours.stdout).lines() {
-            let _ = self.docker(&["volume", "rm", "-f", volume]);
+        let filter = format!("label=kit.uid={UID}");
+        for kind in ["volume", "network"] {
+            let ours = self.docker(&[kind, "ls", "-q", "--filter", &filter]);
+            for id in String::from_utf8_lossy(&ours.stdout).lines() {
+                let _ = self.docker(&[kind, "rm", id]);
+            }
         }
         self.open = None;
         let _ = self.holder.wait();
@@ -253,6 +250,8 @@ async fn form(manager: &Manager) -> Graph {
     let file =
         std::fs::read_to_string(root().join("examples/swarm-docker.kit")).expect("the example");
     let here = format!("docker.Provider {{ host = \"{}\" }}", manager.outer);
+    // Another test creates the network of the unchanged example.
+    let file = file.replace("172.31.", "172.29.");
     manager.write("cluster.kit", &file.replace("docker.Provider {}", &here));
     let name = format!("name={}", manager.container);
     let compiled = manager.kitc(&[
@@ -477,7 +476,7 @@ fn on_the_machine_itself(manager: &Manager, first: &str) {
         let live = manager.shown("/live.json", "\"role\": \"leader\"");
         assert!(
             live.contains("\"health\": \"paused\"")
-                && live.contains("172.31.16.102")
+                && live.contains("172.29.16.102")
                 && live.contains("\"kind\": \"leads\""),
             "{live}"
         );
