@@ -135,7 +135,7 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) groups: FxIndexMap<DefRef, GroupState<'a>>,
     /// Fields of roles that were needed before the rest of their group.
     role_fields: FxIndexMap<(DefRef, Name), Value>,
-    /// Whether each group inside of an `if` exists.
+    /// Existence of each group inside of an `if`.
     existence: FxIndexMap<DefRef, Slot<Result<bool, Value>>>,
     /// Variables. Those of the current body begin at `base`.
     pub(crate) stack: Vec<Value>,

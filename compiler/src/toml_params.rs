@@ -23,7 +23,7 @@ impl Inputs {
     ) -> Vec<Diagnostic> {
         let text = sources.text(source);
         let (table, errors) = DeTable::parse_recoverable(text);
-        let mut wrong = Vec::new();
+        let mut diagnostics = Vec::new();
         // Offsets of lines with an error. Only the first error of a line is reported: the others follow
         // from it.
         let mut broken: BTreeSet<usize> = BTreeSet::new();
@@ -34,7 +34,7 @@ impl Inputs {
                     "invalid TOML: {}",
                     error.message().lines().next().unwrap_or_default()
                 );
-                wrong.push(
+                diagnostics.push(
                     Diagnostic::error(
                         codes::INPUT_UNREADABLE,
                         Span::from_bytes(source, at),
@@ -49,7 +49,7 @@ impl Inputs {
             let lines =
                 start_of_line(text, name.span().start)..value.span().end.max(name.span().end);
             let is_broken = broken.range(lines).next().is_some();
-            let read = to_value(value, source, &mut wrong);
+            let read = to_value(value, source, &mut diagnostics);
             let input = ParamInput {
                 value: read
                     .filter(|_| !is_broken)
@@ -61,8 +61,8 @@ impl Inputs {
             };
             self.param(name.get_ref().to_string(), input);
         }
-        wrong.sort_by_key(|found| found.span.start);
-        wrong
+        diagnostics.sort_by_key(|found| found.span.start);
+        diagnostics
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) fn open_brackets(text: &str) -> Result<usize, usize> {
     scan(text, true)
 }
 
-/// True if a text closes all its brackets, and none is too deep, whatever its indentation.
+/// True if a text closes all its brackets, and none is too deep. Indentation does not matter.
 pub(crate) fn is_balanced(text: &str) -> bool {
     scan(text, false) == Ok(0)
 }

@@ -136,7 +136,7 @@ impl Sim {
     }
 }
 
-/// What a fault hits.
+/// A fault, by the kind of its target.
 enum Target {
     Machine(fn(Address) -> CloudFault),
     Ip(fn(std::net::IpAddr) -> CloudFault),

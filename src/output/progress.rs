@@ -180,11 +180,11 @@ fn log_line(targets: &[TargetProgress], message: &str) -> String {
 
 /// Returns the heading, and a line for each target. Of too many, those at work come first.
 fn live_lines(targets: &[TargetProgress], message: &str, moves: &Moves) -> Vec<String> {
-    let mut shown = Vec::from_iter(targets);
-    if shown.len() > MAX_LINES {
-        shown.sort_by_key(|target| (target.waits_for.is_none(), target.is_queued));
+    let mut ordered = Vec::from_iter(targets);
+    if ordered.len() > MAX_LINES {
+        ordered.sort_by_key(|target| (target.waits_for.is_none(), target.is_queued));
     }
-    let rows = shown.iter().take(MAX_LINES).map(|target| {
+    let rows = ordered.iter().take(MAX_LINES).map(|target| {
         let state = target.waits_for.as_deref().unwrap_or("up to date");
         format!(
             "  {:<16} {}",

@@ -17,6 +17,15 @@ use crate::raft_log::{Field, LOG, entries, field};
 /// Attempts to read files that Docker is replacing.
 const MAX_TRIES: usize = 5;
 
+/// Reason why the data in the Raft files cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RaftDataError {
+    #[error(transparent)]
+    Unreadable(#[from] BackupError),
+    #[error("Docker's Raft files cannot be decrypted, as with autolock or FIPS")]
+    Undecryptable,
+}
+
 /// Returns the first result of `find` for the data of the newest snapshot, or of an entry of the
 /// log. `directory` is Docker's data directory.
 ///
@@ -25,12 +34,11 @@ const MAX_TRIES: usize = 5;
 pub(crate) fn find_map<T>(
     directory: &Path,
     find: impl Fn(&[u8]) -> Option<T>,
-) -> Result<Option<T>, String> {
+) -> Result<Option<T>, RaftDataError> {
     let files = (0..MAX_TRIES)
         .map(|_| copy_files(directory))
         .find(|copy| !matches!(copy, Err(BackupError::Changed)))
-        .unwrap_or(Err(BackupError::Changed))
-        .map_err(|error| error.to_string())?;
+        .unwrap_or(Err(BackupError::Changed))?;
     let ciphers = ciphers(&String::from_utf8_lossy(&files[NODE_KEY]));
     let records = files.iter().flat_map(|(name, bytes)| match name {
         _ if name.starts_with(LOG) => entries(bytes).collect(),
@@ -42,7 +50,7 @@ pub(crate) fn find_map<T>(
         .peekable();
     match decrypted.peek() {
         Some(_) => Ok(decrypted.find_map(|data| find(&data))),
-        None => Err("Docker's Raft files cannot be decrypted, as with autolock or FIPS".to_owned()),
+        None => Err(RaftDataError::Undecryptable),
     }
 }
 

@@ -7,6 +7,7 @@
 //! has plain configs until its leader encrypts them.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use age::pq::{Identity, Recipient};
@@ -216,12 +217,14 @@ async fn search_raft_files(
     find: impl Fn(&[u8]) -> Option<Identity> + Send + 'static,
 ) -> Result<Option<Identity>, StoreError> {
     let found = spawn_blocking(|| raft_data::find_map(Path::new(ENGINE_STATE), find)).await;
-    let found = found.unwrap_or_else(|error| Err(error.to_string()));
-    found.map_err(|why| {
+    let unavailable = |why: &dyn Display| {
         StoreError::Unavailable(format!(
             "cannot read the key of the encrypted configs: {why}"
         ))
-    })
+    };
+    found
+        .map_err(|why| unavailable(&why))?
+        .map_err(|why| unavailable(&why))
 }
 
 /// Returns the private key of `recipient` after a `marker`. Others do not count, because each node
