@@ -38,7 +38,7 @@ impl Apply {
         let input = self.input().filter(|input| !files::is_stdio(&input.file));
         let edits = async { Some(self.follow_edits(input?, compiled, &mut for_edits).await) };
         tokio::select! {
-            Err(failure) = self.follow_commits(operator, begun, console) => Err(failure),
+            Err(failure) = self.follow_commits(operator, compiled, begun, console) => Err(failure),
             Some(never) = edits => match never {},
             () = until_destroyed(operator, spec) => Ok(()),
         }
@@ -48,12 +48,22 @@ impl Apply {
     async fn follow_commits(
         &self,
         operator: &Operator,
+        compiled: &CompiledForCluster,
         mut begun: Instant,
         console: &mut Console,
     ) -> Result<Infallible, Failure> {
         let (mut reached, mut obstacle) = (None, None);
         loop {
-            if let Ok((id, graph)) = operator.committed_graph().await
+            // A new cluster may lose its only manager before it has answered. `follow` recovers it.
+            let is_new = reached.is_none() && compiled.committed_revision().is_none();
+            let first = || {
+                (
+                    RevisionId::new(compiled.graph.hash.as_str()),
+                    compiled.graph.clone(),
+                )
+            };
+            let committed = operator.committed_graph().await.ok();
+            if let Some((id, graph)) = committed.or_else(|| is_new.then(first))
                 && reached.as_ref() != Some(&id)
             {
                 let spec = Revision::of(&graph)?.spec;
