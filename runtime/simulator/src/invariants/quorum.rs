@@ -237,7 +237,9 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
         // Docker delays a demotion while the quorum needs the vote, so the repair of a manager that
         // is down cannot wait for it.
         let still_votes = disruption.what == "demoted" && !disruption.was_down;
-        if *other == address || (is_down && (what == "demoted" || still_votes)) {
+        // Nor may it wait for a worker that a person has promoted (I25).
+        let is_worker = leader != Some(other.group());
+        if *other == address || (is_down && (what == "demoted" || still_votes || is_worker)) {
             continue;
         }
         match disruption.ended_at {
