@@ -75,7 +75,7 @@ pub(crate) enum Command {
     /// Query data sources, or write a snapshot
     Metadata(Deferred<commands::metadata::Metadata>),
 
-    /// Print IAM policies, adopt EC2 resources, or export a CloudFormation template
+    /// Print IAM policies, or export a CloudFormation template
     Aws(Deferred<commands::aws::Aws>),
 
     /// Show the changes that applying a file would make

@@ -1,6 +1,7 @@
 //! `kitc apply`: creates or changes a cluster and waits until it is up to date.
 
 mod controller;
+mod firewall;
 mod manager_tasks;
 mod rebalance;
 mod watch;
@@ -172,7 +173,7 @@ impl Apply {
     }
 
     /// Applies the file, or runs the controller of this machine if no file is given.
-    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+    pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
         self.log.start(console.color_err());
         let listener = self.listen.bind();
         if self.file.is_none() {
@@ -191,7 +192,11 @@ impl Apply {
                 .map(|()| Exit::Success);
         }
         let listener = listener?;
-        let compiled = self.compile(console).await?;
+        let mut compiled = self.compile(console).await?;
+        if self.open_firewalls(&compiled, console).await? {
+            // The committed revision has the values of parameters and data sources.
+            compiled = self.compile(console).await?;
+        }
         let revision = Revision::of(&compiled.graph)?;
         if let Some(pace) = self.pace {
             // Before the confirmation prompt.
@@ -536,7 +541,9 @@ impl Apply {
             operator
                 .remember(&cluster_state, Some(&revision.bytes))
                 .await;
-            operator.update_resources(spec, spec, progress).await?;
+            operator
+                .update_resources(spec, spec, &change.planned.differences, progress)
+                .await?;
             if !change.consent.is_empty() {
                 operator.order(&Order::Continue, &change.consent).await?;
             }
@@ -583,7 +590,13 @@ impl Apply {
             return Err(operator.formed_by_another(current));
         }
         operator
-            .commit(&base, revision, &change.consent, progress)
+            .commit(
+                &base,
+                revision,
+                &change.consent,
+                &planned.differences,
+                progress,
+            )
             .await?;
         if !self.no_wait {
             let (new, base) = (revision.spec.revision.short(), base.short());

@@ -2,7 +2,6 @@
 
 pub(crate) mod export;
 pub(crate) mod iam;
-pub(crate) mod import;
 
 use std::fmt::Display;
 
@@ -10,7 +9,7 @@ use clap::{Args, Subcommand};
 
 use crate::{Console, Exit, Failure};
 
-/// EC2: print IAM policies, adopt existing resources, or export a CloudFormation template
+/// EC2: print IAM policies, or export a CloudFormation template
 #[derive(Debug, Args)]
 pub(crate) struct Aws {
     #[command(subcommand)]
@@ -21,8 +20,6 @@ pub(crate) struct Aws {
 enum AwsCommand {
     /// Print the IAM policies that a cluster needs, or create its managers' role
     Iam(iam::Iam),
-    /// Adopt existing EC2 resources into a cluster
-    Import(Box<import::Import>),
     /// Print a CloudFormation template: the IAM role, the network, the managers' volumes and the
     /// first manager, which creates the rest
     Export(export::CloudFormation),
@@ -37,7 +34,6 @@ impl Aws {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         match self.command {
             AwsCommand::Iam(command) => command.run(console).await,
-            AwsCommand::Import(command) => command.run(console).await,
             AwsCommand::Export(command) => command.run(console),
         }
     }

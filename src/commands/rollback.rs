@@ -49,7 +49,9 @@ impl Rollback {
         };
         let changed = ProgressDisplay::of(&older.spec.moves, async |progress| {
             notices::update_iam_policy(&operator, &older.spec, progress).await;
-            operator.commit(&base, &older, &consent, progress).await
+            operator
+                .commit(&base, &older, &consent, &planned.differences, progress)
+                .await
         })
         .await?;
         let effect = format!(

@@ -91,6 +91,7 @@ impl Status {
                 .report(Some(&Revision::of(&compiled.graph)?.spec))
                 .await?;
         }
+        operator.add_differences(&mut report).await;
         let mut report = report.at_current_addresses();
         let is_compared = input.is_some() && report.revision.is_some() && !report.destroyed;
         let file_differs = of_file

@@ -451,7 +451,7 @@ fn offline(arguments: &[&str], file: &str) -> serde_json::Value {
 
 #[test]
 fn stack_parameters_give_the_graph_of_the_file() {
-    let template = offline(&["aws", "export"], EXAMPLE);
+    let template = offline(&["aws", "export", "--image-has-kitc"], EXAMPLE);
     let parts = template["Resources"]["Seed"]["Properties"]["UserData"]["Fn::Base64"]["Fn::Join"]
         [1]
     .as_array();
@@ -493,7 +493,7 @@ fn stack_parameters_give_the_graph_of_the_file() {
 #[test]
 fn stack_offers_no_value_with_other_effects() {
     let file = EXAMPLE.replace("25%", "if size > 6 then 10% else 25%") + "output key = ssh_key\n";
-    let parameters = &offline(&["aws", "export"], &file)["Parameters"];
+    let parameters = &offline(&["aws", "export", "--image-has-kitc"], &file)["Parameters"];
     assert_eq!(
         parameters["Size"]["AllowedValues"],
         serde_json::json!(["4", "5", "6"])

@@ -306,6 +306,7 @@ async fn form(manager: &Manager) -> Graph {
         spot: false,
         maintenance: None,
         restores: false,
+        docker_version: None,
         health: false,
         join: None,
     };

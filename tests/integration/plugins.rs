@@ -404,14 +404,17 @@ async fn hanging_plugin_is_killed_with_its_children() {
 async fn caller_that_is_not_polled_blocks_no_listing() {
     let project = Project::new();
     let plugin = project.plugin(Caller::Operator, Credentials::default());
-    let mut suspended = plugin.machines();
+    let mut suspended = plugin.machines(kit_provider::Scope::All);
     while !project.path("lock").exists() {
         let step = tokio::time::timeout(Duration::from_millis(1), &mut suspended);
         if step.await.is_ok() {
             return;
         }
     }
-    let other = tokio::time::timeout(Duration::from_secs(120), plugin.machines());
+    let other = tokio::time::timeout(
+        Duration::from_secs(120),
+        plugin.machines(kit_provider::Scope::All),
+    );
     other.await.expect("no deadlock").unwrap();
 }
 
@@ -419,12 +422,19 @@ async fn caller_that_is_not_polled_blocks_no_listing() {
 async fn manager_needs_its_claim_and_follows_a_new_program() {
     let (project, credentials) = (Project::new(), Credentials::default());
     let plugin = project.plugin(Caller::Manager, credentials.clone());
-    let error = plugin.machines().await.unwrap_err();
+    let error = plugin.machines(kit_provider::Scope::All).await.unwrap_err();
     assert_has(&error.to_string(), "lacks the claim of this cluster");
     plugin.create_claim("demo", &[].into()).await.unwrap();
-    assert!(plugin.machines().await.is_ok());
+    assert!(plugin.machines(kit_provider::Scope::All).await.is_ok());
     credentials.set_plugin(Some("#!/bin/sh\necho second >&2; exit 1"));
-    assert_has(&plugin.machines().await.unwrap_err().to_string(), "second");
+    assert_has(
+        &plugin
+            .machines(kit_provider::Scope::All)
+            .await
+            .unwrap_err()
+            .to_string(),
+        "second",
+    );
 }
 
 /// Lets two creations of a volume read the state before either writes it.

@@ -12,6 +12,7 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
+pub mod authorized_keys;
 mod boot;
 #[cfg(test)]
 #[path = "../../join/tests/support/certificates.rs"]
@@ -21,8 +22,8 @@ mod services;
 mod traffic;
 
 pub use boot::{
-    BootPaths, Booted, HOST_RECORD, INSTALL_DOCKER, Installation, InstallationError, boot_machine,
-    cluster_key, keep_host_name, last_boot_error, maintenance_report, manager_state,
-    receive_backup, report_facts, report_rebalance, run_service, take_backup,
+    BootPaths, Booted, HOST_RECORD, Installation, InstallationError, boot_machine, cluster_key,
+    keep_host_name, last_boot_error, maintenance_report, manager_state, receive_backup,
+    report_facts, report_rebalance, run_service, take_backup,
 };
 pub use services::{SERVICES_SOCKET, ServiceError, Supervision, engine_of_this_machine, supervise};

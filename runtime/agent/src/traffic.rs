@@ -51,6 +51,8 @@ pub(crate) struct Traffic {
     answers: BTreeMap<u16, Option<Instant>>,
     /// Time of the next report. `None` for at once.
     due_at: Option<Instant>,
+    /// The SSH keys in the leader's last order. Another manager may have an earlier revision.
+    pub(crate) authorized_keys: Option<Vec<String>>,
 }
 
 /// This node and its managers.
@@ -155,6 +157,7 @@ impl Traffic {
         }
         if order.is_from_leader {
             self.port.set_wanted(order.serves);
+            self.authorized_keys = order.authorized_keys;
             (self.leader, self.probes) = (Some(manager), order.probes);
         }
     }

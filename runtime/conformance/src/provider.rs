@@ -192,6 +192,7 @@ fn request_of(
         spot: false,
         maintenance: None,
         restores: false,
+        docker_version: None,
         health: false,
         join: None,
     };

@@ -14,9 +14,8 @@ use kit_graph::Moves;
 use kit_model::{
     Action, Address, Authority, BootId, BootInstant, Call, ClusterState, ClusterUid, CommitResult,
     ControllerIdentity, Effect, EffectError, EffectId, Event, Host, HostState, Inventory,
-    LeaderDetector, Leadership, Level, MachineRequest, Now, Observation, Outcome, Policy, Provider,
-    Report, RevisionId, Spec, StateStore, StateVersion, StoreError, SwarmControl, SwarmView,
-    Versioned,
+    LeaderDetector, Leadership, Level, Now, Observation, Outcome, Policy, Provider, Report,
+    RevisionId, Spec, StateStore, StateVersion, StoreError, SwarmControl, SwarmView, Versioned,
 };
 use kit_planner::{LeaseGuard, Reconciler};
 use kit_swarm::failpoints::{Point, fail_point};
@@ -825,21 +824,19 @@ impl Executor {
     /// Adds the join ticket to the request for a new machine. None if the request needs no change.
     /// During quorum recovery, a machine gets no ticket, because it continues as the same node.
     async fn with_join_ticket(&self, call: &Call) -> Result<Option<Call>, EffectError> {
-        let (Action::CreateMachine(request), Authority::Lease(_)) = (&call.action, call.authority)
+        let mut call = call.clone();
+        let verb = call.action.verb();
+        let (Action::CreateMachine(request) | Action::ReserveMachine(request), Authority::Lease(_)) =
+            (&mut call.action, call.authority)
         else {
             return Ok(None);
         };
         let request_for_ticket = self.context.swarm.join_credentials(&request.boot);
         let entry = self.answer_of("the Swarm", request_for_ticket).await?;
-        fail_point(Point::TicketCreated, call.action.verb());
-        Ok(entry.map(|entry| {
-            let mut request = MachineRequest::clone(request);
-            request.boot.join = Some(Box::new(entry));
-            Call {
-                action: Action::CreateMachine(Arc::new(request)),
-                ..call.clone()
-            }
-        }))
+        fail_point(Point::TicketCreated, verb);
+        let Some(entry) = entry else { return Ok(None) };
+        Arc::make_mut(request).boot.join = Some(Box::new(entry));
+        Ok(Some(call))
     }
 
     /// Stops the Docker Engine of this machine.

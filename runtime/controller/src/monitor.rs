@@ -179,7 +179,9 @@ impl Monitor {
             }
             NodeRequest::Traffic { group, report } => {
                 let readiness = settings.readiness.get(&group).copied();
-                NodeAnswer::Traffic(self.traffic.exchange(sender.node, report, readiness))
+                let mut order = self.traffic.exchange(sender.node, report, readiness);
+                order.authorized_keys = Some(settings.authorized_keys.clone());
+                NodeAnswer::Traffic(order)
             }
             // The certificate of a removed manager stays valid for up to 90 days.
             NodeRequest::Notifier(theirs) if sender.is_manager && managers.contains(&from) => {

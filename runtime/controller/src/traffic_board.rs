@@ -69,6 +69,7 @@ impl TrafficBoard {
             .map(|plan| plan.ports.clone());
         let crowded = TIME_PER_NODE * u32::try_from(board.reports.len()).unwrap_or(u32::MAX);
         let order = TrafficOrder {
+            authorized_keys: None,
             is_from_leader: plan.is_some(),
             readiness: readiness.flatten(),
             is_group_removed: readiness.is_none(),

@@ -61,6 +61,9 @@ pub enum Action {
         keep: u32,
     },
     CreateMachine(Arc<MachineRequest>),
+    /// Creates an [`crate::UnfinishedMachine`] while its member still has another machine.
+    /// [`Self::CreateMachine`] finishes it. Only for [`crate::Inventory::creates_in_steps`].
+    ReserveMachine(Arc<MachineRequest>),
     /// Starts a stopped machine.
     StartMachine {
         machine: MachineId,
@@ -109,11 +112,10 @@ pub enum Action {
     ReturnVolume {
         volume: VolumeId,
     },
-    /// Changes the `tags` of machines, which are never ownership tags. Only operators send it.
-    ChangeTags {
+    /// Changes machines in place. Only operators send it.
+    ChangeMachines {
         machines: Vec<MachineId>,
-        /// New values by name. `None` removes the tag.
-        tags: BTreeMap<String, Option<String>>,
+        change: Arc<MachineChange>,
     },
     /// Adds running machines to a load balancer.
     RegisterTargets {
@@ -162,6 +164,28 @@ pub enum Action {
         version: u64,
         change: ServiceChange,
     },
+}
+
+/// New settings of running machines.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineChange {
+    /// Type and fields in the new revision.
+    pub machine: Arc<Instance>,
+    /// Labels that only the committed revision has. Those of other programs stay.
+    pub removed_labels: BTreeSet<String>,
+    /// Today's form of the hash, for machines whose tag has a former one. That includes the changed fields.
+    pub content: Option<ContentHash>,
+}
+
+/// Returns the fields `labels` and `tags` of a machine.
+#[must_use]
+pub fn labels_of(machine: &Instance) -> BTreeMap<String, String> {
+    let maps = ["labels", "tags"]
+        .into_iter()
+        .filter_map(|field| machine.properties.get(field)?.as_map());
+    maps.flatten()
+        .filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
+        .collect()
 }
 
 /// Change of a service. A label of the service records its own settings until they are restored,
@@ -304,8 +328,11 @@ pub struct CallError {
 pub enum ErrorClass {
     /// Rate limit. Retried later, and not a failure.
     Throttled,
-    /// No capacity. Retried later, and not a failure.
+    /// The provider has no capacity, as for a type that is sold out. Retried later, and not a failure.
     Capacity,
+    /// The account, the subnet or the host is full, and the removal of a machine makes room. Retried
+    /// later, and not a failure.
+    Quota,
     /// Another change must finish first. Retried after the next observation, and not a failure.
     NotYet,
     /// The IP address or name is in use.
@@ -324,6 +351,7 @@ impl Action {
             Self::CreateVolume { .. } => "create volume",
             Self::TakeSnapshot { .. } => "take snapshot",
             Self::CreateMachine(_) => "create machine",
+            Self::ReserveMachine(_) => "reserve machine",
             Self::StartMachine { .. } => "start machine",
             Self::RebootMachine { .. } => "reboot machine",
             Self::TerminateMachine { .. } => "terminate machine",
@@ -334,7 +362,7 @@ impl Action {
             Self::ChangeVolume { .. } => "change volume",
             Self::RetireVolume { .. } => "retire volume",
             Self::ReturnVolume { .. } => "return volume",
-            Self::ChangeTags { .. } => "change tags",
+            Self::ChangeMachines { .. } => "change machines",
             Self::RegisterTargets { .. } => "register targets",
             Self::DeregisterTargets { .. } => "deregister targets",
             Self::SetAvailability { .. } => "set availability",

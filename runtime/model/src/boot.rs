@@ -39,6 +39,9 @@ pub struct BootDocument {
     /// the end of each boot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub health: bool,
+    /// The first numbers of the version of Docker that it installs, such as `26.1`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker_version: Option<String>,
     /// Directory where the volume of a stateful service is mounted. `None` for Docker's data
     /// directory. Kit leaves Docker alone on these machines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -160,6 +163,9 @@ pub struct ServiceOrders {
     pub managers: Vec<IpAddr>,
     /// Certificates of these managers. The machine accepts orders from no others.
     pub pin: SwarmPin,
+    /// See [`crate::Monitoring::authorized_keys`].
+    #[serde(default)]
+    pub authorized_keys: Vec<String>,
 }
 
 /// Members of a stateful service, as one of its machines needs them.

@@ -222,6 +222,9 @@ pub struct StoppedUpdate {
     /// Its failure.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
+    /// True if nothing is wrong with the revision: the provider had no capacity for its type.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_sold_out: bool,
 }
 
 /// Failed replacements in a row.

@@ -29,6 +29,9 @@ pub struct MachineFacts {
     pub disks: Vec<DiskFacts>,
     /// Release of the running kernel.
     pub kernel: String,
+    /// Hash of the operators' SSH keys that it has. `None` until the leader has sent them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub authorized_keys: Option<crate::ContentHash>,
     /// Version of Docker. None if Docker does not answer.
     pub docker: Option<String>,
     /// Version of `kitc`.
@@ -115,6 +118,8 @@ impl MachineFacts {
         }
         self.disks.dedup_by(|one, other| one.path == other.path);
         self.network = self.network.map(NetworkFacts::sanitized);
+        self.authorized_keys
+            .take_if(|hash| hash.as_str().len() > MAX_TEXT_CHARS);
         self.mesh = self.mesh.sanitized();
         self.contents = self.contents.map(NodeContents::sanitized);
         self

@@ -192,7 +192,7 @@ pub struct Machine {
     pub ip: Option<IpAddr>,
 }
 
-/// Machine whose creation was interrupted, refused halfway, or arrived late.
+/// Machine that is reserved, or whose creation was interrupted, refused halfway, or arrived late.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnfinishedMachine {
     /// Provider's ID.

@@ -22,12 +22,12 @@ mod codes;
 mod constraint;
 mod contents;
 mod data;
+mod difference;
 mod docker_api;
 mod effect_error;
 mod event;
 mod facts;
 mod fields;
-mod guarded_call;
 mod identity;
 mod inventory;
 mod last_good;
@@ -53,8 +53,8 @@ mod wording;
 mod workload;
 
 pub use action::{
-    Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome,
-    ServiceChange,
+    Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineChange, MachineRequest,
+    Outcome, ServiceChange, labels_of,
 };
 pub use autoscale::{Autoscale, HOOK_TIMEOUT, Hook, HookRun, Scaling};
 pub use backup_schedule::BackupSchedule;
@@ -74,11 +74,11 @@ pub use codes::condition_pages;
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
 pub use contents::{Container, NodeContents};
 pub use data::{DATA_LABEL, DATA_LABEL_VALUES, LocalData, Mount, MountKind, is_on_local_disk};
+pub use difference::{Difference, Setting};
 pub use docker_api::DockerApiVersion;
 pub use effect_error::EffectError;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
 pub use facts::{DISK_WARNING_PERCENT, DiskFacts, MachineFacts, Usage};
-pub use guarded_call::GuardedCall;
 pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId,
     RevisionId, SnapshotId, Token, VolumeId, is_host_name,

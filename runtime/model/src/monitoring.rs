@@ -31,9 +31,17 @@ pub struct Monitoring {
     pub prune_images_above: BTreeMap<String, u32>,
     /// Readiness port of each group.
     pub readiness: BTreeMap<String, Option<crate::Readiness>>,
+    /// Public SSH keys of operators, one line each.
+    pub authorized_keys: Vec<String>,
 }
 
 impl Monitoring {
+    /// Returns the hash by which a machine reports its [`Self::authorized_keys`].
+    #[must_use]
+    pub fn hash_of_keys(keys: &[String]) -> crate::ContentHash {
+        crate::ContentHash::of(&Vec::from_iter(keys.iter().map(String::as_bytes)))
+    }
+
     /// Returns the address at which the manager with the IP address `own` serves its metrics to
     /// other machines.
     #[must_use]

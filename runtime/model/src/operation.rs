@@ -62,7 +62,7 @@ pub enum OperationKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// Kit creates the successors of a wave next to the former machines.
+    /// Kit creates the successors next to the former machines. That of a member does not start yet.
     Surge,
     /// A manager that the revision removes loses its vote.
     Demote,

@@ -424,9 +424,14 @@ pub enum Condition {
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
     },
-    /// The provider refuses the successors of a wave, with this error.
-    #[display("no capacity for additional machines ({why}), so Kit removes the old ones first")]
+    /// A quota has no room for the successors of a wave, with this error.
+    #[display("no room for additional machines ({why}), so Kit removes the old ones first")]
     NoSurge { why: String },
+    /// The provider refuses the successor of a healthy machine, with this error.
+    #[display(
+        "the new machine cannot be created ({why}); the old one stays, and Kit tries again every few minutes"
+    )]
+    NoSuccessor { why: String },
     /// An operation stays open until none of its requests can arrive late.
     #[display(
         "an earlier request without an answer may still arrive for {}",
@@ -727,7 +732,7 @@ impl Condition {
             | Self::RestoringService { .. } => "KIT7091",
             Self::HealthCheck { .. } | Self::ProbingPorts | Self::Announcing { .. } => "KIT7094",
             Self::NotServing { .. } => "KIT7102",
-            Self::NoSurge { .. } => "KIT7095",
+            Self::NoSurge { .. } | Self::NoSuccessor { .. } => "KIT7095",
             Self::ServiceHarmed(_) => "KIT7092",
             Self::ServiceWouldEnd { .. } => "KIT7093",
             Self::DataAtRisk { .. } | Self::DataKept { .. } => "KIT7096",

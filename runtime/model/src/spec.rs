@@ -148,6 +148,8 @@ pub struct GroupSpec {
     pub service: Option<Arc<ServiceSpec>>,
     /// Bounds and hook of a group with a range.
     pub autoscale: Option<Arc<Autoscale>>,
+    /// See [`crate::BootDocument::docker_version`].
+    pub docker_version: Option<String>,
 }
 
 /// Settings of one member's node in the Swarm.

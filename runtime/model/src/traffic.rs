@@ -78,6 +78,8 @@ pub struct TrafficOrder {
     pub probes: BTreeSet<u16>,
     /// Time until the next report.
     pub next_in: Duration,
+    /// See [`crate::Monitoring::authorized_keys`]. `None` from earlier versions.
+    pub authorized_keys: Option<Vec<String>>,
 }
 
 /// Orders of one plan for all nodes.

@@ -87,6 +87,16 @@ pub trait Provider: Send + Sync {
         Vec::new()
     }
 
+    /// Compares the existing resources and machines with `spec`. Changes nothing.
+    /// [`crate::Action::CreateResource`] and [`crate::Action::ChangeMachines`] correct the differences.
+    async fn differences(
+        &self,
+        _uid: &ClusterUid,
+        _spec: &Spec,
+    ) -> Result<Vec<crate::Difference>, ProviderError> {
+        Ok(Vec::new())
+    }
+
     /// Returns the price of the machines, volumes and resources of `spec`, if the provider has
     /// prices. Changes nothing.
     async fn monthly_cost(&self, _spec: &Spec) -> Result<Option<MonthlyCost>, ProviderError> {

@@ -1,7 +1,7 @@
 //! Kit replaces a machine whose content hash changes, so an upgrade must compute the same ones.
 
 use kit_graph::Graph;
-use kit_model::Spec;
+use kit_model::{ContentHash, Generation, OwnershipTags, Spec};
 
 #[test]
 fn stored_revision_has_the_hashes_of_the_version_before() {
@@ -21,4 +21,38 @@ fn stored_revision_has_the_hashes_of_the_version_before() {
             "d8a3b4726f688ecfc157645f4570e416"
         ]
     );
+}
+
+/// Returns that revision with another machine for the managers.
+fn with_machine(kind: &str, fields: &str) -> Spec {
+    let mut graph = Graph::from_bytes(include_bytes!("etcd-graph.json")).expect("a graph");
+    graph.groups[0].machine.kind = kind.to_owned();
+    graph.groups[0].machine.properties = serde_json::from_str(fields).expect("fields");
+    Spec::from_graph(&graph).expect("a revision")
+}
+
+/// Returns the tags of a machine of commit 4e1dc86b, whose hash has all of these fields.
+fn former_tags(kind: &str, fields: &str) -> OwnershipTags {
+    OwnershipTags {
+        uid: "u".into(),
+        address: "managers.m1".into(),
+        generation: Generation(1),
+        content: ContentHash::of(&[kind.as_bytes(), fields.as_bytes(), b""]),
+        token: "t".into(),
+    }
+}
+
+#[test]
+fn machine_of_the_version_before_stays_although_its_fields_now_change_in_place() {
+    let fields = r#"{"cpus":2,"image":"a","labels":{"team":"shop"},"memory":"2GiB"}"#;
+    let tags = former_tags("incus.Machine", fields);
+    assert!(with_machine("incus.Machine", fields).is_current(&tags));
+    assert!(!with_machine("incus.Machine", &fields.replace("\"a\"", "\"b\"")).is_current(&tags));
+}
+
+#[test]
+fn server_with_the_former_default_setup_stays_and_gets_labels_in_place() {
+    let before = r#"{"labels":{},"setup":{"$script":{"text":"command -v dockerd || { apt-get update && apt-get install -qy docker.io; }"}}}"#;
+    let spec = with_machine("hetzner.Machine", r#"{"labels":{"team":"shop"}}"#);
+    assert!(spec.is_current(&former_tags("hetzner.Machine", before)));
 }

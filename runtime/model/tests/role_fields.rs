@@ -11,9 +11,11 @@ const KNOWN_FIELDS: &str = "
     swarm.Maintenance: days start length time_zone updates
     swarm.Readiness: port ip delay
     swarm.Backup: recipients upload every
+    swarm.PublicKey:
     swarm._Member: labels grace start_timeout health readiness nodes maintenance prune_images_above
-    swarm.Manager: grace tasks update notify metrics_port metrics_ip overlay_pool overlay_prefix
-        data_path_port ingress_mtu backup
+        docker_version
+    swarm.Manager: grace tasks update notify authorized_keys metrics_port metrics_ip overlay_pool
+        overlay_prefix data_path_port ingress_mtu backup
     swarm.Worker: update autoscale
     swarm.Autoscale: command prometheus query interval cooldown
 ";

@@ -204,6 +204,7 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>> {
                 | Condition::PinningService { .. }
                 | Condition::MovingTasks { .. }
                 | Condition::Backoff { .. }
+                | Condition::NoSuccessor { .. }
                 | Condition::BootFailed { .. }
         );
         if is_known_only_to_leader

@@ -155,7 +155,10 @@ impl Operator {
     pub async fn list(&self, uid: &ClusterUid, spec: Option<&Spec>) -> Result<Inventory> {
         let ips = spec.map(Spec::pinned_ips).unwrap_or_default();
         let ips = Vec::from_iter(ips.iter().copied());
-        self.call_provider(self.provider().list(uid, &ips)).await
+        let inventory = self.call_provider(self.provider().list(uid, &ips)).await?;
+        Ok(spec
+            .and_then(|spec| spec.with_current_hashes(&inventory))
+            .unwrap_or(inventory))
     }
 
     /// Lists the cluster's resources. None if it does not exist, or the provider does not answer.

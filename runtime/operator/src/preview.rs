@@ -12,8 +12,8 @@ use std::sync::Arc;
 use itertools::{Itertools as _, chain};
 use kit_graph::Moves;
 use kit_model::{
-    Address, ClusterClaim, ClusterState, ClusterUid, Condition, ControllerIdentity, Generation,
-    Inventory, MonthlyCost, Now, Plan, RevisionId, Spec, Wording,
+    Address, ClusterClaim, ClusterState, ClusterUid, Condition, ControllerIdentity, Difference,
+    Generation, Inventory, MonthlyCost, Now, Plan, RevisionId, Spec, Wording,
 };
 use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker};
 use kit_provider::Revision;
@@ -26,6 +26,10 @@ use self::values::{ChangedValue, changed_values};
 use crate::state::commit::refused;
 use crate::status::conditions::{grouped, use_current_addresses};
 use crate::{ClusterView, ConditionGroup, ConditionReport, Operator, Result, Route};
+
+/// Start of the warning after an error of [`Operator::differences`].
+pub(crate) const NOT_COMPARED: &str =
+    "firewall rules and other settings at the provider are not compared";
 
 /// Result of a dry run.
 #[derive(Debug, Clone, Serialize)]
@@ -55,6 +59,9 @@ pub struct DryRun {
     addresses: Moves,
     /// All changes, in order of address.
     pub changes: Vec<PlannedChange>,
+    /// Settings at the provider that differ from the revision. `changes` describes each.
+    #[serde(skip)]
+    pub differences: Vec<Difference>,
     /// First steps.
     pub steps: Vec<PlannedStep>,
     /// Why changes are pending.
@@ -106,6 +113,7 @@ impl DryRun {
             missing_moves: committed
                 .map_or_else(Vec::new, |old| kit_planner::missing_moves(old, new)),
             changes: changes(new, committed, inventory, state),
+            differences: Vec::new(),
             steps: Vec::new(),
             conditions: Vec::new(),
             review: Review::default(),
@@ -127,6 +135,27 @@ impl DryRun {
             ConditionReport::new(blocked.address.as_ref(), &blocked.reason, wording)
         }));
         self
+    }
+
+    /// Adds the correction of each difference to the change of its resource or machine.
+    fn add_differences(&mut self, differences: Vec<Difference>) {
+        for difference in &differences {
+            match self
+                .changes
+                .iter_mut()
+                .find(|change| change.address == difference.address)
+            {
+                Some(change) if change.why.is_empty() => change.why = difference.to_string(),
+                Some(change) => change.why += &format!("; {difference}"),
+                None => self.changes.push(PlannedChange {
+                    address: difference.address.clone(),
+                    change: ChangeKind::Update,
+                    why: format!("changed outside of Kit: {difference}"),
+                    under_way: false,
+                }),
+            }
+        }
+        self.differences = differences;
     }
 
     /// Refuses the commit. If `moved` lines are missing, they are the remedy.
@@ -228,6 +257,12 @@ impl Operator {
             plan.refused = Some(error);
         }
         let after = new.spec.scaled(state);
+        match self.differences(&after).await {
+            Ok(differences) => plan.add_differences(differences),
+            Err(error) => plan
+                .warnings
+                .push(format!("{NOT_COMPARED}: {}", error.message)),
+        }
         let of_network = self.network_warnings(&view, committed, &new.spec).await;
         let of_provider = self.provider().warnings(&new.spec, Some(committed)).await;
         plan.warnings.extend(chain!(

@@ -21,13 +21,16 @@ use std::time::Duration;
 
 use itertools::chain;
 use kit_graph::Moves;
-use kit_model::{Address, Inventory, LeaseState, LoadBalancer, RevisionId, Spec, Timestamp};
+use kit_model::{
+    Address, Difference, Inventory, LeaseState, LoadBalancer, RevisionId, Spec, Timestamp,
+};
 use kit_planner::{Next, drift};
 use kit_system::codes;
 use serde::{Serialize, Serializer};
 
 use crate::connection::reach::connection_errors;
 use crate::lifecycle::kept_volumes::kept_volumes;
+use crate::preview::NOT_COMPARED;
 use crate::recovery::managers::Managers;
 use crate::{
     AutoscaleReport, ClusterView, ConditionReport, ControllerReport, DataRisk, Health,
@@ -142,6 +145,9 @@ pub struct Report {
         skip_serializing_if = "Moves::is_empty"
     )]
     pub moves: Arc<Moves>,
+    /// The committed revision, if a manager has sent it.
+    #[serde(skip)]
+    pub spec: Option<Arc<Spec>>,
     /// When the state was collected.
     #[serde(rename = "observed_wall_ms")]
     pub observed_at: Timestamp,
@@ -261,6 +267,9 @@ impl Operator {
         report
             .warnings
             .extend(view.swarm.iter().flat_map(warnings::container_warnings));
+        report
+            .warnings
+            .extend(spec.and_then(|spec| warnings::key_warning(spec, &report.members)));
         report.data_at_risk = view.data_risks();
         report.conditions.extend(view.services_without_node());
         report.check_facts();
@@ -271,6 +280,42 @@ impl Operator {
             .await;
         report.health = report.health_of();
         Ok(report)
+    }
+
+    /// Adds the settings at the provider that differ from the committed revision. That takes more
+    /// requests and permissions than controllers have, so only commands ask for it.
+    pub async fn add_differences(&self, report: &mut Report) {
+        let Some(spec) = report
+            .spec
+            .clone()
+            .filter(|_| report.formed && report.listed && !report.destroying && !report.destroyed)
+        else {
+            return;
+        };
+        let differences = self.differences(&spec).await.unwrap_or_else(|error| {
+            report
+                .warnings
+                .push(format!("{NOT_COMPARED}: {}", error.message));
+            Vec::new()
+        });
+        for Difference {
+            address,
+            setting,
+            is_missing,
+        } in differences
+        {
+            let message = match is_missing {
+                true => format!("lacks {setting}"),
+                false => format!("has {setting}, unlike the committed file"),
+            };
+            let command = Some("kitc apply FILE".to_owned());
+            report.conditions.push(ConditionReport {
+                address: Some(address),
+                ..ConditionReport::urgent(codes::DRIFT, message, command)
+            });
+            report.converged = false;
+        }
+        report.health = report.health_of();
     }
 
     /// Returns the part of the report that needs no further request. `spec` is the last known
@@ -334,6 +379,7 @@ impl Operator {
                 .collect(),
             controllers: view.controllers.values().cloned().collect(),
             observed_at: view.at.wall,
+            spec: view.committed().cloned(),
             ..Report::default()
         };
         if let Err(error) = &view.via {

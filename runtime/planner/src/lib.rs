@@ -65,8 +65,8 @@ pub use lease_guard::{LeaseGuard, Refusal};
 pub use moves::{Move, addresses_in_plan, missing_moves, moves_between};
 pub use observed::{ObservedMember, Specs, observe_members};
 pub use operator::{
-    ForceNewCluster, OperatorPlanner, TeardownPlan, allow_rejoin, changed_tags, force_new_cluster,
-    is_formed, plan_teardown, update_resources,
+    ForceNewCluster, OperatorPlanner, TeardownPlan, allow_rejoin, force_new_cluster,
+    has_new_settings, is_formed, plan_teardown, update_resources,
 };
 pub use outlook::{MAX_REPORT_AGE, Next, Outlook, Promise, outlook};
 pub use placement::{needs_pin, pin_in_place, stranded_services};

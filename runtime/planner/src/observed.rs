@@ -504,6 +504,15 @@ impl Specs {
         self.loaded.values().map(scaled).collect()
     }
 
+    /// Applies [`Spec::with_current_hashes`] of each revision.
+    pub(crate) fn use_current_hashes(&self, inventory: &mut Arc<Inventory>) {
+        for spec in self.loaded.values() {
+            if let Some(converted) = spec.with_current_hashes(inventory) {
+                *inventory = Arc::new(converted);
+            }
+        }
+    }
+
     /// Returns the first revision in which the machine of `address` has this content.
     pub(crate) fn with_content(&self, address: &Address, content: &ContentHash) -> Option<&Spec> {
         self.loaded

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, BlockedCondition, ClusterState, ClusterUid, Condition, Generation,
-    Inventory, Machine, MachineId, MachineState, ManagerState, MemberSpec, Now, Plan, ResourceSpec,
-    Spec, Step, SwarmView, Token, VolumeState,
+    Action, Address, Approval, BlockedCondition, ClusterState, ClusterUid, Condition, Difference,
+    Generation, Inventory, Machine, MachineChange, MachineId, MachineState, ManagerState,
+    MemberSpec, Now, Plan, ResourceSpec, Spec, Step, SwarmView, Token, VolumeState, labels_of,
 };
 
 use crate::observed::ObservedState;
@@ -395,14 +395,16 @@ pub(crate) fn add(plan: &mut Plan, address: &Address, next: NextStep) {
 
 /// Plans the resources of a new revision, before it is committed: creates missing ones, and changes
 /// resources and volumes with another configuration. `committed` is the revision that it replaces.
-/// Changed volumes and tags are always part of the plan.
+/// Changed volumes and machines, and the corrections of `differences`, are always part of the plan.
 #[must_use]
 pub fn update_resources(
     committed: &Spec,
     spec: &Spec,
     uid: &ClusterUid,
     inventory: &Inventory,
+    differences: &[Difference],
 ) -> Plan {
+    let drifted = BTreeSet::from_iter(differences.iter().map(|difference| &difference.address));
     let mut plan = Plan::default();
     for wanted in spec.volumes() {
         if committed
@@ -422,40 +424,13 @@ pub fn update_resources(
             );
         }
     }
-    let mut retagged: BTreeMap<_, Vec<MachineId>> = BTreeMap::new();
-    for machine in inventory.live_machines() {
-        let address = &machine.ownership.address;
-        let tags = changed_tags(committed, spec, address);
-        if !tags.is_empty() {
-            retagged
-                .entry((address.group(), tags))
-                .or_default()
-                .push(machine.id.clone());
-        }
-    }
-    for ((group, tags), machines) in retagged {
-        for machines in machines.chunks(MAX_RETAGGED) {
-            let action = Action::ChangeTags {
-                machines: machines.to_vec(),
-                tags: tags.clone(),
-            };
-            add(
-                &mut plan,
-                &Address::from(group),
-                send(action, "its tags changed"),
-            );
-        }
-    }
+    plan.steps
+        .extend(change_machines(committed, spec, inventory, &drifted));
     for resource in &spec.resources {
         let live = inventory.resource(&resource.address);
-        // It may have been deleted. A commit does not wait for it.
-        let is_unreadable = committed.revision == spec.revision
-            && inventory
-                .load_balancers
-                .get(&resource.address)
-                .is_some_and(|balancer| balancer.error.is_some());
-        let changes = live
-            .is_some_and(|live| live.ready && (live.content != resource.content || is_unreadable));
+        let changes = live.is_some_and(|live| {
+            live.ready && (live.content != resource.content || drifted.contains(&resource.address))
+        });
         // The ID tells one change from another, and from a creation.
         let former = live.map_or("", |live| live.content.as_str());
         let token = Token::of_recovery(
@@ -470,27 +445,77 @@ pub fn update_resources(
     plan
 }
 
-/// Number of machines that one request tags. EC2 accepts 1,000, and recommends fewer.
-const MAX_RETAGGED: usize = 200;
+/// Number of machines in one change. Most providers send a request for each.
+const MAX_CHANGED: usize = 10;
 
-/// Returns the `tags` of a member or slot that differ between two revisions, with their new values.
+/// True if the provider must change the running machine of a member or slot.
 #[must_use]
-pub fn changed_tags(
+pub fn has_new_settings(committed: &Spec, spec: &Spec, address: &Address) -> bool {
+    let machines = committed.machine_of(address).zip(spec.machine_of(address));
+    machines.is_some_and(|(before, after)| {
+        kit_model::changes_in_place(before, after)
+            .any(|field| ["labels", "tags", "cpus", "memory"].contains(&field))
+    })
+}
+
+/// Plans the changes in place of the machines that `spec` does not replace.
+fn change_machines(
     committed: &Spec,
     spec: &Spec,
-    address: &Address,
-) -> BTreeMap<String, Option<String>> {
-    let [before, after] =
-        [committed, spec].map(|spec| spec.machine_of(address)?.properties.get("tags")?.as_map());
-    if before == after || !spec.contains(address) {
-        return BTreeMap::new();
+    inventory: &Inventory,
+    drifted: &BTreeSet<&Address>,
+) -> Vec<Step> {
+    let mut steps: Vec<Step> = Vec::new();
+    for Machine {
+        id,
+        ownership,
+        state,
+        ..
+    } in inventory.live_machines()
+    {
+        let address = &ownership.address;
+        let (Some(machine), Some(content)) = (spec.machine_of(address), spec.content_of(address))
+        else {
+            continue;
+        };
+        let stays = *content == ownership.content
+            || (committed.is_current(ownership) && committed.content_of(address) == Some(content));
+        let differs = drifted.contains(address) || has_new_settings(committed, spec, address);
+        if !stays || !differs || *state == MachineState::ShuttingDown {
+            continue;
+        }
+        let labels = labels_of(machine);
+        let former = committed
+            .machine_of(address)
+            .into_iter()
+            .flat_map(|before| labels_of(before).into_keys());
+        let own = Arc::new(MachineChange {
+            machine: Arc::clone(machine),
+            removed_labels: former.filter(|name| !labels.contains_key(name)).collect(),
+            content: (*content != ownership.content).then(|| content.clone()),
+        });
+        let group = Address::from(address.group());
+        match steps
+            .iter_mut()
+            .rfind(|step| step.address == group)
+            .map(|step| &mut step.action)
+        {
+            Some(Action::ChangeMachines { machines, change })
+                if *change == own && machines.len() < MAX_CHANGED =>
+            {
+                machines.push(id.clone())
+            }
+            _ => steps.push(Step {
+                address: group,
+                action: Action::ChangeMachines {
+                    machines: vec![id.clone()],
+                    change: own,
+                },
+                why: "their settings differ from the file".to_owned(),
+            }),
+        }
     }
-    let names = before.into_iter().chain(after).flat_map(|tags| tags.keys());
-    let changed = names.filter_map(|name| {
-        let [before, after] = [before, after].map(|tags| tags?.get(name)?.as_str());
-        (before != after).then(|| (name.clone(), after.map(str::to_owned)))
-    });
-    changed.collect()
+    steps
 }
 
 /// Creates a resource. One that is ready is left alone, unless it `changes`.
@@ -506,7 +531,7 @@ fn resource_step(
             && inventory.resource(address).is_none_or(|live| !live.ready)
     };
     let why = match inventory.resource(&resource.address) {
-        Some(_) if changes => "its configuration changed",
+        Some(_) if changes => "it differs from the file",
         Some(live) if live.ready => return Ok(None),
         _ if let Some(address) = resource.depends_on.iter().find(is_pending).cloned() => {
             return Err(Condition::DependsOn { address });
@@ -678,7 +703,7 @@ mod tests {
             complete: true,
             ..Inventory::default()
         };
-        let plan = update_resources(&spec, &spec, &"u".into(), &inventory);
+        let plan = update_resources(&spec, &spec, &"u".into(), &inventory, &[]);
         let sent: Vec<_> = plan
             .steps
             .iter()

@@ -5,10 +5,10 @@ use std::mem::take;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, EffectError,
-    ErrorClass, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Operation,
-    OperationKind, Outcome, Phase, Policy, Redemption, RevisionId, Role, Spec, SwarmService,
-    SwarmView, TaskState,
+    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, ContentHash,
+    EffectError, ErrorClass, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now,
+    Operation, OperationKind, Outcome, Phase, Policy, Redemption, RevisionId, Role, Spec,
+    SwarmService, SwarmView, TaskState,
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,10 @@ use crate::observed::{MemberHealth, NodeHealth, ObservedState};
 use crate::quorum::{ServicePeers, leaving_service_members, updated_manager};
 use crate::retries::RetryTracker;
 use crate::timers::{Timer, Timers};
+
+/// Pause of an update after the provider has refused its new machine. An attempt takes about ten
+/// requests for each group, and Hetzner allows 3,600 in an hour.
+pub(crate) const UNAVAILABLE_FOR: Duration = Duration::from_mins(2);
 
 /// Timers and results of requests, as one leader observed them. Times are those of its boot clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +71,9 @@ pub struct ReconcileState {
     findings: BTreeMap<Address, BootReport>,
     /// Refused creations that are not in the cluster state yet.
     pub(crate) refused: BTreeMap<Address, String>,
+    /// Configurations of machines that the provider has refused recently, with the time and its error.
+    #[serde(default)]
+    pub(crate) unavailable: BTreeMap<ContentHash, (BootInstant, String)>,
     /// Last answer of the hook of each autoscaled group.
     hook_answers: BTreeMap<String, HookAnswer>,
 }
@@ -719,6 +726,8 @@ impl ReconcileState {
                 && state.wave_of(address).is_none()
         };
         self.retries.forget(is_done, now, policy);
+        self.unavailable
+            .retain(|_, (since, _)| now.since(*since) < UNAVAILABLE_FOR);
     }
 
     /// Records that a request is being sent.
@@ -766,6 +775,7 @@ impl ReconcileState {
             self.reboots
                 .insert(call.address.clone(), (reboot, now.boot));
         }
+        self.note_availability(&call.action, outcome, now);
         let creates = matches!(
             call.action,
             Action::CreateMachine(_)
@@ -787,6 +797,21 @@ impl ReconcileState {
                 self.refused.insert(call.address.clone(), error.to_string());
             }
             Outcome::Refused(_) | Outcome::NotSent(_) => {}
+        }
+    }
+
+    fn note_availability(&mut self, action: &Action, outcome: &Outcome, now: Now) {
+        let (Action::CreateMachine(request) | Action::ReserveMachine(request)) = action else {
+            return;
+        };
+        // Another refusal of a creation counts as a failure.
+        let is_reservation = matches!(action, Action::ReserveMachine(_));
+        if let Outcome::Refused(error) = outcome
+            && (error.class == ErrorClass::Capacity
+                || (error.class == ErrorClass::Fatal && is_reservation))
+        {
+            self.unavailable
+                .insert(request.content.clone(), (now.boot, error.to_string()));
         }
     }
 

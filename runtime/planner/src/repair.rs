@@ -265,6 +265,7 @@ pub fn machine_request(
         spot: false,
         maintenance: None,
         restores: false,
+        docker_version: group.docker_version.clone(),
         join: None,
     };
     Some(MachineRequest {

@@ -51,9 +51,9 @@ struct Attempt {
     token: Option<Token>,
     /// True if the provider reported success.
     done: bool,
-    /// True if the provider had no capacity for it.
+    /// Class of the provider's refusal.
     #[serde(default)]
-    lacks_capacity: bool,
+    refusal: Option<ErrorClass>,
     /// Earliest time of the next creation, if the created machine is gone again.
     #[serde(rename = "retry_ms")]
     retry_at: BootInstant,
@@ -87,7 +87,7 @@ impl RetryTracker {
                 _ => None,
             },
             done: false,
-            lacks_capacity: false,
+            refusal: None,
             retry_at,
             created: None,
         };
@@ -130,7 +130,7 @@ impl RetryTracker {
                 attempt.next_at = now.boot + growing(policy.backoff, count, policy);
                 attempt.why = Some(error.to_string());
                 attempt.code = Some(error.code.clone());
-                attempt.lacks_capacity = error.class == ErrorClass::Capacity;
+                attempt.refusal = Some(error.class);
                 if error.class == ErrorClass::Throttled {
                     attempt.count = count.saturating_sub(1);
                     let times = self
@@ -199,13 +199,33 @@ impl RetryTracker {
         }
     }
 
-    /// The provider's error, if it has refused the same request repeatedly, the last time for lack
-    /// of capacity or quota.
-    pub(crate) fn lacks_capacity(&self, address: &Address) -> Option<&str> {
-        self.last
+    /// Returns the provider's error, if it has refused the creation with `token` at least `times`
+    /// times, the last time with this class.
+    pub(crate) fn refusal(
+        &self,
+        address: &Address,
+        token: &Token,
+        class: ErrorClass,
+        times: u32,
+    ) -> Option<&str> {
+        let attempt = self.last.get(address)?;
+        let is_refused = attempt.token.as_ref() == Some(token)
+            && attempt.refusal == Some(class)
+            && attempt.count >= times;
+        attempt.why.as_deref().filter(|_| is_refused)
+    }
+
+    /// Returns the answer to `action`, if it was the last request for `address` and has got one.
+    pub(crate) fn answer_to(
+        &self,
+        address: &Address,
+        action: &Action,
+    ) -> Option<Result<(), ErrorClass>> {
+        let attempt = self
+            .last
             .get(address)
-            .filter(|attempt| attempt.lacks_capacity && attempt.count > 1)
-            .and_then(|attempt| attempt.why.as_deref())
+            .filter(|attempt| attempt.what == request_key(action))?;
+        attempt.refusal.map(Err).or(attempt.done.then_some(Ok(())))
     }
 
     /// True if a listing has shown the machine of the last request for `address`.
@@ -283,7 +303,9 @@ fn request_key(action: &Action) -> String {
         Action::CreateResource { token, .. } | Action::CreateVolume { token, .. } => {
             format!("{verb} {token}")
         }
-        Action::CreateMachine(request) => format!("{verb} {}", request.token),
+        Action::CreateMachine(request) | Action::ReserveMachine(request) => {
+            format!("{verb} {}", request.token)
+        }
         Action::StartMachine { machine }
         | Action::RebootMachine { machine }
         | Action::TerminateMachine { machine }
@@ -307,7 +329,7 @@ fn request_key(action: &Action) -> String {
             service, version, ..
         } => format!("{verb} {service} {version}"),
         Action::RemoveNode { node, .. } => format!("{verb} {node}"),
-        Action::ChangeTags { machines, .. }
+        Action::ChangeMachines { machines, .. }
         | Action::RegisterTargets { machines, .. }
         | Action::DeregisterTargets { machines, .. } => {
             let ids: Vec<&[u8]> = machines.iter().map(|id| id.as_str().as_bytes()).collect();

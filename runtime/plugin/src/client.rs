@@ -274,6 +274,7 @@ fn refusal(kind: ErrorKind, message: &str) -> Option<CloudError> {
         ErrorKind::Retry => (ErrorClass::NotYet, "Retry"),
         ErrorKind::Throttled => (ErrorClass::Throttled, "Throttled"),
         ErrorKind::Capacity => (ErrorClass::Capacity, "Capacity"),
+        ErrorKind::Quota => (ErrorClass::Quota, "Quota"),
         ErrorKind::Fatal => (ErrorClass::Fatal, "Refused"),
         ErrorKind::Unsupported => (ErrorClass::Fatal, UNSUPPORTED),
     };

@@ -6,7 +6,7 @@ use kit_model::{ClusterUid, MachineState};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{
     Cloud, CloudError, CloudMachine, CloudResource, CloudResult, CloudVolume, Exec, Launch,
-    NewObject, NewVolume, Object, Power, VolumeUsers,
+    NewObject, NewVolume, Object, Power, Scope, VolumeUsers,
 };
 use serde_json::json;
 
@@ -179,7 +179,7 @@ impl Cloud for Plugin {
         .await
     }
 
-    async fn machines(&self) -> CloudResult<Vec<CloudMachine>> {
+    async fn machines(&self, _scope: Scope<'_>) -> CloudResult<Vec<CloudMachine>> {
         let convert = |machine: &protocol::Machine| CloudMachine {
             id: machine.id.as_str().into(),
             name: machine.name.clone(),
@@ -200,6 +200,7 @@ impl Cloud for Plugin {
             networks: Vec::new(),
             public_ip: None,
             type_name: None,
+            end: None,
         };
         Ok(self.list().await?.machines.iter().map(convert).collect())
     }
@@ -212,6 +213,7 @@ impl Cloud for Plugin {
             zone: None,
             created: None,
             snapshots: Vec::new(),
+            state: None,
         };
         Ok(self.list().await?.volumes.iter().map(convert).collect())
     }
@@ -223,6 +225,7 @@ impl Cloud for Plugin {
             labels: resource.labels.clone(),
             subnet: resource.subnet,
             load_balancer: None,
+            is_ready: true,
         };
         Ok(self.list().await?.resources.iter().map(convert).collect())
     }

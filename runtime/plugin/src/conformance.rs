@@ -245,7 +245,7 @@ impl CloudWorld for Suite {
 
     /// A listing must not lag, so only a machine that starts or stops needs the whole time.
     async fn host_name(&self, id: &MachineId) -> Option<String> {
-        let machines = self.plugin.machines().await.ok()?;
+        let machines = self.plugin.machines(kit_provider::Scope::All).await.ok()?;
         let machine = machines.iter().find(|machine| machine.id == *id)?;
         let (mut input, mut output) = (tokio::io::empty(), Vec::new());
         let run = self

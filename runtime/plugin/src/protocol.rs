@@ -130,6 +130,7 @@ pub enum ErrorKind {
     Retry,
     Throttled,
     Capacity,
+    Quota,
     Fatal,
     Unsupported,
     /// The request may have taken effect.

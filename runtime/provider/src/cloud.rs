@@ -1,8 +1,8 @@
 //! The interface of a cloud. An implementation only translates API calls, and [`CloudProvider`]
 //! makes a [`kit_model::Provider`] of it.
 //!
-//! The cloud needs unique names and strongly consistent listings. It needs no idempotency tokens,
-//! may forget deleted machines at once, and may accept an IP address or a volume twice.
+//! The cloud needs either [`Tokens`], or unique names and strongly consistent listings. One of the
+//! second kind may forget deleted machines at once, and may accept an IP address or a volume twice.
 
 mod access;
 mod addresses;
@@ -10,6 +10,7 @@ mod bootstrap;
 mod engine_proxy;
 mod error;
 mod host_key;
+mod lease;
 mod listing;
 mod load_balancers;
 mod machines;
@@ -25,24 +26,27 @@ use async_trait::async_trait;
 use ipnet::Ipv4Net;
 use kit_graph::{Instance, Properties, Script, SecretText, Secrets};
 use kit_model::{
-    Address, Admission, BootDocument, ClusterUid, LoadBalancer, MachineId, MachineState,
-    OwnershipTags, ResourceId, ResourceSpec, SnapshotId, Spec, StepLog, VolumeId,
+    Address, Authority, BootDocument, ClusterUid, Console, Difference, LoadBalancer, MachineId,
+    MachineRequest, MachineState, OwnershipTags, Permissions, ProviderError, ResourceId,
+    ResourceSpec, SecretStore, SnapshotId, Snapshots, Spec, StepLog, Timestamp, UnmanagedResource,
+    VolumeId, VolumeState,
 };
 use kit_system::OperatorError;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use self::error::CloudError;
+pub use self::lease::{as_operator, check_lease};
 pub use self::provider::CloudProvider;
 use crate::Shell;
-use crate::labels::Labels;
-use crate::user_data::Program;
+use crate::labels::{LabelChanges, Labels};
+use crate::user_data::{Program, UserData};
 
 /// Result of a request to a cloud.
 pub type CloudResult<T = ()> = Result<T, CloudError>;
 
 /// The API of a cloud. Each method that changes something sends one such request, and does not
 /// retry it. The caller checks the lease before, limits the time, and reads the result back. A
-/// method with a [`Launch`] may send more, each after [`Launch::check_lease`].
+/// method that needs more requests calls [`check_lease`] before each further one.
 #[async_trait]
 pub trait Cloud: Send + Sync {
     /// Returns the labels of the object that claims a cluster's name, if it exists.
@@ -52,8 +56,8 @@ pub trait Cloud: Send + Sync {
     async fn create_claim(&self, cluster: &str, labels: &Labels) -> CloudResult;
 
     /// Lists all machines, also stopped ones and those of other owners: they may use a member's IP
-    /// address or volume.
-    async fn machines(&self) -> CloudResult<Vec<CloudMachine>>;
+    /// address or volume. Only a cloud with [`Tokens`] may leave out those outside of `scope`.
+    async fn machines(&self, scope: Scope<'_>) -> CloudResult<Vec<CloudMachine>>;
 
     /// Lists at least the volumes with the label [`crate::labels::UID`] of this cluster.
     async fn volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>>;
@@ -71,16 +75,21 @@ pub trait Cloud: Send + Sync {
     async fn set_flag(&self, volume: &CloudVolume, flag: &str, is_set: bool) -> CloudResult;
 
     /// Creates a machine that does not run, and blocks neither its IP address nor its volume.
-    async fn create_machine(&self, launch: &Launch<'_>) -> CloudResult;
+    /// A cloud with [`Tokens`] needs neither this method nor the next one.
+    async fn create_machine(&self, _launch: &Launch<'_>) -> CloudResult {
+        Err(CloudError::unsupported("stopped machines"))
+    }
 
     /// Gives a machine that has never run all that it still needs. May be repeated.
-    async fn prepare_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult;
+    async fn prepare_machine(&self, _machine: &CloudMachine, _launch: &Launch<'_>) -> CloudResult {
+        Err(CloudError::unsupported("stopped machines"))
+    }
 
     /// Starts, stops or reboots a machine. The request must name something that no later machine
     /// has.
     async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult;
 
-    /// Deletes an object. It must refuse a machine that runs.
+    /// Deletes an object. It must refuse a machine that runs, or with [`Tokens`], shut it down.
     async fn delete(&self, object: Object<'_>) -> CloudResult;
 
     /// Returns the maximum length of a label's value, if the cloud restricts values as Kubernetes
@@ -127,11 +136,33 @@ pub trait Cloud: Send + Sync {
         Err(CloudError::conflict("AlreadyExists", why))
     }
 
-    /// Adds a machine to the targets of a load balancer, or removes it.
-    async fn set_target(
+    /// Gives a machine the `fields` that its schema marks as `mutable`. `labels` has new values, and
+    /// `None` for a label to remove. Only operators call it.
+    async fn change_machine(
+        &self,
+        _machine: &CloudMachine,
+        _fields: &Properties,
+        _labels: &LabelChanges,
+    ) -> CloudResult {
+        Err(CloudError::unsupported("changes of machines"))
+    }
+
+    /// Returns what [`Self::change_resource`] and [`Self::change_machine`] would change for `spec`.
+    /// `machines` are those that it does not replace. Changes nothing.
+    async fn differences(
+        &self,
+        _uid: &ClusterUid,
+        _spec: &Spec,
+        _machines: &[(Address, CloudMachine)],
+    ) -> CloudResult<Vec<Difference>> {
+        Ok(Vec::new())
+    }
+
+    /// Adds machines to the targets of a load balancer, or removes them.
+    async fn set_targets(
         &self,
         _load_balancer: &CloudResource,
-        _machine: &CloudMachine,
+        _machines: &[MachineId],
         _is_target: bool,
     ) -> CloudResult {
         Err(CloudError::unsupported("load balancers"))
@@ -148,6 +179,40 @@ pub trait Cloud: Send + Sync {
     /// with only its managers.
     fn max_user_data_bytes(&self) -> Option<usize> {
         None
+    }
+
+    /// Returns the requests of a cloud with idempotency tokens.
+    fn tokens(&self) -> Option<&dyn Tokens> {
+        None
+    }
+
+    /// See [`kit_model::Provider::remedy`].
+    fn remedy(&self, _code: &str) -> Option<&'static str> {
+        None
+    }
+
+    /// See [`kit_model::Provider::console`].
+    fn console(&self) -> Option<&dyn Console> {
+        None
+    }
+
+    /// See [`kit_model::Provider::permissions`].
+    fn permissions(&self) -> Option<&dyn Permissions> {
+        None
+    }
+
+    /// See [`kit_model::Provider::secret_store`].
+    fn secret_store(&self) -> Option<&dyn SecretStore> {
+        None
+    }
+
+    /// Creates the first manager's [`Self::permissions`], and fills the [`Self::secret_store`].
+    async fn finish_claim(
+        &self,
+        _spec: &Spec,
+        _secrets: Option<Secrets>,
+    ) -> Result<(), ProviderError> {
+        Ok(())
     }
 
     /// Returns the snapshots of volumes, if the cloud takes them.
@@ -176,9 +241,13 @@ pub trait Cloud: Send + Sync {
         Ok(())
     }
 
-    /// Checks that the machines of `spec` fit each other, if some are created. Returns the first
-    /// that does not, and the reason. Changes nothing.
-    async fn check_spec(&self, _spec: &Spec) -> CloudResult<Option<(Address, String)>> {
+    /// Checks that the machines of `spec` fit each other and the account. `new` are those to
+    /// create. Returns the first that does not fit, and the reason. Changes nothing.
+    async fn check_spec(
+        &self,
+        _spec: &Spec,
+        _new: &[MachineRequest],
+    ) -> CloudResult<Option<(Address, String)>> {
         Ok(None)
     }
 
@@ -193,7 +262,7 @@ pub trait Cloud: Send + Sync {
     }
 
     /// Returns warnings for the plan of `spec`. Changes nothing.
-    async fn warnings(&self, _spec: &Spec) -> Vec<String> {
+    async fn warnings(&self, _spec: &Spec, _is_new: bool) -> Vec<String> {
         Vec::new()
     }
 
@@ -206,6 +275,50 @@ pub trait Cloud: Send + Sync {
     async fn prepare(&self, _spec: &Spec, _step: StepLog<'_>) -> Result<(), OperatorError> {
         Ok(())
     }
+}
+
+/// The machines that a listing must have.
+#[derive(Debug, Clone, Copy)]
+pub enum Scope<'a> {
+    All,
+    Cluster(&'a ClusterUid),
+    Machine(&'a MachineId),
+}
+
+/// A cloud like EC2. Each creation may be repeated with the token of its [`OwnershipTags`], and the
+/// cloud itself gives an IP address or a volume to one machine at a time. In return, its listings may
+/// lag, so [`CloudProvider`] reads no result back. Its snapshots outlive their volumes.
+#[async_trait]
+pub trait Tokens: Snapshots {
+    /// Creates and starts a machine. The cloud adds the disks to the boot document in `user_data`.
+    async fn run_machine(
+        &self,
+        uid: &ClusterUid,
+        request: &MachineRequest,
+        authority: Authority,
+        user_data: UserData<'_>,
+    ) -> CloudResult;
+
+    /// Detaches a volume, only if it is certain that the machine is terminated.
+    async fn force_detach(&self, volume: &VolumeId, machine: &MachineId) -> CloudResult;
+
+    /// Executes [`kit_model::Action::TakeSnapshot`].
+    async fn renew_snapshots(
+        &self,
+        owner: &OwnershipTags,
+        volume: &VolumeId,
+        since: Timestamp,
+        keep: usize,
+    ) -> CloudResult;
+
+    /// Returns what uses one of `ips` next to the cluster's `machines` and `resources`.
+    async fn unmanaged(
+        &self,
+        uid: &ClusterUid,
+        ips: &[IpAddr],
+        machines: &[CloudMachine],
+        resources: &[&CloudResource],
+    ) -> CloudResult<Vec<UnmanagedResource>>;
 }
 
 /// Snapshots of volumes. [`CloudVolume::snapshots`] lists them.
@@ -275,6 +388,17 @@ pub struct CloudMachine {
     pub volumes: Vec<VolumeId>,
     /// Time of its creation.
     pub created: Option<SystemTime>,
+    /// Its end without a request, if the cloud reports one.
+    pub end: Option<MachineEnd>,
+}
+
+/// End of a machine that the cloud has decided.
+#[derive(Debug, Clone)]
+pub enum MachineEnd {
+    /// It follows within minutes, as for an interrupted spot instance.
+    Announced,
+    /// It has happened, for this reason.
+    Terminated(ProviderError),
 }
 
 /// A listed volume.
@@ -290,8 +414,10 @@ pub struct CloudVolume {
     pub zone: Option<String>,
     /// Time of its creation. Snapshots need it.
     pub created: Option<SystemTime>,
-    /// Its complete snapshots with their times, in any order.
+    /// Its complete snapshots with their times, in any order. With [`Tokens`], only the last time counts.
     pub snapshots: Vec<(SnapshotId, SystemTime)>,
+    /// Its state, if the cloud has one. Otherwise [`CloudMachine::volumes`] tells it.
+    pub state: Option<VolumeState>,
 }
 
 /// A listed resource.
@@ -306,6 +432,8 @@ pub struct CloudResource {
     pub subnet: Option<Ipv4Net>,
     /// For a load balancer: its address and its targets.
     pub load_balancer: Option<LoadBalancer>,
+    /// False until a repetition of [`Cloud::create_resource`] has finished it. Only with [`Tokens`].
+    pub is_ready: bool,
 }
 
 /// Identity of an object that is being created.
@@ -327,6 +455,8 @@ pub struct NewVolume<'a> {
     pub fields: &'a Properties,
     /// The machine of its member.
     pub machine: &'a Instance,
+    /// The fixed IP address of its member.
+    pub ip: Option<IpAddr>,
     /// The snapshot with its first content. Flags of that snapshot's volume must not be copied.
     pub snapshot: Option<&'a SnapshotId>,
 }
@@ -358,7 +488,6 @@ pub struct Launch<'a> {
     program: Option<&'a Program>,
     /// Shell code that installs its private host key.
     host_key: Option<SecretText>,
-    lease: Admission<'a>,
 }
 
 /// Change of a machine's power.

@@ -3,10 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{Address, ClusterUid, ContentHash, Generation, OwnershipTags, Token};
+use kit_model::{
+    Address, ClusterUid, ContentHash, Difference, Generation, MachineChange, OwnershipTags,
+    Setting, Spec, Token, labels_of,
+};
 
 /// Labels by name, such as `kit.uid`. A provider may add a prefix that its cloud requires.
 pub type Labels = BTreeMap<String, String>;
+
+/// New values of labels. `None` removes one.
+pub type LabelChanges = BTreeMap<String, Option<String>>;
 
 /// Prefix of all labels of Kit.
 pub const PREFIX: &str = "kit.";
@@ -28,8 +34,18 @@ pub const RETIRED: &str = "kit.retired";
 /// whose labels cannot change leaves it out.
 pub const UNFINISHED: &str = "kit.unfinished";
 
+/// Returns the labels of a claim.
+#[must_use]
+pub fn of_claim(cluster: &str, uid: &ClusterUid) -> Labels {
+    Labels::from(
+        [(CLUSTER, cluster), (UID, uid.as_str())]
+            .map(|(name, value)| (name.to_owned(), value.to_owned())),
+    )
+}
+
 /// Returns the labels of a new object, with the hash of its request.
-pub(crate) fn from_ownership(ownership: &OwnershipTags, request: &ContentHash) -> Labels {
+#[must_use]
+pub fn from_ownership(ownership: &OwnershipTags, request: &ContentHash) -> Labels {
     let labels = [
         ("uid", ownership.uid.to_string()),
         ("address", ownership.address.to_string()),
@@ -42,10 +58,10 @@ pub(crate) fn from_ownership(ownership: &OwnershipTags, request: &ContentHash) -
 }
 
 /// Reads the ownership of an object of the cluster `uid`. None if it belongs to another cluster, or
-/// a label is missing or invalid. `prefix` is [`PREFIX`], except on EC2.
+/// a label is missing or invalid.
 #[must_use]
-pub fn ownership(labels: &Labels, prefix: &str, uid: &ClusterUid) -> Option<OwnershipTags> {
-    let value = |name: &str| labels.get(&format!("{prefix}{name}")).map(String::as_str);
+pub fn ownership(labels: &Labels, uid: &ClusterUid) -> Option<OwnershipTags> {
+    let value = |name: &str| labels.get(&format!("{PREFIX}{name}")).map(String::as_str);
     if value("uid") != Some(uid.as_str()) {
         return None;
     }
@@ -63,7 +79,44 @@ pub fn ownership(labels: &Labels, prefix: &str, uid: &ClusterUid) -> Option<Owne
 pub fn address_in(listed: &Labels, uid: &ClusterUid) -> Option<Address> {
     let mut labels = listed.clone();
     decode(&mut labels);
-    ownership(&labels, PREFIX, uid).map(|owner| owner.address)
+    ownership(&labels, uid).map(|owner| owner.address)
+}
+
+/// Returns the labels that `change` sets and removes.
+#[must_use]
+pub fn changes(change: &MachineChange) -> LabelChanges {
+    let content = change
+        .content
+        .iter()
+        .map(|content| (format!("{PREFIX}content"), content.to_string()));
+    let new = labels_of(&change.machine)
+        .into_iter()
+        .chain(content)
+        .map(|(name, value)| (name, Some(value)));
+    change
+        .removed_labels
+        .iter()
+        .map(|name| (name.clone(), None))
+        .chain(new)
+        .collect()
+}
+
+/// Returns the labels of the file that the machine of `address` lacks. Others may be those of other
+/// programs.
+#[must_use]
+pub fn differences(spec: &Spec, address: &Address, actual: &Labels) -> Vec<Difference> {
+    let wanted = spec
+        .machine_of(address)
+        .into_iter()
+        .flat_map(|machine| labels_of(machine));
+    // Incus stores no empty value.
+    let missing =
+        wanted.filter(|(name, value)| actual.get(name).map_or("", String::as_str) != value);
+    Difference::between(
+        address,
+        missing.map(|(name, value)| Setting::Other(format!("the label {name}={value}"))),
+        [],
+    )
 }
 
 pub(crate) fn has_flag(labels: &Labels, flag: &str) -> bool {

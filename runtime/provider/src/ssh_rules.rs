@@ -21,7 +21,7 @@ pub fn lockout_warning(before: &[ResourceSpec], after: &[ResourceSpec]) -> Optio
     let closed = closed_sources(ssh_sources(before), &ssh_sources(after));
     (!closed.is_empty()).then(|| {
         format!(
-            "port 22 closes for addresses in {}. If this computer has one of them, only the provider's console can let it in again",
+            "port 22 closes for addresses in {}. If this computer has one of them, it reaches no manager until you apply a file that allows it again",
             closed.join(", ")
         )
     })

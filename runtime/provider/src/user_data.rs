@@ -263,6 +263,7 @@ mod tests {
             spot: false,
             maintenance: None,
             restores: false,
+            docker_version: None,
             health: false,
             join: None,
         };

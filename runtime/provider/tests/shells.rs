@@ -53,6 +53,7 @@ fn document() -> BootDocument {
         spot: false,
         maintenance: None,
         restores: false,
+        docker_version: None,
         health: false,
         join: None,
     }
@@ -244,6 +245,10 @@ impl Machine {
             (
                 "/etc/systemd/system/multi-user.target.wants",
                 format!("{root}/units"),
+            ),
+            (
+                "/etc/environment",
+                self.path("environment").display().to_string(),
             ),
             ("KIT_TRIES=12", format!("KIT_TRIES={TRIES}")),
             (
@@ -571,6 +576,47 @@ fn kitc_comes_from_a_manager_if_one_has_it() {
             KITC,
         );
         assert_eq!(fallback.requests(), 1);
+    });
+}
+
+#[test]
+fn download_from_a_manager_is_repeated() {
+    on_each(machines(), |machine| {
+        let manager = Server::answering(vec![
+            Answer::Status("503 Service Unavailable"),
+            Answer::Whole(KITC.to_owned()),
+        ]);
+        let address = manager.url.split('?').next().unwrap();
+        let data = UserData {
+            boot: &document(),
+            managers: &[format!("{address}/{}", sha256(KITC))],
+            program: None,
+            setup: None,
+            revision: None,
+        };
+        machine.assert_booted(&machine.boot(&data), KITC);
+    });
+}
+
+#[test]
+fn download_of_a_release_uses_the_proxy_of_the_machine() {
+    on_each(machines(), |machine| {
+        let [origin, proxy] =
+            ["", KITC].map(|kitc| Server::answering(vec![Answer::Whole(kitc.to_owned())]));
+        let address = proxy.url.split('/').nth(2).unwrap();
+        fs::write(
+            machine.path("environment"),
+            format!("http_proxy=\"http://{address}\"\n"),
+        )
+        .unwrap();
+        let data = UserData {
+            boot: &document(),
+            managers: &[],
+            program: Some(&program(&origin)),
+            setup: None,
+            revision: None,
+        };
+        machine.assert_booted(&machine.boot(&data), KITC);
     });
 }
 

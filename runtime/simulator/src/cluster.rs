@@ -525,6 +525,9 @@ impl SimulatedCluster {
                     .machine
                     .properties
                     .insert("image".to_owned(), Value::String(image));
+                if let Some(Value::String(kind)) = group.machine.properties.get_mut("type") {
+                    *kind = format!("{kind}-{}", edition.image + 1);
+                }
             }
             match &mut group.population {
                 Population::Count(count) | Population::Range { min: count, .. } => {

@@ -171,6 +171,45 @@ fn retry_of_a_refused_request_is_not_reported_as_resolved() {
     assert!(times.iter().any(|at| *at >= 600), "{times:?}");
 }
 
+/// Returns the timeline of the ten minutes in which an update finds no capacity.
+fn update_without_capacity(cluster: SimulatedCluster) -> String {
+    let fault = |kind, text: &str| Fault::parse(kind, text).expect("a fault");
+    let faults = [
+        fault(FaultKind::Capacity, "5s+10min"),
+        fault(FaultKind::Update, "10s"),
+    ];
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
+    assert_eq!(run.violation, None);
+    let lines = run
+        .lines
+        .iter()
+        .filter(|line| line.at.since_epoch().as_secs() < 600);
+    lines.map(|line| format!("{line:?}\n")).collect()
+}
+
+#[test]
+fn update_without_capacity_keeps_all_machines_if_they_can_be_reserved() {
+    let cluster = SimulatedCluster::of_size(3, 2).expect("a cluster");
+    let timeline = update_without_capacity(cluster.without_tokens());
+    assert!(
+        timeline.contains("the old one stays") && !timeline.contains("terminate machine"),
+        "{timeline}"
+    );
+}
+
+#[test]
+fn update_without_capacity_stops_at_the_first_manager_and_keeps_the_workers() {
+    let timeline = update_without_capacity(SimulatedCluster::of_size(3, 2).expect("a cluster"));
+    assert!(timeline.contains("update stopped"), "{timeline}");
+    let mut terminations = timeline
+        .lines()
+        .filter(|line| line.contains("terminate machine"));
+    assert!(
+        terminations.all(|line| line.contains("managers.m2")),
+        "{timeline}"
+    );
+}
+
 #[test]
 fn harmless_fault_does_not_end_the_run_before_another_at_the_same_time() {
     let cluster = SimulatedCluster::of_size(3, 1).expect("a cluster");

@@ -45,7 +45,7 @@ codes! {
     DESTROYED = "KIT8020", "the cluster was destroyed; its volumes are kept";
     NOT_ALL_SEEN = "KIT8022", "the provider does not show the whole cluster";
     BEGUN_IN_PART = "KIT8023", "only a part of the cluster was created";
-    CANNOT_ADOPT = "KIT8024", "an existing resource cannot be adopted";
+    CANNOT_ADOPT = "KIT8024", "a Swarm cannot be adopted";
     EXPIRED = "KIT8025", "the managers' certificates expired";
     NOT_UPGRADED = "KIT8026", "kitc was not upgraded on a manager";
     HOST_REFUSED = "KIT8027", "a host cannot be set up";
@@ -66,6 +66,7 @@ codes! {
     BACKUP_FAILED = "KIT8055", "the backup was not taken";
     BAD_BACKUP = "KIT8056", "the backup cannot be used";
     RESTORE_REFUSED = "KIT8057", "the restore would discard something newer";
+    DRIFT = "KIT8058", "a setting at the provider differs from the file";
 }
 
 #[cfg(test)]

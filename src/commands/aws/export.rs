@@ -1,6 +1,5 @@
 //! `kitc aws export`: exports a cluster as a CloudFormation template, which then starts it.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -21,6 +20,10 @@ pub(crate) struct CloudFormation {
     /// /aws/service/debian/release/13/latest/amd64
     #[arg(long, value_name = "NAME")]
     image_parameter: Option<String>,
+
+    /// Confirm that the managers' image has kitc, if their machine has no field `kitc`
+    #[arg(long)]
+    image_has_kitc: bool,
 
     /// Write to this file instead of standard output
     #[arg(short, long, value_name = "FILE")]
@@ -74,11 +77,10 @@ fn template(options: &CloudFormation, console: &mut Console) -> Result<serde_jso
             .get("kitc")
             .is_some_and(|it| it.as_map().is_some())
     };
-    if release.is_none() && !spec.seed().is_some_and(has_program) {
-        writeln!(
-            console.err(),
-            "warning: the managers boot only if their image has kitc. Otherwise add `kitc = {{ url, sha256 }}` to their machine"
-        )?;
+    if release.is_none() && !spec.seed().is_some_and(has_program) && !options.image_has_kitc {
+        return Err(cannot(
+            "the first manager cannot get kitc, because this kitc is no release. Add `kitc = { url, sha256 }` to the managers' machine, or pass --image-has-kitc",
+        ));
     }
     let stack = kit_aws::Stack {
         graph,

@@ -3,10 +3,8 @@
 use std::io::Write as _;
 
 use clap::{Args, ValueEnum};
-use kit_model::Address;
 
 use super::cannot;
-use crate::commands::aws::import::adoption;
 use crate::input::Input;
 use crate::{Console, Exit, Failure};
 
@@ -16,7 +14,6 @@ use crate::{Console, Exit, Failure};
   kitc aws iam cluster.kit                                  policy for apply and destroy
   kitc aws iam cluster.kit --of administrator               policy for `kitc aws iam --apply`
   kitc aws iam cluster.kit --of managers                    policy of the managers' role
-  kitc aws iam cluster.kit --of importer net.vpc=vpc-0123   policy for `kitc aws import`
   kitc aws iam cluster.kit --apply                          create or update the managers' role
 
 Set up IAM once, as an administrator: `kitc aws iam FILE --apply`. After that, operators need no
@@ -27,11 +24,7 @@ pub(crate) struct Iam {
     #[command(flatten)]
     input: Input,
 
-    /// With --of importer: the resources to adopt, as for `kitc aws import`
-    #[arg(value_name = "ADDRESS=ID", value_parser = adoption, conflicts_with = "apply")]
-    resources: Vec<(Address, String)>,
-
-    /// Policy to print: operator, administrator, managers or importer
+    /// Policy to print: operator, administrator or managers
     #[arg(
         long,
         value_name = "WHO",
@@ -56,8 +49,6 @@ enum Principal {
     Administrator,
     /// The managers' machines
     Managers,
-    /// A user who adopts existing resources
-    Importer,
 }
 
 impl Iam {
@@ -77,20 +68,10 @@ impl Iam {
             writeln!(console.out(), "{line}")?;
             return Ok(Exit::Success);
         }
-        if (self.of == Principal::Importer) == self.resources.is_empty() {
-            let why = "--of importer needs the resources to adopt, and other policies take none";
-            return Err(cannot(why).with_help("kitc aws iam FILE --of importer net.vpc=vpc-0123"));
-        }
         let policy = match self.of {
             Principal::Operator => kit_aws::of_operator(&graph),
             Principal::Administrator => kit_aws::of_administrator(&spec, &graph.lookups),
             Principal::Managers => kit_aws::of_managers(&spec),
-            Principal::Importer => {
-                let resources = self.resources.into_iter();
-                let resources =
-                    Vec::from_iter(resources.map(|(address, id)| (address.first(&spec.moves), id)));
-                kit_aws::of_importer(&spec, &resources).map_err(cannot)?
-            }
         };
         writeln!(console.out(), "{policy:#}")?;
         Ok(Exit::Success)
@@ -100,9 +81,10 @@ impl Iam {
 /// Creates the managers' role and instance profile if they are missing, and adds missing
 /// permissions.
 async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
-    use kit_model::Provider as _;
+    use kit_provider::{Cloud as _, CloudProvider};
 
-    let provider = kit_aws::AwsProvider::of(&spec.cluster, &spec.provider).map_err(cannot)?;
+    let account = kit_aws::Account::of(&spec.cluster, &spec.provider).map_err(cannot)?;
+    let provider = CloudProvider::for_operator(&spec.cluster, account.clone()).provider;
     let uid = kit_system::random::random_uid().map_err(cannot)?;
     if provider
         .cluster_claim(&spec.cluster)
@@ -115,7 +97,7 @@ async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
             .await
             .map_err(cannot)?;
     }
-    provider.ensure_manager_role(spec).await.map_err(cannot)?;
+    account.finish_claim(spec, None).await.map_err(cannot)?;
     Ok(format!(
         "the managers of {} have an IAM role with all permissions that they need",
         spec.cluster

@@ -135,24 +135,6 @@ impl Machine<'_> {
         Ok(None)
     }
 
-    /// Installs Docker if neither the image nor the `setup` script has. On a host, it then starts with
-    /// the host.
-    async fn provide_engine(&mut self) -> Result<(), OperatorError> {
-        let host = Installation { paths: self.paths };
-        let is_new = host.install_missing_engine().await;
-        if is_new.with_code(codes::ENGINE_NOT_STARTED)? {
-            self.steps.did("boot-engine", "installed Docker");
-            // The package has started it, without the labels.
-            self.stop_engine().await?;
-        }
-        if self.is_host() {
-            host.enable_engine()
-                .await
-                .with_code(codes::ENGINE_NOT_STARTED)?;
-        }
-        Ok(())
-    }
-
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
     /// another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
@@ -343,6 +325,7 @@ mod tests {
             spot: false,
             maintenance: None,
             restores: false,
+            docker_version: None,
             health: false,
             join: None,
         }

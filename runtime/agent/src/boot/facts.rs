@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::disk::room_to_grow;
 use super::new_cluster::DOCKER_STATE;
+use super::operator_keys::OperatorKeys;
 use super::{BootPaths, Machine, Steps, document_of};
 use crate::probe::Prober;
 use crate::services::Service;
@@ -97,9 +98,10 @@ pub async fn report_facts(
     let document = document_of(&paths)?;
     let (known_managers, managers) = watch::channel(document.manager_ips.clone());
     let steps = || Steps::new(&document.address, &*events);
+    let keys = OperatorKeys::default();
     tokio::select! {
-        () = send_facts(&paths, &document, steps(), &known_managers) => {}
-        () = follow_traffic(&paths, steps(), &managers) => {}
+        () = send_facts(&paths, &document, steps(), &known_managers, &keys) => {}
+        () = follow_traffic(&paths, steps(), &managers, &keys) => {}
     }
     Ok(())
 }
@@ -109,6 +111,7 @@ async fn follow_traffic(
     paths: &BootPaths,
     steps: Steps<'_>,
     managers: &watch::Receiver<Vec<IpAddr>>,
+    keys: &OperatorKeys,
 ) {
     let file = paths.run.join("readiness.json");
     let (mut traffic, mut failure, mut saved) = (Traffic::resume(&file), None, None);
@@ -127,6 +130,14 @@ async fn follow_traffic(
                 steps.warn("readiness", why.clone());
             }
             failure = error;
+            if let Some(wanted) = traffic.authorized_keys.take()
+                && let Err(why) = keys.follow(paths, &wanted).await
+            {
+                steps.warn(
+                    "authorized-keys",
+                    format!("cannot update the SSH keys: {why}"),
+                );
+            }
             let port = traffic.open_port();
             if saved.replace(port) != Some(port) {
                 // Without the file, the next process only opens the port later.
@@ -145,6 +156,7 @@ async fn send_facts(
     document: &BootDocument,
     mut steps: Steps<'_>,
     known_managers: &watch::Sender<Vec<IpAddr>>,
+    keys: &OperatorKeys,
 ) {
     let engine = Engine::at(&paths.socket);
     let mut managers = document.manager_ips.clone();
@@ -226,6 +238,7 @@ async fn send_facts(
         let data_path_ip = data_path_on_disk(&paths.state.join(DOCKER_STATE));
         let mut facts = MachineFacts {
             disks: disks(&directories),
+            authorized_keys: keys.hash(),
             kernel: rustix::system::uname().release().to_string_lossy().into(),
             docker: engine.version().await.ok().flatten(),
             kitc: env!("CARGO_PKG_VERSION").to_owned(),

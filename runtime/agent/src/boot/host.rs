@@ -2,7 +2,6 @@
 //! for other machines.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -13,7 +12,6 @@ use kit_swarm::{CommandError, Engine, EngineServiceError, Identity, node_on_disk
 use kit_system::event_log::EVENTS;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::REVISION;
-use kit_system::process::{ProcessError, output_of};
 use kit_system::{OperatorError, PathError, atomic_file};
 use rustix::process::{FlockType, fcntl_getlk};
 use thiserror::Error;
@@ -31,15 +29,6 @@ use crate::services::{ServiceError, Storage};
 /// File with the member of a host, in the directory of the boot document. Machines that Kit created
 /// have none.
 pub const HOST_RECORD: &str = "host.json";
-
-/// Shell script that installs the distribution's Docker, with log rotation. A new host may still run
-/// its first update.
-pub const INSTALL_DOCKER: &str = "export DEBIAN_FRONTEND=noninteractive
-command -v apt-get >/dev/null || { echo 'the host has no apt: install Docker in `setup`' >&2; exit 1; }
-apt='apt-get -qy -o DPkg::Lock::Timeout=120'
-test -e /etc/docker/daemon.json || { mkdir -p /etc/docker
-echo '{\"log-opts\": {\"max-size\": \"20m\", \"max-file\": \"5\"}}' >/etc/docker/daemon.json; }
-$apt update >/dev/null; $apt install docker.io >/dev/null";
 
 /// Timeout for Docker to read its configuration again.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,12 +69,6 @@ pub enum InstallationError {
     /// Docker does not stop.
     #[error(transparent)]
     EngineService(#[from] EngineServiceError),
-    /// The lock of the `setup` script cannot be taken.
-    #[error("cannot check if the setup script runs: {0}")]
-    SetupLock(#[source] io::Error),
-    /// [`INSTALL_DOCKER`] failed.
-    #[error("cannot install Docker: {0}")]
-    InstallDocker(#[source] ProcessError),
     /// Docker does not use the labels in this configuration file.
     #[error("Docker did not reload {}, and was left as it is; `journalctl -u docker` shows the reason", .0.display())]
     NotReloaded(PathBuf),
@@ -287,25 +270,13 @@ impl Installation<'_> {
         Ok(())
     }
 
-    /// Installs Docker, unless the host has it, for example from its `setup` script. Returns false
-    /// if it does.
-    pub(super) async fn install_missing_engine(&self) -> Result<bool, InstallationError> {
+    /// True if Docker is installed, also by a script that has written its unit without a reload.
+    pub(super) async fn finds_engine(&self) -> Result<bool, InstallationError> {
         if has_engine().await? {
-            return Ok(false);
+            return Ok(true);
         }
-        // A script may have written the unit without a reload.
         systemctl(&["daemon-reload"]).await?;
-        if has_engine().await? {
-            return Ok(false);
-        }
-        let _lock = FileLock::take(&self.file(setup::LOCK), setup::LOCK_TIMEOUT)
-            .await
-            .map_err(InstallationError::SetupLock)?;
-        let mut shell = Command::new("sh");
-        shell.args(["-c", INSTALL_DOCKER]);
-        let output = output_of(shell, Stdio::null()).await;
-        output.map_err(InstallationError::InstallDocker)?;
-        Ok(true)
+        has_engine().await
     }
 
     /// Starts Docker, now and with the host.

@@ -396,6 +396,7 @@ pub(super) mod tests {
                 spot: false,
                 maintenance: None,
                 restores: false,
+                docker_version: None,
                 health: false,
                 join: Some(Box::new(JoinCredentials {
                     host_name: None,

@@ -443,7 +443,17 @@ impl Member<'_> {
         });
         let mut removed = None;
         let mut received_at = None;
+        let keys = super::operator_keys::OperatorKeys::default();
         loop {
+            if let Err(why) = keys
+                .follow(self.paths, &progress.orders.authorized_keys)
+                .await
+            {
+                reporter.warn(
+                    "authorized-keys",
+                    format!("cannot update the SSH keys: {why}"),
+                );
+            }
             let failure = self
                 .next_step(&mut progress, received_at, running, &ends)
                 .await
@@ -616,6 +626,7 @@ mod tests {
         let scripts = ["join", "promote", "remove"].map(script).join(", ");
         let member = |last: u8| (format!("e{last}"), IpAddr::from([10, 0, 0, last]));
         ServiceOrders {
+            authorized_keys: Vec::new(),
             membership: Membership {
                 ip: [10, 0, 0, 2].into(),
                 members: BTreeMap::from([member(1), member(2)]),
@@ -693,6 +704,7 @@ mod tests {
             spot: false,
             maintenance: None,
             restores: false,
+            docker_version: None,
             health: false,
             join: Some(Box::new(JoinCredentials {
                 host_name: None,

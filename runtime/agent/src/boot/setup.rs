@@ -87,15 +87,10 @@ impl Machine<'_> {
             return Ok(false);
         };
         let secrets = self.secrets_of(&script).await?;
-        // The script may install Docker, which starts at once. The volume and the labels must be
-        // ready.
         let has_engine = self.document.data.is_none();
         if has_engine {
-            self.move_containerd().await;
-            if !self.is_host() {
-                self.paths.engine_config().add_labels(&self.document)?;
-            }
-            self.services.let_engine_start().map_err(failed)?;
+            // The script may install Docker.
+            self.prepare_for_package().await?;
         }
         self.steps.is("boot-setup", "running the setup script");
         let lock = FileLock::take(&paths.file(LOCK), LOCK_TIMEOUT).await;
@@ -130,6 +125,30 @@ impl Machine<'_> {
             sleep(REPORT_EVERY).await;
         }
     }
+}
+
+/// Returns the variables for scripts that install packages.
+pub(super) fn environment() -> Vec<(String, String)> {
+    let settings = fs::read_to_string("/etc/environment").unwrap_or_default();
+    let own = [
+        // Debian's packages must not prompt, because the script has no terminal.
+        ("DEBIAN_FRONTEND", "noninteractive"),
+        // After apt, Ubuntu's needrestart would restart the service that runs the script.
+        ("NEEDRESTART_SUSPEND", "1"),
+    ];
+    proxy_settings(&settings)
+        .chain(own)
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// Returns the proxy's variables in a file of `pam_env`. Logins get them, and services do not.
+fn proxy_settings(file: &str) -> impl Iterator<Item = (&str, &str)> {
+    file.lines().filter_map(|line| {
+        let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
+        let is_proxy = ["http_proxy", "https_proxy", "no_proxy"].contains(&&*name.to_lowercase());
+        is_proxy.then(|| (name, value.trim_matches(['"', '\''])))
+    })
 }
 
 pub(super) fn script_at(path: &Path) -> Result<Option<Script>, OperatorError> {
@@ -184,10 +203,7 @@ pub(super) async fn run(
     // Programs need it to find files such as ~/.docker/config.json. Neither systemd nor cloud-init
     // sets it.
     command.env("HOME", home_directory());
-    // Debian's packages must not prompt, because the script has no terminal.
-    command.env("DEBIAN_FRONTEND", "noninteractive");
-    // After apt, Ubuntu's needrestart would restart the service that runs the script.
-    command.env("NEEDRESTART_SUSPEND", "1");
+    command.envs(environment());
     // Standard output may be a log of events.
     let output = io::stderr()
         .as_fd()
@@ -231,6 +247,15 @@ mod tests {
             text: text.to_owned(),
             variables: variables.into_iter().collect(),
         }
+    }
+
+    #[test]
+    fn scripts_get_only_the_proxy_from_the_environment_of_logins() {
+        let file = "PATH=/bin\n#no_proxy=a\nexport HTTPS_PROXY=\"http://proxy:3128\"\n";
+        assert_eq!(
+            Vec::from_iter(proxy_settings(file)),
+            [("HTTPS_PROXY", "http://proxy:3128")]
+        );
     }
 
     #[tokio::test]

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use kit_model::{
     Action, Address, Admission, Authority, BootDocument, BootInstant, BootReport, CaDigest, CallId,
     ClusterClaim, ContentHash, EffectError, Epoch, Generation, JoinCredentials, LeaderDetector,
-    Lease, ListingPace, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket,
-    TicketKey, Timestamp, Token, VolumeId,
+    Lease, ListingPace, MachineId, MachineRequest, Provider, ProviderError, SwarmControl, SwarmPin,
+    Ticket, TicketKey, Timestamp, Token, VolumeId,
 };
 
 use super::*;
@@ -376,6 +376,7 @@ fn create_machine(authority: Authority) -> Call {
         spot: false,
         maintenance: None,
         restores: false,
+        docker_version: None,
         health: false,
         join: None,
     };

@@ -406,6 +406,7 @@ impl TestService {
             spot: false,
             maintenance: None,
             restores: false,
+            docker_version: None,
             health: false,
             join: None,
         };

@@ -336,6 +336,7 @@ impl JoinWorker {
                 .get(address.group())
                 .is_some_and(is_stopped)
         });
+        let authorized_keys = self.spec.monitoring.authorized_keys.clone();
         let (managers, revision) = (
             self.spec.manager_ips(),
             revision.unwrap_or(&cluster_state.value.revision).clone(),
@@ -349,6 +350,7 @@ impl JoinWorker {
         };
         let scripts = service.scripts.clone();
         Ok(Answer::Orders(Box::new(ServiceOrders {
+            authorized_keys,
             membership,
             scripts,
             managers,

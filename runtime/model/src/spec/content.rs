@@ -7,31 +7,100 @@ use std::collections::{BTreeMap, BTreeSet};
 use itertools::Itertools;
 use kit_graph::{Instance, Properties, Script, Value, parse_bytes};
 
-use crate::{ContentHash, ServiceSpec};
+use crate::{ContentHash, Inventory, OwnershipTags, ServiceSpec, Spec};
 
 /// Fingerprints of secrets by name.
 type Fingerprints = BTreeMap<String, String>;
 
 /// Returns the hash of a configuration. Machines with another hash are replaced.
 pub(super) fn content_of(instance: &Instance, fingerprints: &Fingerprints) -> ContentHash {
-    let properties = fields_requiring_replacement(instance);
+    hash(
+        instance,
+        &fields_requiring_replacement(instance),
+        fingerprints,
+    )
+}
+
+fn hash(instance: &Instance, properties: &Properties, fingerprints: &Fingerprints) -> ContentHash {
     let mut names = BTreeSet::new();
     // Saves time for groups with thousands of members.
     if !fingerprints.is_empty() {
-        kit_graph::secrets_in(&properties, &mut names);
+        kit_graph::secrets_in(properties, &mut names);
     }
     let known = names.into_iter().filter_map(|name| fingerprints.get(name));
     let secrets = known.fold(String::new(), |all, one| all + one + "\n");
     ContentHash::of(&[
         instance.kind.as_bytes(),
-        &json(&properties),
+        &json(properties),
         secrets.as_bytes(),
     ])
 }
 
-/// Adds the service to the content of a machine: a changed service restarts one member after
-/// another, each on a new machine.
-pub(super) fn with_service(content: ContentHash, service: Option<&ServiceSpec>) -> ContentHash {
+/// Fields that the hashes of commit 4e1dc86b include, and that now change in place.
+const FORMERLY_HASHED: [&str; 3] = ["labels", "cpus", "memory"];
+
+/// The default `setup` of a `hetzner.Machine` in that commit. A machine without one has its hash.
+const FORMER_HETZNER_SETUP: &str =
+    "command -v dockerd || { apt-get update && apt-get install -qy docker.io; }";
+
+impl Spec {
+    /// True if the machine with these tags needs no replacement for this revision.
+    #[must_use]
+    pub fn is_current(&self, tags: &OwnershipTags) -> bool {
+        self.content_of(&tags.address) == Some(&tags.content)
+            || self.former_content(&tags.address).as_ref() == Some(&tags.content)
+    }
+
+    /// Returns the hash with [`FORMERLY_HASHED`], unless all of them have their defaults.
+    fn former_content(&self, address: &crate::Address) -> Option<ContentHash> {
+        let (machine, group) = (self.machine_of(address)?, self.group_of(address)?);
+        let fields = FORMERLY_HASHED
+            .into_iter()
+            .filter_map(|name| Some((name, machine.properties.get(name)?)));
+        let mut fields = fields
+            .filter(|(_, value)| value.as_map().is_none_or(|map| !map.is_empty()))
+            .peekable();
+        fields.peek()?;
+        let mut properties = fields_requiring_replacement(machine).into_owned();
+        properties.extend(fields.map(|(name, value)| (name.to_owned(), value.clone())));
+        let content = hash(machine, &properties, &self.fingerprints);
+        Some(with_software(
+            content,
+            group.service.as_deref(),
+            group.docker_version.as_deref(),
+        ))
+    }
+
+    /// Returns the listing with today's hashes for current machines that have a former one. `None` if
+    /// it has no such machine.
+    #[must_use]
+    pub fn with_current_hashes(&self, inventory: &Inventory) -> Option<Inventory> {
+        let mut converted: Option<Inventory> = None;
+        for (index, machine) in inventory.machines.iter().enumerate() {
+            let tags = &machine.ownership;
+            if let Some(content) = self.content_of(&tags.address)
+                && *content != tags.content
+                && self.is_current(tags)
+            {
+                converted.get_or_insert_with(|| inventory.clone()).machines[index]
+                    .ownership
+                    .content = content.clone();
+            }
+        }
+        converted
+    }
+}
+
+/// Adds the stateful service or the version of Docker to the content of a machine, so that a change
+/// replaces one machine after another.
+pub(super) fn with_software(
+    content: ContentHash,
+    service: Option<&ServiceSpec>,
+    docker_version: Option<&str>,
+) -> ContentHash {
+    if let Some(version) = docker_version {
+        return ContentHash::of(&[content.as_bytes(), version.as_bytes()]);
+    }
     let Some(ServiceSpec { data, scripts }) = service else {
         return content;
     };
@@ -71,12 +140,31 @@ fn fields_requiring_replacement(instance: &Instance) -> Cow<'_, Properties> {
             network.remove(subnets);
         }
     }
+    // Incus 6.0 cannot add memory to a running virtual machine.
+    let is_virtual =
+        instance.properties.get("type").and_then(Value::as_str) == Some("virtual-machine");
     for field in instance.properties.keys() {
         if instance.kind.ends_with(".Machine")
             && kit_stdlib::changes_in_place(&instance.kind, field)
         {
-            properties.to_mut().remove(field);
+            match field.as_str() {
+                "memory" if is_virtual => None,
+                // Running machines have a hash with this default.
+                "labels" => properties
+                    .to_mut()
+                    .insert(field.clone(), Value::Map(Properties::new())),
+                _ => properties.to_mut().remove(field),
+            };
         }
+    }
+    if instance.kind == "hetzner.Machine" && !properties.contains_key("setup") {
+        let script = Script {
+            text: FORMER_HETZNER_SETUP.to_owned(),
+            variables: Properties::new(),
+        };
+        properties
+            .to_mut()
+            .insert("setup".to_owned(), Value::Script(script.into()));
     }
     if let Some(mount) = properties
         .get("data_volume")
@@ -168,7 +256,7 @@ mod tests {
                 data: "/data".to_owned(),
                 scripts: serde_json::from_value(scripts).unwrap(),
             };
-            with_service(ContentHash::of(&[]), Some(&service))
+            with_software(ContentHash::of(&[]), Some(&service), None)
         };
         let before = content("exec etcd\n");
         assert_eq!(content("A=1 # replaces no machine\nexec etcd\n"), before);

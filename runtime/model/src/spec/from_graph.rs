@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kit_graph::{Graph, Group, Instance, Population, Properties, Value};
 
-use super::content::{content_of, with_service};
+use super::content::{content_of, with_software};
 use super::{DRAIN_TIMEOUT, ServiceScripts, secrets_of_setup};
 use crate::fields::{
     InvalidField, Parsed, duration, from_text, number, optional, percent, public_script, record,
@@ -112,14 +112,17 @@ impl Spec {
                 (min, Some(required(fields, "autoscale", read)?))
             }
         };
+        let docker_version: Option<String> = optional(fields, "docker_version", from_text)?;
         let mut spec = GroupSpec {
             name: name.clone(),
             role,
             machine: Arc::new(group.machine.clone()),
-            content: with_service(
+            content: with_software(
                 content_of(&group.machine, &self.fingerprints),
                 service.as_ref(),
+                docker_version.as_deref(),
             ),
+            docker_version,
             count,
             skipped: Default::default(),
             members: Vec::new(),
@@ -172,6 +175,8 @@ impl Spec {
         self.swarm.overlay_prefix = optional(fields, "overlay_prefix", number)?;
         self.swarm.ingress_mtu = optional(fields, "ingress_mtu", number)?;
         self.backup = optional(fields, "backup", BackupSchedule::from_field)?;
+        self.monitoring.authorized_keys =
+            optional(fields, "authorized_keys", lines)?.unwrap_or_default();
         self.monitoring.metrics_ip = optional(fields, "metrics_ip", from_text)?;
         self.monitoring.metrics_port = optional(fields, "metrics_port", number)?;
         self.monitoring.notify = optional(fields, "notify", resolved_script)?.map(Arc::new);
@@ -199,9 +204,10 @@ impl Spec {
         if !member.machine.is_empty() {
             let machine = Arc::make_mut(&mut spec.machine);
             machine.properties.extend(member.machine.clone());
-            spec.content = with_service(
+            spec.content = with_software(
                 content_of(machine, &self.fingerprints),
                 group.service.as_deref(),
+                group.docker_version.as_deref(),
             );
         }
         group.members.push(address.clone());
@@ -237,6 +243,17 @@ fn check_secrets(group: &Group, role: Role, provider: &Instance) -> Parsed<()> {
         return Err(format!("its setup script reads the secret {name}, which {why}").into());
     }
     Ok(())
+}
+
+/// Reads a list of lines, without the white space around each.
+fn lines(value: &Value) -> Parsed<Vec<String>> {
+    let Value::List(items) = value else {
+        return Err("expected a list".into());
+    };
+    items
+        .iter()
+        .map(|item| Ok(from_text::<String>(item)?.trim().to_owned()))
+        .collect()
 }
 
 fn amount(value: &Value) -> Parsed<Amount> {

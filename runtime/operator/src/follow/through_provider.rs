@@ -44,7 +44,7 @@ impl Operator {
             .map(|error| error.causes)
             .unwrap_or_default();
         OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
-            "nothing was committed. If ssh times out, open port 22 for this computer's address in the provider's console. If the managers are down, \
+            "nothing was committed. If ssh times out, allow port 22 from this computer's address in the file, and run `kitc apply`. If the managers are down, \
              `kitc recover` starts them. `kitc explain KIT8030` says what else a login needs",
         )
     }

@@ -276,7 +276,7 @@ impl Driver<'_> {
         // The operator may have corrected the file since an earlier attempt, such as the addresses
         // in a firewall.
         let mut changes =
-            kit_planner::update_resources(self.spec, self.spec, self.uid, inventory).steps;
+            kit_planner::update_resources(self.spec, self.spec, self.uid, inventory, &[]).steps;
         changes.retain(|step| matches!(step.action, Action::CreateResource { changes: true, .. }));
         plan.steps.splice(..0, changes);
         plan

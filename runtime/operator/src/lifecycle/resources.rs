@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Action, ErrorClass, GroupSpec, ResourceSpec, Spec, VolumeSpec};
+use kit_model::{Action, Difference, ErrorClass, GroupSpec, ResourceSpec, Spec, VolumeSpec};
 use kit_system::{OperatorError, codes};
 use tokio::time::sleep;
 
@@ -17,6 +17,65 @@ const TIME_LIMIT: Duration = Duration::from_secs(600);
 const MAX_LISTING_LAG: Duration = Duration::from_secs(60);
 
 impl Operator {
+    /// Compares the provider's firewall rules, load balancers and settings of machines with `spec`.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn differences(&self, spec: &Spec) -> Result<Vec<Difference>> {
+        let uid = self.existing_uid().await?;
+        self.call_provider(self.provider().differences(&uid, spec))
+            .await
+    }
+
+    /// Checks that a correction changes nothing but what its plan has shown.
+    async fn check_differences(&self, spec: &Spec, planned: &[Difference]) -> Result<()> {
+        if planned.is_empty() {
+            return Ok(());
+        }
+        let is_new = |found: &Difference| {
+            !planned.contains(found) && planned.iter().any(|other| other.address == found.address)
+        };
+        let Some(new) = self.differences(spec).await?.into_iter().find(is_new) else {
+            return Ok(());
+        };
+        let why = format!(
+            "{} has changed at the provider since the plan: Kit would also {new}",
+            new.address
+        );
+        Err(OperatorError::new(codes::BASE_MOVED, why)
+            .with_help("nothing was changed; run the same command again"))
+    }
+
+    /// Returns the differences of the firewalls for which `spec` opens port 22 to new addresses.
+    pub async fn closed_firewalls(&self, spec: &Spec) -> Vec<Difference> {
+        let all = self.differences(spec).await.unwrap_or_default();
+        let is_closed = |own: &&Difference| {
+            all.iter()
+                .any(|other| other.address == own.address && other.opens_ssh())
+        };
+        all.iter().filter(is_closed).cloned().collect()
+    }
+
+    /// Corrects the result of [`Self::closed_firewalls`], and nothing else. It needs no manager.
+    ///
+    /// # Errors
+    /// As [`Self::update_resources`].
+    pub async fn open_firewalls(
+        &self,
+        spec: &Spec,
+        differences: &[Difference],
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        let mut spec = spec.clone();
+        spec.resources.retain(|resource| {
+            differences
+                .iter()
+                .any(|difference| difference.address == resource.address)
+        });
+        self.update_resources(&spec, &spec, differences, progress)
+            .await
+    }
+
     /// True if a declared resource is gone. A listing that may lag must show that twice.
     async fn lacks_a_resource(&self, spec: &Spec) -> bool {
         let listing_without_one = async || {
@@ -37,8 +96,8 @@ impl Operator {
     }
 
     /// Creates the resources that `new` adds to `committed`, and changes others and the volumes to
-    /// their new configuration. Also restores a resource that was deleted, and a load balancer
-    /// whose change was interrupted. May be repeated.
+    /// their new configuration. Also restores a resource that was deleted, and corrects the
+    /// `differences` that a plan has shown. May be repeated.
     ///
     /// # Errors
     /// If the provider refuses a request, or does not finish in time.
@@ -46,13 +105,13 @@ impl Operator {
         &self,
         committed: &Spec,
         new: &Spec,
+        differences: &[Difference],
         progress: &dyn Progress,
     ) -> Result<()> {
         let is_known = |one: &ResourceSpec| {
-            !one.is_load_balancer()
-                && committed
-                    .resource(&one.address)
-                    .is_some_and(|known| known.content == one.content)
+            committed
+                .resource(&one.address)
+                .is_some_and(|known| known.content == one.content)
         };
         let is_same = |volume: VolumeSpec<'_>| {
             committed
@@ -60,20 +119,29 @@ impl Operator {
                 .is_none_or(|before| before.properties == volume.properties)
         };
         let mut machines = new.groups.values().flat_map(GroupSpec::addresses);
-        let has_same_tags =
-            machines.all(|address| kit_planner::changed_tags(committed, new, &address).is_empty());
-        let is_unchanged =
-            new.resources.iter().all(is_known) && new.volumes().all(is_same) && has_same_tags;
+        let is_unchanged = differences.is_empty()
+            && new.resources.iter().all(is_known)
+            && new.volumes().all(is_same)
+            && !machines.any(|address| kit_planner::has_new_settings(committed, new, &address));
         if is_unchanged && !self.lacks_a_resource(new).await {
             return Ok(());
         }
+        self.check_differences(new, differences).await?;
+        let mut differences = differences.to_vec();
         let uid = self.existing_uid().await?;
         let mut driver = Driver::new(self, &uid, new, TIME_LIMIT, progress);
         let mut waits_for = String::new();
 
         loop {
             let inventory = driver.list().await?;
-            let mut plan = kit_planner::update_resources(committed, new, &uid, &inventory);
+            differences.retain(|difference| {
+                driver
+                    .done
+                    .iter()
+                    .all(|step| step.address != difference.address)
+            });
+            let mut plan =
+                kit_planner::update_resources(committed, new, &uid, &inventory, &differences);
             // No listing shows the effect of the other requests.
             plan.steps.retain(|step| {
                 matches!(step.action, Action::CreateResource { .. }) || !driver.done.contains(step)

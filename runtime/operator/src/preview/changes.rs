@@ -181,6 +181,8 @@ fn volume_note(address: &Address, inventory: &Inventory, state: Option<&ClusterS
         // A member that joins a service again gets the data of the others.
         Some(volume) if has_left => format!("; retires volume {}", volume.id),
         Some(_) if inventory.self_reported => "; keeps Docker's data".into(),
+        // It has no data yet, and the provider may replace it.
+        Some(_) if state.is_none() && !kit_planner::is_formed(inventory) => String::new(),
         Some(volume) => format!("; keeps volume {}", volume.id),
     }
 }
@@ -226,7 +228,7 @@ impl Comparison<'_> {
             };
             let create = match is_host {
                 true => "set up host",
-                false if spec.has_volume(address) && keeps.is_empty() => {
+                false if spec.has_volume(address) && inventory.volume_of(address).is_none() => {
                     "create machine and volume"
                 }
                 false => "create machine",

@@ -1,6 +1,6 @@
 //! Commit of a new revision, and the errors of changes that the planner refuses.
 
-use kit_model::{ClusterState, Commit, Consent, RevisionId};
+use kit_model::{ClusterState, Commit, Consent, Difference, RevisionId};
 use kit_planner::ChangeRefused;
 use kit_provider::Revision;
 use kit_system::{OperatorError, codes};
@@ -10,7 +10,7 @@ use crate::{Changed, Operator, Progress, Result};
 
 impl Operator {
     /// Commits `new`, which was planned against the revision `base`. Its new and changed resources
-    /// are ready before.
+    /// are ready before, and the `differences` of its plan are corrected.
     ///
     /// # Errors
     /// If another revision is committed by now, the change is not allowed, or no manager answers.
@@ -19,6 +19,7 @@ impl Operator {
         base: &RevisionId,
         new: &Revision,
         consent: &Consent,
+        differences: &[Difference],
         progress: &dyn Progress,
     ) -> Result<Changed> {
         let reached = self.reach_for(Some(&new.spec)).await?;
@@ -34,7 +35,7 @@ impl Operator {
         if commits(state).is_ok() {
             self.check_versions(state, &committed).await?;
             self.prepare_hosts(&new.spec, progress).await?;
-            self.update_resources(&committed, &new.spec.at_maximum(), progress)
+            self.update_resources(&committed, &new.spec.at_maximum(), differences, progress)
                 .await?;
         }
         let commit = Commit {

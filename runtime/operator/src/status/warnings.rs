@@ -2,10 +2,12 @@
 
 use kit_model::{
     Address, Availability, BUDGET_LABEL, ClusterState, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard,
-    GroupSpec, ORDER_LABEL, START_FIRST, Spec, SwarmView, Workload, overlap,
+    GroupSpec, Monitoring, ORDER_LABEL, START_FIRST, Spec, SwarmView, Workload, overlap,
 };
 
-use crate::ClusterView;
+use super::conditions::list;
+use super::table::MAX_ROWS_PER_GROUP;
+use crate::{ClusterView, MemberReport};
 
 impl ClusterView {
     /// Returns warnings that do not depend on a change of the revision.
@@ -61,6 +63,24 @@ fn drain_warning(swarm: &SwarmView, state: &ClusterState, spec: &Spec) -> Option
     addresses
         .all(|address| is_drained(&address))
         .then(|| format!("all remaining nodes are drained, such as {first}, so no service can run"))
+}
+
+/// Returns a warning if nodes report other SSH keys than `spec` has.
+pub(super) fn key_warning(spec: &Spec, members: &[MemberReport]) -> Option<String> {
+    let keys = &spec.monitoring.authorized_keys;
+    let wanted = Monitoring::hash_of_keys(keys);
+    let outdated = members.iter().filter(|member| {
+        member.facts.as_ref().is_some_and(|facts| {
+            facts
+                .authorized_keys
+                .as_ref()
+                .map_or(!keys.is_empty(), |hash| *hash != wanted)
+        })
+    });
+    let addresses = list(outdated.map(|member| &member.address), MAX_ROWS_PER_GROUP)?;
+    Some(format!(
+        "{addresses}: the committed `authorized_keys` are not confirmed yet. That takes about a minute; a machine with an older kitc needs `kitc replace`"
+    ))
 }
 
 /// Returns a warning for each container that should run, and has failed to start.

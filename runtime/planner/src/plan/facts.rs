@@ -445,6 +445,7 @@ fn group_without_spec() -> GroupSpec {
         nodes: BTreeMap::new(),
         window: None,
         readiness: None,
+        docker_version: None,
         service: None,
         autoscale: None,
     }

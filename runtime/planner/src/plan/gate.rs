@@ -173,6 +173,7 @@ impl<'s> Planner<'s> {
             state_is_known:      Terminate,                     _,
             member_is_unpaused:  Begin | Reboot | Terminate,    _,
             update_may_start:    Begin,                         Update,
+            successor_is_likely: Begin,                         Update,
             successors_serve:    Begin,                         Removal,
             group_has_room:      Begin,                         Update | Removal,
             failures_are_few:    Begin | Reboot | Terminate,    Update | Down | Broken,

@@ -12,6 +12,7 @@
 //! A plan has at most one step for a member, and the next plan starts from a new observation.
 //! `life_cycle/` has the steps. None checks a rule about harm: it asks the gate.
 
+pub(crate) mod capacity;
 pub(crate) mod create;
 pub(crate) mod data_volume;
 pub(crate) mod demote;
@@ -117,7 +118,8 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         match (open, is_ready) {
-            (Some((Surge | Drain, _)), _) => self.update_machine(member, machine),
+            (Some((Surge, operation)), _) => self.reserve_successor(member, operation, machine),
+            (Some((Drain, _)), _) => self.update_machine(member, machine),
             // The revision has a removed manager again.
             (Some((Demote | Undo, _)), _) => self.undo(member),
             (Some((Reboot | Rebooted, _)), false) => self.continue_reboot(member, machine),
@@ -142,6 +144,7 @@ fn phase_with(operation: &Operation, machine: &Machine) -> Phase {
         Phase::Terminate | Phase::Create => Phase::Join,
         // Its removal was taken back.
         Phase::Drain if operation.kind != OperationKind::Update => Phase::Undo,
+        Phase::Surge if machine.ownership.address.slot().is_none() => Phase::Surge,
         Phase::Surge | Phase::Drain => Phase::Drain,
         phase @ (Phase::Reboot | Phase::Rebooted | Phase::Join | Phase::Undo) => phase,
     }

@@ -410,7 +410,14 @@ impl<'a> StateUpdate<'a> {
             revision: self.state.revision.clone(),
             because: address.clone(),
             why,
+            is_sold_out: false,
         };
+        self.record_stop(group, stopped);
+    }
+
+    /// Stops the update of a group. An earlier stop keeps its reason.
+    pub(crate) fn record_stop(&mut self, group: &str, mut stopped: StoppedUpdate) {
+        stopped.why = stopped.why.chars().take(MAX_ERROR_CHARS).collect();
         self.state
             .stopped_updates
             .entry(group.to_owned())

@@ -32,6 +32,9 @@ impl Reconciler {
         now: Now,
         out: &mut Vec<Effect>,
     ) {
+        if let Some(Ok(inventory)) = &mut seen.inventory {
+            self.specs.use_current_hashes(inventory);
+        }
         if let (Some(Ok(inventory)), Some(Ok(swarm))) = (&seen.inventory, &seen.swarm) {
             seen.swarm = Some(Ok(Arc::new(identify_observed(
                 &seen,

@@ -91,6 +91,7 @@ fn level_of(condition: &Condition) -> Level {
         | Condition::SwarmUnreadable { .. }
         | Condition::HookFailed { .. }
         | Condition::NoSurge { .. }
+        | Condition::NoSuccessor { .. }
         | Condition::Backoff { .. }
         | Condition::OutcomeUnknown { .. } => Level::Warn,
         _ => Level::Info,

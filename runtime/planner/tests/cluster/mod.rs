@@ -108,6 +108,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         nodes: BTreeMap::new(),
         window: None,
         readiness: None,
+        docker_version: None,
         service: None,
         autoscale: None,
     };
@@ -831,6 +832,7 @@ impl TestCluster {
                     revision: self.state.revision.clone(),
                     because: address(2),
                     why: String::new(),
+                    is_sold_out: false,
                 };
                 self.state
                     .stopped_updates
@@ -1544,7 +1546,7 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
 fn action(action: &Action) -> String {
     let verb = action.verb();
     match action {
-        Action::CreateMachine(request) => {
+        Action::CreateMachine(request) | Action::ReserveMachine(request) => {
             let ip = request
                 .ip
                 .map_or_else(String::new, |ip| format!(" at {ip}"));
@@ -1571,7 +1573,7 @@ fn action(action: &Action) -> String {
                 .map_or_else(String::new, |snapshot| format!(" from {snapshot}"));
             format!("{verb} generation {generation}{from}")
         }
-        Action::CreateResource { .. } | Action::ChangeTags { .. } => verb.to_owned(),
+        Action::CreateResource { .. } | Action::ChangeMachines { .. } => verb.to_owned(),
         Action::RegisterTargets { machines, .. } | Action::DeregisterTargets { machines, .. } => {
             format!(
                 "{verb} {}",

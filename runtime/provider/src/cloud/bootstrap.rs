@@ -13,9 +13,43 @@ use crate::user_data::{Program, UserData, UserDataError, WAITS_FOR_PROGRAM, WRIT
 use crate::{AccessError, Bootstrap, Revision};
 
 /// Room in user data for the parts that Kit knows only when it creates a machine.
-const LATER_BYTES: usize = 2048;
+const LATER_BYTES: usize = 1024;
+
+/// Room for the script that installs a host key.
+const HOST_KEY_BYTES: usize = 2048;
 
 impl CloudProvider {
+    /// Checks that the user data of a machine fits, with the `revision` for a first manager.
+    pub(super) fn check_user_data(
+        &self,
+        request: &MachineRequest,
+        revision: Option<&[u8]>,
+    ) -> Result<(), UserDataError> {
+        let Some(max_bytes) = self.cloud.max_user_data_bytes() else {
+            return Ok(());
+        };
+        let setup = match request.machine.properties.get("setup") {
+            // No runtime field is longer.
+            Some(Value::Script(script)) => Some(script.resolve(&|_| Some("0".repeat(63)))?),
+            _ => None,
+        };
+        let program = Program::of(&request.machine, None)?;
+        let user_data = UserData {
+            boot: &request.boot,
+            program: program.as_ref(),
+            managers: &[],
+            setup: setup.as_ref(),
+            revision,
+        };
+        user_data
+            .render(
+                max_bytes.saturating_sub(
+                    LATER_BYTES + self.cloud.ssh_user().map_or(0, |_| HOST_KEY_BYTES),
+                ),
+            )
+            .map(drop)
+    }
+
     /// Sends a manager what its user data cannot contain. Returns false if it must be tried again.
     async fn supply(
         &self,
@@ -76,36 +110,31 @@ impl Bootstrap for CloudProvider {
     }
 
     fn first_secrets(&self) -> Option<Secrets> {
-        self.first_manager.secrets()
+        self.first_manager
+            .secrets()
+            .filter(|_| self.cloud.secret_store().is_none())
+    }
+
+    async fn finish_claim(&self, revision: &Revision) -> Result<(), OperatorError> {
+        let finished = self
+            .cloud
+            .finish_claim(&revision.spec, self.first_manager.secrets())
+            .await;
+        finished.context(codes::PROVIDER_SILENT, "cannot set up the managers' role")
     }
 
     fn check_size(&self, seed: &MachineRequest, revision: &[u8]) -> Result<(), UserDataError> {
-        let Some(max_bytes) = self.cloud.max_user_data_bytes() else {
-            return Ok(());
-        };
-        let setup = match seed.machine.properties.get("setup") {
-            // No runtime field is longer.
-            Some(Value::Script(script)) => Some(script.resolve(&|_| Some("0".repeat(63)))?),
-            _ => None,
-        };
-        let program = Program::of(&seed.machine, None)?;
-        let user_data = UserData {
-            boot: &seed.boot,
-            program: program.as_ref(),
-            managers: &[],
-            setup: setup.as_ref(),
-            revision: Some(revision),
-        };
-        user_data
-            .render(max_bytes.saturating_sub(LATER_BYTES))
-            .map(drop)
+        self.check_user_data(seed, Some(revision))
     }
 
     async fn prepare(&self, revision: &Revision, step: StepLog<'_>) -> Result<(), OperatorError> {
         self.first_manager
             .set_revision(revision.spec.revision.clone(), revision.bytes.clone());
         // A computer without any program for Linux must not create a machine.
-        MachineProgram::find_default().with_code(codes::CANNOT_APPLY)?;
+        let has_url = |seed: &kit_model::MemberSpec| seed.machine.properties.contains_key("kitc");
+        if !revision.spec.seed().is_some_and(has_url) {
+            MachineProgram::find_default().with_code(codes::CANNOT_APPLY)?;
+        }
         self.cloud.prepare(&revision.spec, step).await
     }
 
@@ -115,8 +144,8 @@ impl Bootstrap for CloudProvider {
         inventory: &Inventory,
         step: StepLog<'_>,
     ) -> Option<String> {
-        // With an SSH user, the operator logs in, and sends all itself.
-        if self.cloud.writes_boot_files() || self.cloud.ssh_user().is_some() {
+        // Without commands through the API, the operator logs in, and sends all itself.
+        if self.cloud.writes_boot_files() || self.cloud.exec().is_none() {
             return None;
         }
         let mut problem = None;

@@ -20,9 +20,9 @@ pub enum CloudError {
     /// It has no clear answer, and may have taken effect.
     #[error(transparent)]
     Unknown(Source),
-    /// It was not sent, because the lease has ended.
+    /// It was not sent, because the lease has ended, or a request before it has failed.
     #[error("{0}")]
-    NotAdmitted(String),
+    NotSent(String),
     /// A command on a machine has failed, with this line of its error output.
     #[error("{0}")]
     CommandFailed(String),
@@ -106,7 +106,7 @@ impl From<CloudError> for Outcome {
             // Another process has deleted it since the listing.
             CloudError::NotFound(_) => not_yet("NotFound"),
             CloudError::Unreachable(_) => not_yet("Unreachable"),
-            CloudError::NotAdmitted(why) => Self::NotSent(why),
+            CloudError::NotSent(why) => Self::NotSent(why),
             CloudError::Unknown(_) | CloudError::CommandFailed(_) => {
                 Self::Unknown(error.to_string())
             }
@@ -123,6 +123,15 @@ impl From<CloudError> for ProviderError {
                 message: error.message,
             },
             error => Self::new("", error.to_string()),
+        }
+    }
+}
+
+impl From<ProviderError> for CloudError {
+    fn from(error: ProviderError) -> Self {
+        match error.is_permanent {
+            true => Self::fatal(&error.code, error.message),
+            false => Self::not_yet(&error.code, error.message),
         }
     }
 }

@@ -12,7 +12,10 @@ use kit_model::{
 use kit_system::clock::{Clock as _, SystemClock};
 
 use super::provider::read;
-use super::{CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume};
+use super::{
+    CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume, MachineEnd,
+    Scope,
+};
 use crate::labels::{self, FORMED, Labels, RETIRED, UNFINISHED};
 
 impl CloudMachine {
@@ -22,7 +25,7 @@ impl CloudMachine {
 
     /// Returns its ownership, if it belongs to the cluster `uid`.
     pub(super) fn owner(&self, uid: &ClusterUid) -> Option<OwnershipTags> {
-        labels::ownership(&self.labels, labels::PREFIX, uid)
+        labels::ownership(&self.labels, uid)
     }
 
     /// Returns the IP address with which Kit created it. It needs that again after each stop.
@@ -92,10 +95,7 @@ fn owned<T>(
 ) -> Vec<(OwnershipTags, T)> {
     let with_owner = |mut object: T| {
         labels::decode(labels(&mut object));
-        Some((
-            labels::ownership(labels(&mut object), labels::PREFIX, uid)?,
-            object,
-        ))
+        Some((labels::ownership(labels(&mut object), uid)?, object))
     };
     objects.into_iter().filter_map(with_owner).collect()
 }
@@ -103,7 +103,12 @@ fn owned<T>(
 impl CloudProvider {
     /// Returns the machines of all owners.
     pub(super) async fn machines(&self) -> CloudResult<Vec<CloudMachine>> {
-        let mut machines = read("list machines", self.cloud.machines()).await?;
+        self.machines_in(Scope::All).await
+    }
+
+    /// Returns at least the machines in `scope`.
+    pub(super) async fn machines_in(&self, scope: Scope<'_>) -> CloudResult<Vec<CloudMachine>> {
+        let mut machines = read("list machines", self.cloud.machines(scope)).await?;
         for machine in &mut machines {
             labels::decode(&mut machine.labels);
             self.shutdowns.lock().observe(machine);
@@ -134,7 +139,11 @@ impl CloudProvider {
         uid: &ClusterUid,
         id: &MachineId,
     ) -> CloudResult<Option<CloudMachine>> {
-        match self.machines().await?.into_iter().find(|it| it.id == *id) {
+        let machines = self.machines_in(Scope::Machine(id)).await?;
+        match machines.into_iter().find(|machine| machine.id == *id) {
+            None if self.has_tokens() => {
+                Err(self.not_listed("NoSuchMachine", "machine", id.as_str()))
+            }
             Some(machine) if machine.owner(uid).is_none() => Err(no_such_machine(id)),
             machine => Ok(machine),
         }
@@ -146,9 +155,18 @@ impl CloudProvider {
             .await?
             .into_iter()
             .map(|(_, volume)| volume);
-        volumes.find(|volume| volume.id == *id).ok_or_else(|| {
-            CloudError::fatal("NoSuchVolume", format!("the cluster has no volume {id}"))
-        })
+        volumes
+            .find(|volume| volume.id == *id)
+            .ok_or_else(|| self.not_listed("NoSuchVolume", "volume", id.as_str()))
+    }
+
+    /// Returns the error for an object that a listing lacks. One that lags may show it later.
+    pub(super) fn not_listed(&self, code: &str, noun: &str, id: &str) -> CloudError {
+        let why = format!("the cluster has no {noun} {id}");
+        match self.has_tokens() {
+            true => CloudError::not_yet(code, why),
+            false => CloudError::fatal(code, why),
+        }
     }
 
     pub(super) async fn inventory(
@@ -157,14 +175,27 @@ impl CloudProvider {
         ips: &[IpAddr],
     ) -> CloudResult<Inventory> {
         let mut inventory = Inventory {
-            complete: true,
-            strong: true,
-            creates_in_steps: true,
+            strong: !self.has_tokens(),
+            creates_in_steps: !self.has_tokens(),
             at: SystemClock.now(),
             ..Inventory::default()
         };
-        let (mut machines, mut volumes, mut resources) =
-            tokio::try_join!(self.machines(), self.volumes(uid), self.resources(uid))?;
+        let machines = self.machines_in(Scope::Cluster(uid));
+        let volumes = read("list volumes", self.cloud.volumes(uid));
+        let (mut machines, mut volumes, mut resources) = match self.has_tokens() {
+            // A machine that ends in between is shown as before, and its volume as it is afterwards.
+            true => (machines.await?, volumes.await?, self.resources(uid).await?),
+            false => tokio::try_join!(machines, volumes, self.resources(uid))?,
+        };
+        volumes
+            .iter_mut()
+            .for_each(|volume| labels::decode(&mut volume.labels));
+        // The other clouds list such a machine as unmanaged.
+        if self.has_tokens() {
+            inventory.unclear = unclear(&machines, &volumes, uid);
+        }
+        inventory.complete = inventory.unclear.is_empty();
+        let mut volumes = owned(volumes, uid, |volume| &mut volume.labels);
         machines.sort_by(|a, b| a.id.cmp(&b.id));
         for machine in &machines {
             let mut networks = resources.iter().filter(|(_, it)| it.subnet.is_some());
@@ -178,7 +209,14 @@ impl CloudProvider {
             let holder = holder(&machines, uid, &volume.id);
             add_volume(&mut inventory, ownership, &volume, holder);
         }
-        resources.sort_by(|(a, _), (b, _)| a.address.cmp(&b.address));
+        if let Some(cloud) = self.cloud.tokens() {
+            let own = Vec::from_iter(resources.iter().map(|(_, resource)| resource));
+            inventory.unmanaged =
+                read("list addresses", cloud.unmanaged(uid, ips, &machines, &own)).await?;
+        }
+        resources.sort_by_key(|(owner, resource)| (owner.address.clone(), resource.name.clone()));
+        // Of two duplicates, the first one counts. Its creator deletes the other one, or else `kitc destroy`.
+        resources.dedup_by(|(later, _), (first, _)| later.address == first.address);
         for (owner, resource) in &mut resources {
             let load_balancer = resource.load_balancer.take();
             inventory
@@ -189,11 +227,36 @@ impl CloudProvider {
             id: resource.name,
             address: owner.address,
             content: owner.content,
-            ready: true,
+            ready: resource.is_ready,
         };
         inventory.resources = resources.into_iter().map(live).collect();
         Ok(inventory)
     }
+}
+
+/// Returns the objects with the cluster's ID whose other labels a person has damaged. They may belong
+/// to any member. EC2 removes the tags of a terminated machine.
+fn unclear(machines: &[CloudMachine], volumes: &[CloudVolume], uid: &ClusterUid) -> Vec<String> {
+    let live = machines
+        .iter()
+        .filter(|machine| !machine.state.is_terminal());
+    let objects = live
+        .map(|machine| (machine.id.as_str(), &machine.labels))
+        .chain(
+            volumes
+                .iter()
+                .map(|volume| (volume.id.as_str(), &volume.labels)),
+        );
+    let is_damaged = |labels: &Labels| {
+        labels
+            .get(labels::UID)
+            .is_some_and(|own| own == uid.as_str())
+            && labels::ownership(labels, uid).is_none()
+    };
+    objects
+        .filter(|(_, labels)| is_damaged(labels))
+        .map(|(id, _)| id.to_owned())
+        .collect()
 }
 
 fn add_machine(
@@ -219,7 +282,7 @@ fn add_machine(
         }
         Some(ownership) => {
             let login = ssh_user.zip(machine.labels.get(labels::HOST_KEY));
-            let details = Details {
+            let mut details = Details {
                 type_name: machine.type_name.clone(),
                 created_at: machine.created.map(timestamp),
                 public_ip: machine.public_ip,
@@ -229,6 +292,13 @@ fn add_machine(
                 }),
                 ..Details::default()
             };
+            match &machine.end {
+                Some(MachineEnd::Announced) => inventory.ending.extend([id.clone()]),
+                Some(MachineEnd::Terminated(reason)) => {
+                    details.termination_reason = Some(reason.clone())
+                }
+                None => {}
+            }
             inventory.details.insert(id.to_string(), details);
             inventory.machines.push(Machine {
                 id,
@@ -271,7 +341,7 @@ fn add_volume(
     let listed = Volume {
         id,
         ownership,
-        state,
+        state: volume.state.clone().unwrap_or(state),
         formed: labels::has_flag(&volume.labels, FORMED),
     };
     // An unfinished volume is shown as retired, so that an operator can delete it.
@@ -284,4 +354,33 @@ fn add_volume(
 
 pub(super) fn no_such_machine(id: &MachineId) -> CloudError {
     CloudError::fatal("NoSuchMachine", format!("the cluster has no machine {id}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn machine_with_damaged_labels_is_unclear_unless_terminated() {
+        let machine = |id: &str, state| CloudMachine {
+            id: id.into(),
+            name: id.into(),
+            noun: "instance",
+            labels: [(labels::UID.into(), "u".into())].into(),
+            state,
+            has_run: true,
+            ips: Vec::new(),
+            networks: Vec::new(),
+            public_ip: None,
+            type_name: None,
+            volumes: Vec::new(),
+            created: None,
+            end: None,
+        };
+        let machines = [
+            machine("i-1", MachineState::Terminated),
+            machine("i-2", MachineState::Running),
+        ];
+        assert_eq!(unclear(&machines, &[], &"u".into()), ["i-2"]);
+    }
 }

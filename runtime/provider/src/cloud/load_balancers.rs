@@ -1,9 +1,9 @@
 //! Targets of load balancers.
 
-use kit_model::{Admission, ClusterUid, MachineId, ResourceId};
+use kit_model::{ClusterUid, MachineId, ResourceId};
 
 use super::provider::change;
-use super::{CloudError, CloudProvider, CloudResult};
+use super::{CloudError, CloudProvider, CloudResult, Scope};
 
 impl CloudProvider {
     /// Adds machines of the cluster to one of its load balancers, or removes them. Machines that
@@ -14,23 +14,38 @@ impl CloudProvider {
         id: &ResourceId,
         ids: &[MachineId],
         is_target: bool,
-        lease: Admission<'_>,
     ) -> CloudResult {
-        let (resources, machines) = tokio::try_join!(self.resources(uid), self.machines())?;
+        let (resources, machines) =
+            tokio::try_join!(self.resources(uid), self.machines_in(Scope::Cluster(uid)))?;
         let found = resources.iter().find_map(|(_, resource)| {
             let load_balancer = resource.load_balancer.as_ref()?;
-            (load_balancer.id == *id).then_some((resource, &load_balancer.targets))
+            (load_balancer.id == *id).then_some((resource, load_balancer))
         });
-        let Some((resource, targets)) = found else {
+        let Some((resource, listed)) = found else {
             let why = format!("the cluster has no load balancer {id}");
             return Err(CloudError::NotFound(why));
         };
-        for machine in machines.iter().filter(|it| ids.contains(&it.id)) {
-            if machine.owner(uid).is_some() && targets.contains_key(&machine.id) != is_target {
-                let request = self.cloud.set_target(resource, machine, is_target);
-                change("change target", lease, request).await?;
-            }
+        let needs_change = |id: &MachineId| match is_target {
+            true => !listed.is_registered(id),
+            false => listed.error.is_some() || listed.targets.contains_key(id),
+        };
+        let is_own = |id: &MachineId| {
+            machines
+                .iter()
+                .any(|machine| machine.id == *id && machine.owner(uid).is_some())
+        };
+        let ids = Vec::from_iter(
+            ids.iter()
+                .filter(|id| is_own(id) && needs_change(id))
+                .cloned(),
+        );
+        if ids.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        change(
+            "change targets",
+            self.cloud.set_targets(resource, &ids, is_target),
+        )
+        .await
     }
 }

@@ -1,6 +1,6 @@
 //! Creation of machines.
 //!
-//! A creation first creates a machine that does not run, then lists all machines, and starts its
+//! Without tokens, a creation first creates a machine that does not run, then lists all, and starts its
 //! own only if no other one has its member, IP address or volume. Of two concurrent creations, the
 //! later one sees the earlier one, so at most one starts. A late first request leaves only an
 //! unfinished machine, and a late start finds none once the next creation has discarded it.
@@ -10,8 +10,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use kit_graph::{Script, SecretText, Value};
 use kit_model::{
-    Admission, BootDisk, ClusterUid, ErrorClass, MachineId, MachineRequest, MachineState,
-    OwnershipTags,
+    Authority, BootDisk, BootDocument, ClusterUid, ErrorClass, MachineId, MachineRequest,
+    MachineState, OwnershipTags,
 };
 use kit_system::machine::{ENGINE_STATE, JOIN_PORT, PROGRAM_PATH};
 use kit_system::own_program::own_sha256;
@@ -22,7 +22,7 @@ use super::listing::{holder, no_such_machine};
 use super::provider::change;
 use super::{
     CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume, Launch,
-    Object, Power,
+    Object, Power, Tokens,
 };
 use crate::labels;
 use crate::user_data::{Program, UserData};
@@ -42,14 +42,6 @@ impl Launch<'_> {
     #[must_use]
     pub fn mount_point(&self) -> &str {
         self.boot.data.as_deref().unwrap_or(ENGINE_STATE)
-    }
-
-    /// Checks that the lease allows another request that changes something.
-    ///
-    /// # Errors
-    /// If it has ended.
-    pub fn check_lease(&self) -> CloudResult {
-        (self.lease)().map_err(CloudError::NotAdmitted)
     }
 
     /// Returns its user data: a shell script of at most `max_bytes`, without secrets of the cluster.
@@ -73,6 +65,14 @@ impl Launch<'_> {
     }
 }
 
+/// State in which a creation leaves its machine.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// It has never run. The former machine of its member may have its IP address and its volume.
+    Reserved,
+    Running,
+}
+
 /// A request for a machine, with the objects that it refers to.
 struct Creation<'a> {
     uid: &'a ClusterUid,
@@ -81,15 +81,45 @@ struct Creation<'a> {
     volume: Option<CloudVolume>,
     setup: Option<Script>,
     program: Option<Program>,
-    lease: Admission<'a>,
 }
 
 impl CloudProvider {
+    /// Creates a machine with one request.
+    pub(super) async fn run_machine(
+        &self,
+        cloud: &dyn Tokens,
+        uid: &ClusterUid,
+        request: &MachineRequest,
+        authority: Authority,
+    ) -> CloudResult {
+        // Most scripts have no runtime field, and a thousand launches need no listing then.
+        let setup = match resolved_setup(request, &[]) {
+            Err(_) => resolved_setup(request, &self.resources(uid).await?)?,
+            Ok(setup) => setup,
+        };
+        let (program, revision) = (
+            program_of(request)?,
+            self.first_manager.revision_for(&request.boot),
+        );
+        let user_data = UserData {
+            boot: &request.boot,
+            program: program.as_ref(),
+            managers: &self.program_urls(&request.boot, request.ip),
+            setup: setup.as_ref(),
+            revision: revision.as_deref(),
+        };
+        change(
+            "run machine",
+            cloud.run_machine(uid, request, authority, user_data),
+        )
+        .await
+    }
+
     pub(super) async fn create_machine(
         &self,
         uid: &ClusterUid,
         request: &MachineRequest,
-        lease: Admission<'_>,
+        goal: Goal,
     ) -> CloudResult {
         // At once, so that a slow cloud leaves time in the lease for the changes.
         let (resources, volume, machines) = tokio::try_join!(
@@ -104,9 +134,7 @@ impl CloudProvider {
             network: network_of(request, &resources)?,
             volume,
             setup: resolved_setup(request, &resources)?,
-            program: Program::of(&request.machine, None)
-                .map_err(|why| CloudError::fatal("InvalidMachine", why.to_string()))?,
-            lease,
+            program: program_of(request)?,
         };
         let (mut reservation, mut error) = (None, None);
         for _ in 0..MAX_ROUNDS {
@@ -117,9 +145,8 @@ impl CloudProvider {
             let own = creation.own_machine(&machines)?;
             match own.filter(|machine| machine.has_run) {
                 // It may be prepared, and not started yet.
-                Some(own) if own.state == MachineState::Stopped => {
-                    return change("start machine", lease, self.cloud.power(own, Power::Start))
-                        .await;
+                Some(own) if own.state == MachineState::Stopped && goal == Goal::Running => {
+                    return change("start machine", self.cloud.power(own, Power::Start)).await;
                 }
                 Some(_) => return Ok(()),
                 None => {}
@@ -131,21 +158,29 @@ impl CloudProvider {
                 Some(ip) => ip,
                 None => reservation.insert(self.free_ip(&creation, &machines)?).ip,
             };
-            if let Err(conflict) = creation.check_exclusive(ip, &machines) {
+            if goal == Goal::Running
+                && let Err(conflict) = creation.check_exclusive(ip, &machines)
+            {
                 let Some(own) = own else { return Err(conflict) };
                 // The next round chooses another IP address, or returns the conflict.
-                self.delete(Object::Machine(own), lease).await?;
+                self.delete(Object::Machine(own)).await?;
             } else if let Some(stray) = creation.stray(ip, &machines) {
-                self.delete(Object::Machine(stray), lease).await?;
+                self.delete(Object::Machine(stray)).await?;
             } else if let Some(own) = own {
-                return self
-                    .finish_machine(own, &self.launch(&creation, ip), lease)
-                    .await;
+                return match goal {
+                    Goal::Running => self.finish_machine(own, &self.launch(&creation, ip)).await,
+                    Goal::Reserved if own.state == MachineState::Stopped => Ok(()),
+                    // The cloud may still find that it has no capacity.
+                    Goal::Reserved => Err(CloudError::not_yet(
+                        "MachineState",
+                        format!("{} {} is being created", own.noun, own.id),
+                    )),
+                };
             } else {
                 let launch = self.with_host_key(self.launch(&creation, ip))?;
                 // An error may come from a concurrent request with the same name, or after the
                 // creation. The next listing shows that.
-                error = change("create machine", lease, self.cloud.create_machine(&launch))
+                error = change("create machine", self.cloud.create_machine(&launch))
                     .await
                     .err();
             }
@@ -157,28 +192,17 @@ impl CloudProvider {
         Err(CloudError::not_yet("Contended", why))
     }
 
-    async fn finish_machine(
-        &self,
-        machine: &CloudMachine,
-        launch: &Launch<'_>,
-        lease: Admission<'_>,
-    ) -> CloudResult {
+    async fn finish_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult {
         let result = async {
             if let Some((users, volume)) = self.cloud.volume_users().zip(launch.volume) {
-                change("record user", lease, users.record_user(volume, machine)).await?;
+                change("record user", users.record_user(volume, machine)).await?;
             }
             change(
                 "prepare machine",
-                lease,
                 self.cloud.prepare_machine(machine, launch),
             )
             .await?;
-            change(
-                "start machine",
-                lease,
-                self.cloud.power(machine, Power::Start),
-            )
-            .await
+            change("start machine", self.cloud.power(machine, Power::Start)).await
         };
         let result = result.await;
         if result.as_ref().is_err_and(CloudError::is_lasting) {
@@ -188,13 +212,13 @@ impl CloudProvider {
                 Some(machine) if machine.has_run => {}
                 // It may be damaged, so the next attempt needs a new one. If this fails, the
                 // planner discards it.
-                Some(machine) => drop(self.delete(Object::Machine(&machine), lease).await),
+                Some(machine) => drop(self.delete(Object::Machine(&machine)).await),
                 None => {}
             }
         }
         // The usual end of a call in a cloud whose requests take longer than a lease.
         result.map_err(|error| match error {
-            CloudError::NotAdmitted(why) => CloudError::NotAdmitted(format!(
+            CloudError::NotSent(why) => CloudError::NotSent(format!(
                 "{why}; {} {} exists, and its creation continues",
                 machine.noun, machine.id
             )),
@@ -216,15 +240,6 @@ impl CloudProvider {
                 is_new: !labels::has_flag(&volume.labels, labels::FORMED),
             })
         });
-        let sha256 = self.is_on_manager.then(own_sha256).and_then(Result::ok);
-        let managers = boot.manager_ips.iter().filter(|other| **other != ip);
-        let url = |manager: &IpAddr| {
-            Some(format!(
-                "http://{}{PROGRAM_PATH}{}",
-                SocketAddr::new(*manager, JOIN_PORT),
-                sha256?
-            ))
-        };
         Launch {
             object: self.new_object(ownership, labels),
             fields: &request.machine.properties,
@@ -234,12 +249,26 @@ impl CloudProvider {
             setup: creation.setup.as_ref(),
             revision: self.first_manager.revision_for(&boot),
             secrets: self.first_manager.secrets().filter(|_| boot.seed),
-            program_urls: managers.filter_map(url).collect(),
+            program_urls: self.program_urls(&boot, Some(ip)),
             program: creation.program.as_ref(),
             host_key: None,
-            lease: creation.lease,
+
             boot,
         }
+    }
+
+    /// Returns the URLs at which the other managers serve the `kitc` of this one.
+    fn program_urls(&self, boot: &BootDocument, ip: Option<IpAddr>) -> Vec<String> {
+        let sha256 = self.is_on_manager.then(own_sha256).and_then(Result::ok);
+        let managers = boot.manager_ips.iter().filter(|other| Some(**other) != ip);
+        let url = |manager: &IpAddr| {
+            Some(format!(
+                "http://{}{PROGRAM_PATH}{}",
+                SocketAddr::new(*manager, JOIN_PORT),
+                sha256?
+            ))
+        };
+        managers.filter_map(url).collect()
     }
 
     /// Adds a new host key, if operators log in with SSH.
@@ -294,7 +323,7 @@ impl CloudProvider {
                 "the subnet of network {} has no free IP address",
                 network.name
             );
-            CloudError::refused(ErrorClass::Capacity, "NoFreeAddress", why)
+            CloudError::refused(ErrorClass::Quota, "NoFreeAddress", why)
         })
     }
 
@@ -304,14 +333,13 @@ impl CloudProvider {
         uid: &ClusterUid,
         id: &MachineId,
         power: Power,
-        lease: Admission<'_>,
     ) -> CloudResult {
         let machine = self.machine(uid, id).await?.filter(|it| it.has_run);
         let machine = machine.ok_or_else(|| no_such_machine(id))?;
         match (power, machine.state) {
             (Power::Start, MachineState::Running | MachineState::Pending) => Ok(()),
             (Power::Start, MachineState::Stopped) | (Power::Reboot, MachineState::Running) => {
-                change("change power", lease, self.cloud.power(&machine, power)).await
+                change("change power", self.cloud.power(&machine, power)).await
             }
             (_, state) => {
                 let why = format!("{} {id} is in the state {state:?}", machine.noun);
@@ -334,10 +362,7 @@ impl Creation<'_> {
         };
         let machine = machines.iter().find(has_token);
         match machine {
-            Some(machine)
-                if machine.labels.get(labels::REQUEST).map(String::as_str)
-                    != Some(self.request.hash.as_str()) =>
-            {
+            Some(machine) if machine.has_run && !self.has_requested(machine) => {
                 let why = format!(
                     "{} was already created from another request",
                     machine.describe(self.uid)
@@ -346,6 +371,10 @@ impl Creation<'_> {
             }
             _ => Ok(machine),
         }
+    }
+
+    fn has_requested(&self, machine: &CloudMachine) -> bool {
+        machine.labels.get(labels::REQUEST).map(String::as_str) == Some(self.request.hash.as_str())
     }
 
     /// Checks that no machine that has run or has another owner uses the IP address or the volume,
@@ -405,11 +434,16 @@ impl Creation<'_> {
     fn stray<'m>(&self, ip: IpAddr, machines: &'m [CloudMachine]) -> Option<&'m CloudMachine> {
         machines.iter().filter(|it| !it.has_run).find(|machine| {
             machine.owner(self.uid).is_some_and(|owner| {
-                owner.token != self.request.token
+                (owner.token != self.request.token || !self.has_requested(machine))
                     && (owner.address == self.request.address || machine.requested_ip() == Some(ip))
             })
         })
     }
+}
+
+fn program_of(request: &MachineRequest) -> CloudResult<Option<Program>> {
+    Program::of(&request.machine, None)
+        .map_err(|why| CloudError::fatal("InvalidMachine", why.to_string()))
 }
 
 type Resources = [(OwnershipTags, CloudResource)];

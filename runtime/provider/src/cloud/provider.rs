@@ -8,24 +8,23 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use kit_graph::Instance;
 use kit_model::{
-    Action, Address, Admission, Call, ClusterClaim, ClusterUid, Generation, Inventory, MachineId,
-    MachineRequest, Outcome, OwnershipTags, Provider, ProviderError, Snapshots, Spec, TRACE_TARGET,
-    VolumeId,
+    Action, Address, Admission, Call, ClusterClaim, ClusterUid, Console, Difference, Generation,
+    Inventory, MachineId, MachineRequest, MachineState, Outcome, OwnershipTags, Permissions,
+    Provider, ProviderError, SecretStore, Snapshots, Spec, TRACE_TARGET, VolumeId,
 };
 use parking_lot::Mutex;
 
 use super::access::CloudAccess;
 use super::addresses::ReservedIps;
+use super::lease::{as_operator, check_lease, with_lease};
+use super::machines::Goal;
 use super::termination::Shutdowns;
-use super::{Cloud, CloudError, CloudResult, NewObject, Object, Power};
+use super::{Cloud, CloudError, CloudMachine, CloudResult, NewObject, Object, Power, Scope};
 use crate::labels::{self, Labels};
 use crate::{FirstManager, OperatorProvider};
 
 /// Time limit of one request. It ends before that of the controller, which knows no reason.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
-
-/// Admission of an operator's requests outside a call. They need no lease.
-pub(super) const ALWAYS: Admission<'static> = &|| Ok(());
 
 /// The provider of a [`Cloud`]. It has the rules that make requests safe to repeat and harmless if
 /// they are late.
@@ -71,6 +70,10 @@ impl CloudProvider {
         }
     }
 
+    pub(super) fn has_tokens(&self) -> bool {
+        self.cloud.tokens().is_some()
+    }
+
     /// Returns the name and the labels of a new object.
     pub(super) fn new_object(&self, ownership: OwnershipTags, labels: Labels) -> NewObject {
         let address = ownership.address.host_name();
@@ -85,13 +88,8 @@ impl CloudProvider {
         }
     }
 
-    async fn execute(
-        &self,
-        uid: &ClusterUid,
-        action: &Action,
-        lease: Admission<'_>,
-    ) -> CloudResult<Outcome> {
-        let result = match action {
+    async fn execute(&self, uid: &ClusterUid, call: &Call) -> CloudResult<Outcome> {
+        let result = match &call.action {
             Action::CreateResource {
                 address,
                 instance,
@@ -106,38 +104,50 @@ impl CloudProvider {
                     content: content.clone(),
                     token: token.clone(),
                 };
-                self.create_resource(ownership, instance, *changes, lease)
-                    .await
+                self.create_resource(ownership, instance, *changes).await
             }
-            Action::CreateMachine(request) => self.create_machine(uid, request, lease).await,
-            Action::StartMachine { machine } => self.power(uid, machine, Power::Start, lease).await,
-            Action::RebootMachine { machine } => {
-                self.power(uid, machine, Power::Reboot, lease).await
+            Action::CreateMachine(request) if let Some(cloud) = self.cloud.tokens() => {
+                self.run_machine(cloud, uid, request, call.authority).await
             }
+            Action::CreateMachine(request) => {
+                self.create_machine(uid, request, Goal::Running).await
+            }
+            Action::ReserveMachine(request) => {
+                self.create_machine(uid, request, Goal::Reserved).await
+            }
+            Action::StartMachine { machine } => self.power(uid, machine, Power::Start).await,
+            Action::RebootMachine { machine } => self.power(uid, machine, Power::Reboot).await,
             Action::TerminateMachine { machine } => {
-                return self.terminate(uid, machine, lease).await;
+                return self.terminate(uid, machine).await;
             }
             Action::DiscardMachine { machine } => match self.machine(uid, machine).await? {
-                Some(machine) if !machine.has_run => {
-                    self.delete(Object::Machine(&machine), lease).await
-                }
+                Some(machine) if !machine.has_run => self.delete(Object::Machine(&machine)).await,
                 _ => Ok(()),
             },
+            Action::ChangeMachines {
+                machines: ids,
+                change: new,
+            } => {
+                let labels = labels::changes(new);
+                for machine in self.machines_in(Scope::Cluster(uid)).await? {
+                    if ids.contains(&machine.id) && machine.owner(uid).is_some() {
+                        let request =
+                            self.cloud
+                                .change_machine(&machine, &new.machine.properties, &labels);
+                        change("change machine", request).await?;
+                    }
+                }
+                Ok(())
+            }
             Action::RegisterTargets {
                 load_balancer,
                 machines,
-            } => {
-                self.set_targets(uid, load_balancer, machines, true, lease)
-                    .await
-            }
+            } => self.set_targets(uid, load_balancer, machines, true).await,
             Action::DeregisterTargets {
                 load_balancer,
                 machines,
-            } => {
-                self.set_targets(uid, load_balancer, machines, false, lease)
-                    .await
-            }
-            other => self.execute_on_volume(uid, other, lease).await,
+            } => self.set_targets(uid, load_balancer, machines, false).await,
+            other => self.execute_on_volume(uid, other).await,
         };
         result.map(|()| Outcome::Done)
     }
@@ -147,7 +157,6 @@ impl CloudProvider {
         ownership: OwnershipTags,
         instance: &Instance,
         changes: bool,
-        lease: Admission<'_>,
     ) -> CloudResult {
         let labels = labels::from_ownership(&ownership, &ownership.content);
         let new = self.new_object(ownership, labels);
@@ -161,19 +170,19 @@ impl CloudProvider {
             let mut resources = self.resources(uid).await?.into_iter();
             CloudResult::Ok(resources.find(|(owner, _)| owner.address == *address))
         };
+        let create = || {
+            change(
+                "create resource",
+                self.cloud.create_resource(&new, instance),
+            )
+        };
         let result = match existing().await? {
-            None => {
-                change(
-                    "create resource",
-                    lease,
-                    self.cloud.create_resource(&new, instance),
-                )
-                .await
-            }
-            Some((owner, resource)) if changes && owner.content != *content => {
+            Some((_, resource)) if changes => {
                 let request = self.cloud.change_resource(&resource, &new, instance);
-                return change("change resource", lease, request).await;
+                return change("change resource", request).await;
             }
+            _ if self.has_tokens() => return create().await,
+            None => create().await,
             Some(_) => Ok(()),
         };
         match existing().await? {
@@ -187,8 +196,8 @@ impl CloudProvider {
     }
 
     /// Deletes an object. It is no error if another process was faster.
-    pub(super) async fn delete(&self, object: Object<'_>, lease: Admission<'_>) -> CloudResult {
-        match change("delete", lease, self.cloud.delete(object)).await {
+    pub(super) async fn delete(&self, object: Object<'_>) -> CloudResult {
+        match change("delete", self.cloud.delete(object)).await {
             Err(CloudError::NotFound(_)) => Ok(()),
             result => result,
         }
@@ -196,12 +205,8 @@ impl CloudProvider {
 }
 
 /// Sends a request that changes something, if the lease allows it.
-pub(super) async fn change(
-    name: &str,
-    lease: Admission<'_>,
-    request: impl Future<Output = CloudResult>,
-) -> CloudResult {
-    lease().map_err(CloudError::NotAdmitted)?;
+pub(super) async fn change(name: &str, request: impl Future<Output = CloudResult>) -> CloudResult {
+    check_lease().await?;
     traced(name, request).await
 }
 
@@ -257,15 +262,13 @@ impl Provider for CloudProvider {
         cluster: &str,
         uid: ClusterUid,
     ) -> Result<ClusterClaim, ProviderError> {
-        let claim = [(labels::CLUSTER, cluster), (labels::UID, uid.as_str())];
-        let claim = Labels::from(claim.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let claim = labels::of_claim(cluster, &uid);
         let claim = labels::encode(claim, self.cloud.max_label_length());
         // The loser of a race may get any error, so only the next read shows the result.
-        let result = change(
+        let result = as_operator(change(
             "create claim",
-            ALWAYS,
             self.cloud.create_claim(cluster, &claim),
-        )
+        ))
         .await;
         match (self.cluster_claim(cluster).await?, result) {
             (Some(claim), _) => Ok(claim),
@@ -286,7 +289,7 @@ impl Provider for CloudProvider {
                 );
                 Err(ProviderError::new("NameInUse", why))
             }
-            Some(_) => Ok(self.delete(Object::Claim(cluster, uid), ALWAYS).await?),
+            Some(_) => Ok(as_operator(self.delete(Object::Claim(cluster, uid))).await?),
             None => Ok(()),
         }
     }
@@ -301,26 +304,56 @@ impl Provider for CloudProvider {
                 .await
                 .map_err(|error| (resource.address.clone(), error.to_string()))?;
         }
-        let Some(first) = machines.first() else {
-            return Ok(());
-        };
+
         let mut checked = BTreeSet::new();
         for request in machines.iter().filter(|it| checked.insert(&it.content)) {
+            self.check_user_data(request, None)
+                .map_err(|error| (request.address.clone(), error.to_string()))?;
             read("check machine", self.cloud.check_machine(&request.machine))
                 .await
                 .map_err(|error| (request.address.clone(), error.to_string()))?;
         }
-        match read("check cluster", self.cloud.check_spec(spec)).await {
+        match read("check cluster", self.cloud.check_spec(spec, machines)).await {
             Ok(misfit) => misfit.map_or(Ok(()), Err),
-            Err(error) => Err((first.address.clone(), error.to_string())),
+            Err(error) => machines.first().map_or(Ok(()), |first| {
+                Err((first.address.clone(), error.to_string()))
+            }),
         }
     }
 
     async fn warnings(&self, spec: &Spec, committed: Option<&Spec>) -> Vec<String> {
-        let mut warnings = self.cloud.warnings(spec).await;
+        let mut warnings = self.cloud.warnings(spec, committed.is_none()).await;
         let lockout = |before: &Spec| crate::lockout_warning(&before.resources, &spec.resources);
         warnings.extend(committed.and_then(lockout));
         warnings
+    }
+
+    async fn differences(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+    ) -> Result<Vec<Difference>, ProviderError> {
+        let current = |machine: CloudMachine| {
+            let owner = machine
+                .owner(uid)
+                .filter(|owner| machine.has_run && spec.is_current(owner))?;
+            (!matches!(
+                machine.state,
+                MachineState::ShuttingDown | MachineState::Terminated
+            ))
+            .then_some((owner.address, machine))
+        };
+        let machines = Vec::from_iter(
+            self.machines_in(Scope::Cluster(uid))
+                .await?
+                .into_iter()
+                .filter_map(current),
+        );
+        Ok(read(
+            "compare settings",
+            self.cloud.differences(uid, spec, &machines),
+        )
+        .await?)
     }
 
     async fn monthly_cost(
@@ -331,7 +364,26 @@ impl Provider for CloudProvider {
     }
 
     fn snapshots(&self) -> Option<&dyn Snapshots> {
-        self.cloud.snapshots().map(|_| self as _)
+        match self.cloud.tokens() {
+            Some(cloud) => Some(cloud),
+            None => self.cloud.snapshots().map(|_| self as _),
+        }
+    }
+
+    fn remedy(&self, code: &str) -> Option<&'static str> {
+        self.cloud.remedy(code)
+    }
+
+    fn console(&self) -> Option<&dyn Console> {
+        self.cloud.console()
+    }
+
+    fn permissions(&self) -> Option<&dyn Permissions> {
+        self.cloud.permissions()
+    }
+
+    fn secret_store(&self) -> Option<&dyn SecretStore> {
+        self.cloud.secret_store()
     }
 
     fn listing_pace(&self) -> kit_model::ListingPace {
@@ -347,7 +399,7 @@ impl Provider for CloudProvider {
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        let result = self.execute(uid, &call.action, admission).await;
+        let result = with_lease(admission, self.execute(uid, call)).await;
         result.unwrap_or_else(Outcome::from)
     }
 
@@ -356,11 +408,10 @@ impl Provider for CloudProvider {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<(), ProviderError> {
-        if self
-            .machines()
-            .await?
+        let machines = self.machines_in(Scope::Cluster(uid)).await?;
+        if machines
             .iter()
-            .any(|machine| machine.owner(uid).is_some())
+            .any(|machine| machine.owner(uid).is_some() && !machine.state.is_terminal())
         {
             return Err(ProviderError::new(
                 "InUse",
@@ -369,7 +420,7 @@ impl Provider for CloudProvider {
         }
         for (owner, resource) in self.resources(uid).await? {
             if owner.address == *address {
-                self.delete(Object::Resource(&resource), ALWAYS).await?;
+                as_operator(self.delete(Object::Resource(&resource))).await?;
             }
         }
         Ok(())
@@ -381,6 +432,6 @@ impl Provider for CloudProvider {
         volume: &VolumeId,
     ) -> Result<(), ProviderError> {
         let volume = self.volume(uid, volume).await?;
-        Ok(self.delete(Object::Volume(&volume), ALWAYS).await?)
+        Ok(as_operator(self.delete(Object::Volume(&volume))).await?)
     }
 }

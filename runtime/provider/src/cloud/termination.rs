@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use kit_model::{Admission, ClusterUid, MachineId, MachineState, Outcome};
+use kit_model::{ClusterUid, MachineId, MachineState, Outcome};
 
 use super::provider::change;
 use super::{CloudError, CloudMachine, CloudProvider, CloudResult, Object, Power};
@@ -62,21 +62,22 @@ impl Shutdowns {
 }
 
 impl CloudProvider {
-    pub(super) async fn terminate(
-        &self,
-        uid: &ClusterUid,
-        id: &MachineId,
-        lease: Admission<'_>,
-    ) -> CloudResult<Outcome> {
+    pub(super) async fn terminate(&self, uid: &ClusterUid, id: &MachineId) -> CloudResult<Outcome> {
         let Some(machine) = self.machine(uid, id).await? else {
             return Ok(Outcome::Done);
         };
+        if self.has_tokens() {
+            return self
+                .delete(Object::Machine(&machine))
+                .await
+                .map(|()| Outcome::Done);
+        }
         if machine.state == MachineState::ShuttingDown {
             let why = format!("{} {id} is still shutting down", machine.noun);
             return Err(CloudError::not_yet("MachineState", why));
         }
         if !machine.is_off() {
-            if !self.shutdowns.lock().is_overdue(id) && self.shut_down(&machine, lease).await? {
+            if !self.shutdowns.lock().is_overdue(id) && self.shut_down(&machine).await? {
                 return Ok(Outcome::Begun(format!(
                     "{} {id} has {} s to shut down",
                     machine.noun,
@@ -84,22 +85,22 @@ impl CloudProvider {
                 )));
             }
             let request = self.cloud.power(&machine, Power::Off);
-            match change("turn off machine", lease, request).await {
+            match change("turn off machine", request).await {
                 Ok(()) | Err(CloudError::NotFound(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        self.delete(Object::Machine(&machine), lease).await?;
+        self.delete(Object::Machine(&machine)).await?;
         self.shutdowns.lock().by_machine.remove(id);
         Ok(Outcome::Done)
     }
 
     /// Asks a machine to shut down. Returns false if the cloud cannot do that.
-    async fn shut_down(&self, machine: &CloudMachine, lease: Admission<'_>) -> CloudResult<bool> {
+    async fn shut_down(&self, machine: &CloudMachine) -> CloudResult<bool> {
         let request = self.cloud.power(machine, Power::ShutDown);
-        match change("shut down machine", lease, request).await {
+        match change("shut down machine", request).await {
             Err(error) if error.is_lasting() => Ok(false),
-            Err(error @ (CloudError::NotAdmitted(_) | CloudError::Unreachable(_))) => Err(error),
+            Err(error @ (CloudError::NotSent(_) | CloudError::Unreachable(_))) => Err(error),
             // The time also runs after an error, so that repeated errors cannot stop a repair.
             result => {
                 self.shutdowns.lock().record(&machine.id, result.is_ok());

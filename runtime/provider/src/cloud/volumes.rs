@@ -1,28 +1,23 @@
 //! Volumes and their snapshots.
 //!
-//! A new volume has the flag [`UNFINISHED`] until a second request clears it. So a late creation
-//! never gives a member a second volume, or a blank one in place of a lost one.
+//! Without tokens, a new volume has the flag [`UNFINISHED`] until a second request clears it. So a
+//! late creation never gives a member a second volume, or a blank one in place of a lost one.
 
 use std::cmp::Reverse;
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Admission, ClusterUid, MachineId, OwnershipTags, ProviderError, Snapshot,
-    Snapshots, Timestamp, VolumeId,
+    Action, Address, ClusterUid, MachineId, OwnershipTags, ProviderError, Snapshot, Snapshots,
+    Timestamp, VolumeId,
 };
 
-use super::listing::{holder, no_such_machine, timestamp};
+use super::listing::{holder, timestamp};
 use super::provider::change;
-use super::{CloudError, CloudMachine, CloudProvider, CloudResult, CloudVolume, NewVolume};
+use super::{CloudError, CloudMachine, CloudProvider, CloudResult, CloudVolume, NewVolume, Scope};
 use crate::labels::{self, FORMED, RETIRED, UNFINISHED};
 
 impl CloudProvider {
-    pub(super) async fn execute_on_volume(
-        &self,
-        uid: &ClusterUid,
-        action: &Action,
-        lease: Admission<'_>,
-    ) -> CloudResult {
+    pub(super) async fn execute_on_volume(&self, uid: &ClusterUid, action: &Action) -> CloudResult {
         match action {
             Action::CreateVolume {
                 address,
@@ -31,34 +26,40 @@ impl CloudProvider {
                 machine,
                 snapshot,
                 token,
-                ..
+                ip,
             } => {
                 let (ownership, request) =
                     OwnershipTags::of_volume(uid, address, *generation, properties, token);
                 let mut labels = labels::from_ownership(&ownership, &request);
-                labels.insert(UNFINISHED.to_owned(), true.to_string());
+                labels.extend(
+                    (!self.has_tokens()).then(|| (UNFINISHED.to_owned(), true.to_string())),
+                );
                 let object = self.new_object(ownership, labels);
                 let volume = NewVolume {
                     object,
                     fields: properties,
+                    ip: *ip,
                     machine,
                     snapshot: snapshot.as_ref(),
                 };
-                self.create_volume(&volume, lease).await
+                match self.has_tokens() {
+                    true => change("create volume", self.cloud.create_volume(&volume)).await,
+                    false => self.create_volume(&volume).await,
+                }
             }
             Action::MarkFormed { volume } => {
-                self.set_flag(&self.volume(uid, volume).await?, FORMED, true, lease)
+                self.set_flag(&self.volume(uid, volume).await?, FORMED, true)
                     .await
             }
             Action::RetireVolume { volume } => {
-                self.set_flag(&self.volume(uid, volume).await?, RETIRED, true, lease)
+                self.set_flag(&self.volume(uid, volume).await?, RETIRED, true)
                     .await
             }
             Action::ReturnVolume { volume } => {
                 for flag in [UNFINISHED, RETIRED] {
                     // A cloud may write all labels at once, so each change needs the present ones.
                     let volume = self.volume(uid, volume).await?;
-                    self.set_flag(&volume, flag, false, lease).await?;
+                    self.set_flag(&volume, flag, false).await?;
                 }
                 Ok(())
             }
@@ -66,7 +67,6 @@ impl CloudProvider {
                 let volume = self.volume(uid, volume).await?;
                 change(
                     "change volume",
-                    lease,
                     self.cloud.change_volume(&volume, properties),
                 )
                 .await
@@ -76,11 +76,12 @@ impl CloudProvider {
                 since,
                 keep,
             } => {
-                self.take_snapshot(uid, volume, *since, *keep as usize, lease)
+                self.take_snapshot(uid, volume, *since, *keep as usize)
                     .await
             }
-            Action::AttachVolume { volume, machine } => {
-                self.attach(uid, volume, machine, lease).await
+            Action::AttachVolume { volume, machine } => self.attach(uid, volume, machine).await,
+            Action::ForceDetach { volume, machine } if let Some(cloud) = self.cloud.tokens() => {
+                change("detach volume", cloud.force_detach(volume, machine)).await
             }
             Action::ForceDetach { volume, .. } => {
                 let why = format!("only the deletion of its machine frees volume {volume}");
@@ -90,7 +91,7 @@ impl CloudProvider {
         }
     }
 
-    async fn create_volume(&self, new: &NewVolume<'_>, lease: Admission<'_>) -> CloudResult {
+    async fn create_volume(&self, new: &NewVolume<'_>) -> CloudResult {
         let OwnershipTags {
             uid,
             address,
@@ -101,7 +102,7 @@ impl CloudProvider {
         let mut volumes = self.volumes(uid).await?;
         let mut result = Ok(());
         if !volumes.iter().any(is_own) {
-            result = change("create volume", lease, self.cloud.create_volume(new)).await;
+            result = change("create volume", self.cloud.create_volume(new)).await;
             volumes = self.volumes(uid).await?;
         }
         volumes.retain(|(owner, _)| owner.address == *address);
@@ -124,34 +125,25 @@ impl CloudProvider {
                 return Err(CloudError::not_yet("VolumeExists", why));
             }
             // Its own second request may still arrive.
-            self.set_flag(other, RETIRED, true, lease).await?;
+            self.set_flag(other, RETIRED, true).await?;
         }
-        self.set_flag(own, UNFINISHED, false, lease).await
+        self.set_flag(own, UNFINISHED, false).await
     }
 
-    async fn set_flag(
-        &self,
-        volume: &CloudVolume,
-        flag: &str,
-        is_set: bool,
-        lease: Admission<'_>,
-    ) -> CloudResult {
+    async fn set_flag(&self, volume: &CloudVolume, flag: &str, is_set: bool) -> CloudResult {
         if labels::has_flag(&volume.labels, flag) == is_set {
             return Ok(());
         }
-        change("set flag", lease, self.cloud.set_flag(volume, flag, is_set)).await
+        change("set flag", self.cloud.set_flag(volume, flag, is_set)).await
     }
 
-    /// A machine gets its volume before its first start. It lacks it only if a person has detached
-    /// it.
-    async fn attach(
-        &self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-        id: &MachineId,
-        lease: Admission<'_>,
-    ) -> CloudResult {
-        let (volume, machines) = tokio::try_join!(self.volume(uid, volume), self.machines())?;
+    /// Without tokens, a machine gets its volume before its first start. It then lacks it only if a
+    /// person has detached it.
+    async fn attach(&self, uid: &ClusterUid, volume: &VolumeId, id: &MachineId) -> CloudResult {
+        let (volume, machines) = tokio::try_join!(
+            self.volume(uid, volume),
+            self.machines_in(Scope::Machine(id))
+        )?;
         match holder(&machines, uid, &volume.id) {
             Some(holder) if holder.id == *id => Ok(()),
             Some(holder) => {
@@ -161,9 +153,10 @@ impl CloudProvider {
             None => {
                 let is_requested = |it: &&CloudMachine| it.id == *id && it.owner(uid).is_some();
                 let machine = machines.iter().find(is_requested);
-                let machine = machine.ok_or_else(|| no_such_machine(id))?;
+                let machine = machine
+                    .ok_or_else(|| self.not_listed("NoSuchMachine", "machine", id.as_str()))?;
                 let request = self.cloud.attach_volume(machine, &volume);
-                change("attach volume", lease, request).await
+                change("attach volume", request).await
             }
         }
     }
@@ -174,17 +167,28 @@ impl CloudProvider {
         id: &VolumeId,
         since: Timestamp,
         keep: usize,
-        lease: Admission<'_>,
     ) -> CloudResult {
+        let mut volume = self.volume(uid, id).await?;
+        if let Some((cloud, owner)) = self
+            .cloud
+            .tokens()
+            .zip(labels::ownership(&volume.labels, uid))
+        {
+            return change(
+                "take snapshot",
+                cloud.renew_snapshots(&owner, id, since, keep),
+            )
+            .await;
+        }
         let snapshots = self
             .cloud
             .snapshots()
             .ok_or_else(|| CloudError::unsupported("snapshots"))?;
-        let mut volume = self.volume(uid, id).await?;
+
         let is_due = |it: &CloudVolume| it.snapshots.iter().all(|(_, at)| timestamp(*at) <= since);
         if is_due(&volume) {
             let former = volume.snapshots.clone();
-            change("take snapshot", lease, snapshots.take_snapshot(&volume)).await?;
+            change("take snapshot", snapshots.take_snapshot(&volume)).await?;
             volume = self.volume(uid, id).await?;
             // After a success, the planner would request the next one at once.
             if volume.snapshots.iter().all(|it| former.contains(it)) {
@@ -196,7 +200,6 @@ impl CloudProvider {
         for (snapshot, _) in volume.snapshots.iter().skip(keep) {
             change(
                 "delete snapshot",
-                lease,
                 snapshots.delete_snapshot(&volume, snapshot),
             )
             .await?;

@@ -82,6 +82,11 @@ kit_within() {
   kit_seconds=$1
   shift
   (
+    # Only a download from outside the cluster uses the proxy in this file.
+    [ ! -r "$kit_proxy" ] || while IFS='=' read -r kit_name kit_value; do
+      kit_value=${kit_value#[\"\']}
+      case ${kit_name#export } in [!#]*_proxy | [!#]*_PROXY) export "${kit_name#export }=${kit_value%[\"\']}" ;; esac
+    done <"$kit_proxy"
     ulimit -f "$KIT_FETCH_BLOCKS"
     exec "$@"
   ) &
@@ -168,6 +173,14 @@ kit_install() {
   kit_say "fetched kitc from ${KIT_URL%%\?*} to $KITC"
 }
 
+# Pauses before the next download. Fails if no try or no time is left.
+kit_wait() {
+  [ "$kit_try" -lt "$KIT_TRIES" ] && [ $((kit_end - $(kit_uptime))) -gt "$kit_pause" ] || return
+  sleep "$kit_pause"
+  kit_try=$((kit_try + 1))
+  kit_pause=$((kit_pause < 30 ? kit_pause * 2 : 60))
+}
+
 # Sets KITC to this machine's kitc: that of the managers, otherwise the one in the cluster's file, otherwise the one in the image.
 kit_program() {
   # `kitc upgrade` writes the hash of the version that it installs.
@@ -190,12 +203,19 @@ kit_program() {
     esac
   done
   kit_fallback=$KIT_URL
-  for KIT_URL in $KIT_MANAGERS; do
-    # A manager in the same network gets a minute. Without a URL to try next, it gets five: many machines may download at once.
-    if kit_fetch "$KITC.part" $((${#kit_fallback} ? 60 : 300)) && kit_install "$KITC.part" "${KIT_URL##*/}"; then
-      return
-    fi
-    rm -f "$KITC.part"
+  kit_try=1
+  kit_pause=1
+  kit_end=$(($(kit_uptime) + KIT_ALL_SECONDS))
+  while :; do
+    for KIT_URL in $KIT_MANAGERS; do
+      # A manager in the same network gets a minute. Without a URL to try next, it gets five: many machines may download at once.
+      if kit_fetch "$KITC.part" $((${#kit_fallback} ? 60 : 300)) && kit_install "$KITC.part" "${KIT_URL##*/}"; then
+        return
+      fi
+      rm -f "$KITC.part"
+    done
+    # The private network may come up after this script has begun.
+    [ -n "$KIT_MANAGERS" ] && [ -z "$kit_fallback$kit_own" ] && [ ! -e "$KITC" ] && kit_wait || break
   done
   KIT_URL=$kit_fallback
   if [ -z "$KIT_URL" ]; then
@@ -212,12 +232,11 @@ kit_program() {
     return
   fi
   kit_shown=${KIT_URL%%\?*}
-  kit_try=1
-  kit_pause=1
   kit_end=$(($(kit_uptime) + KIT_ALL_SECONDS))
   while :; do
     kit_left=$((kit_end - $(kit_uptime)))
     [ "$kit_left" -le "$KIT_FETCH_SECONDS" ] || kit_left=$KIT_FETCH_SECONDS
+    kit_proxy=/etc/environment
     kit_fetch "$KITC.part" "$kit_left"
     kit_status=$?
     if [ "$kit_status" = 0 ]; then
@@ -229,13 +248,7 @@ kit_program() {
     fi
     rm -f "$KITC.part"
     kit_say "cannot fetch kitc from $kit_shown, try $kit_try of $KIT_TRIES: $kit_why"
-    if [ "$kit_try" -ge "$KIT_TRIES" ] || [ $((kit_end - $(kit_uptime))) -le "$kit_pause" ]; then
-      kit_die "cannot fetch kitc from $kit_shown. Check the URL, and that this machine can reach it"
-    fi
-    sleep "$kit_pause"
-    kit_try=$((kit_try + 1))
-    kit_pause=$((kit_pause * 2))
-    [ "$kit_pause" -le 60 ] || kit_pause=60
+    kit_wait || kit_die "cannot fetch kitc from $kit_shown. Check the URL, and that this machine can reach it"
   done
 }
 

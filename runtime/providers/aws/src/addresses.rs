@@ -7,13 +7,14 @@ use std::net::IpAddr;
 
 use aws_sdk_ec2::types::SubnetCidrReservationType;
 use ipnet::{IpNet, Ipv4Net};
-use kit_model::{Authority, ErrorClass, GuardedCall, Outcome, Token};
+use kit_model::{Authority, ErrorClass, Token};
+use kit_provider::{CloudError, CloudResult};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, not_sent, not_yet, refused};
+use crate::errors::{Failure, not_sent};
 use crate::listing::{filter, ips_of};
 use crate::machines::InstanceLaunch;
-use crate::provider::send_request;
+use crate::requests::send_request;
 use crate::subnets::Subnet;
 
 /// Number of addresses at the start of a subnet that EC2 reserves. It also reserves the last one.
@@ -25,11 +26,7 @@ impl InstanceLaunch<'_> {
     ///
     /// # Errors
     /// If EC2 refuses it for another reason, or does not answer.
-    pub(crate) async fn reserve_member_ips(
-        &self,
-        subnet: &Subnet,
-        call: &GuardedCall<'_>,
-    ) -> Result<bool, Outcome> {
+    pub(crate) async fn reserve_member_ips(&self, subnet: &Subnet) -> CloudResult<bool> {
         // An operator only creates members, and quorum recovery must not wait for it.
         if !subnet.is_kits || !matches!(self.authority, Authority::Lease(_)) {
             return Ok(false);
@@ -55,8 +52,7 @@ impl InstanceLaunch<'_> {
             .await
             .map_err(not_sent)?;
         let mut reserved: Vec<IpNet> = reservations.into_iter().map(|(_, range)| range).collect();
-        // A reservation alone leaves nothing unfinished.
-        let mut call = call.aside();
+
         for range in missing(&reserved) {
             let request = self
                 .connection
@@ -69,7 +65,7 @@ impl InstanceLaunch<'_> {
                     "IP addresses of members of the Kit cluster {}",
                     self.cluster
                 ));
-            match send_request(&mut call, request.send()).await? {
+            match send_request(request.send()).await? {
                 Ok(_) => reserved.push(range),
                 // The role of an older cluster lacks this right until its operator runs
                 // `kitc apply`.
@@ -80,9 +76,9 @@ impl InstanceLaunch<'_> {
                         "cannot reserve {range} in subnet {}: {failure:?}",
                         subnet.id
                     );
-                    return Err(not_yet("NotReserved", why));
+                    return Err(CloudError::not_yet("NotReserved", why));
                 }
-                Err(failure) => return Err(failure.into_outcome()),
+                Err(failure) => return Err(failure.into()),
             }
         }
         known.insert(subnet.id.clone(), reserved);
@@ -94,11 +90,7 @@ impl InstanceLaunch<'_> {
     ///
     /// # Errors
     /// If no address is free, or EC2 does not answer.
-    pub(crate) async fn choose_ip(
-        &self,
-        subnet: &Subnet,
-        tried: &[IpAddr],
-    ) -> Result<IpAddr, Outcome> {
+    pub(crate) async fn choose_ip(&self, subnet: &Subnet, tried: &[IpAddr]) -> CloudResult<IpAddr> {
         let in_subnet = vec![filter("subnet-id", [&subnet.id])];
         let interfaces = self
             .connection
@@ -109,11 +101,7 @@ impl InstanceLaunch<'_> {
         taken.extend(self.request.reserved_ips.iter().chain(tried));
         free_ip(subnet.cidr, &taken, &self.request.token).ok_or_else(|| {
             let why = format!("subnet {} has no free IP address", subnet.id);
-            refused(
-                ErrorClass::Capacity,
-                "InsufficientFreeAddressesInSubnet",
-                why,
-            )
+            CloudError::refused(ErrorClass::Quota, "InsufficientFreeAddressesInSubnet", why)
         })
     }
 }

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::machines::MAX_USER_DATA_BYTES;
 use crate::machines::has_root_disk;
 use crate::references::{gib, list, of_network, referenced, security_groups, text};
-use crate::resources::ESP;
+use crate::security_groups::ESP;
 use crate::stack_parameters::StackParameter;
 use crate::subnets::{Declared, declared};
 use crate::tags;
@@ -30,6 +30,20 @@ const MAX_VALUE_BYTES: usize = 255;
 
 /// Heredoc delimiter of the parameters. The name of a key pair has no tab.
 const END: &str = "KIT\tPARAMETERS";
+
+/// Shell code before and after the URL of the wait condition. It signals once `COUNT` managers are
+/// ready, and gives up with the condition. The signature of the URL needs an empty content type.
+const SIGNAL: [&str; 2] = [
+    r#"[ -e "$KIT_DIR/signalled" ] || for kit_n in $(seq 720); do sleep 5
+[ "$(docker node ls -f role=manager | grep -c ' Ready ')" -ge COUNT ] &&
+curl -fm 30 -X PUT -H Content-Type: -d '{"Status":"SUCCESS","UniqueId":"kit","Reason":"formed","Data":"formed"}' '"#,
+    r#"' && touch "$KIT_DIR/signalled" && break
+done >/dev/null 2>&1 </dev/null &
+"#,
+];
+
+/// Room for that URL.
+const MAX_URL_BYTES: usize = 600;
 
 /// Inputs of the template.
 #[derive(Debug, Clone, Copy)]
@@ -192,7 +206,13 @@ impl Stack<'_> {
         let (prelude, document) = before
             .rsplit_once("kit_file ")
             .ok_or(TemplateError::TooLarge)?;
-        let mut parts = vec![format!("{prelude}kit_file \"$KIT_DIR/parameters\" <<'{END}'").into()];
+        let signal = SIGNAL[0].replace("COUNT", &self.spec.managers().len().to_string());
+        let mut parts = vec![
+            format!("{prelude}{signal}").into(),
+            json!({ "Ref": "FormedHandle" }),
+            SIGNAL[1].into(),
+            format!("kit_file \"$KIT_DIR/parameters\" <<'{END}'").into(),
+        ];
         for parameter in self.parameters {
             parts.extend([
                 format!("\n{}\n", json!(parameter.binding)).into(),
@@ -209,7 +229,7 @@ impl Stack<'_> {
             .iter()
             .map(|part: &Value| part.as_str().map_or(MAX_VALUE_BYTES, str::len))
             .sum::<usize>()
-            > MAX_USER_DATA_BYTES
+            > MAX_USER_DATA_BYTES - (MAX_URL_BYTES - MAX_VALUE_BYTES)
         {
             return Err(TemplateError::TooLarge);
         }
@@ -455,6 +475,16 @@ impl Stack<'_> {
             "SeedVolumeAttached".to_owned(),
             ec2("VolumeAttachment", attached),
         );
+        resources.insert(
+            "FormedHandle".to_owned(),
+            json!({ "Type": "AWS::CloudFormation::WaitConditionHandle" }),
+        );
+        let condition = json!({
+            "Type": "AWS::CloudFormation::WaitCondition",
+            "DependsOn": "SeedVolumeAttached",
+            "Properties": { "Handle": { "Ref": "FormedHandle" }, "Timeout": "3600" },
+        });
+        resources.insert("Formed".to_owned(), condition);
         Ok(())
     }
 }

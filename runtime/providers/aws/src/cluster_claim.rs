@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use aws_sdk_iam::types::{Role, Tag};
-use kit_model::{ClusterClaim, ClusterUid, ContentHash, GuardedCall, Outcome, ProviderError, Spec};
+use kit_model::{ClusterClaim, ClusterUid, ContentHash, ProviderError, Spec};
 use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed, if_found};
-use crate::provider::send_request;
+use crate::requests::send_request;
 use crate::{policy, tags};
 
 /// IAM's error code for a role or instance profile that does not exist, or is too new.
@@ -39,14 +39,6 @@ pub(crate) fn name(cluster: &str) -> String {
         .take(31)
         .collect();
     format!("{readable}-{hash}")
-}
-
-fn unsent(outcome: Outcome) -> ProviderError {
-    let why = match outcome {
-        Outcome::Begun(why) | Outcome::NotSent(why) | Outcome::Unknown(why) => why,
-        other => format!("{other:?}"),
-    };
-    failed("NotSent", why)
 }
 
 fn conflict(why: String) -> ProviderError {
@@ -122,10 +114,7 @@ macro_rules! sent {
         let request = $request;
         let mut attempt = 1;
         loop {
-            match send_request(&mut GuardedCall::by(&|| Ok(())), request.clone().send())
-                .await
-                .map_err(unsent)?
-            {
+            match kit_provider::as_operator(send_request(request.clone().send())).await? {
                 Err(failure) if failure.may_have_worked() && attempt < ATTEMPTS => {
                     attempt += 1;
                     sleep(PAUSE).await;
@@ -325,6 +314,26 @@ impl Connection {
     ) -> Result<Option<String>, ProviderError> {
         let name = name(&spec.cluster);
         let is_limited = self.set_boundary(&name, spec).await?;
+        let Some(policy) = self.completed_policy(spec, uid).await? else {
+            return Ok(is_limited.then(|| format!("IAM role {name}")));
+        };
+        let put = self
+            .iam
+            .put_role_policy()
+            .role_name(&name)
+            .policy_name(POLICY)
+            .policy_document(policy);
+        call!(put,).map_err(|error| needs_administrator(error, "change"))?;
+        Ok(Some(format!("IAM role {name}")))
+    }
+
+    /// Returns the next policy of the managers' role, if it lacks a permission for `spec`.
+    pub(crate) async fn completed_policy(
+        &self,
+        spec: &Spec,
+        uid: &ClusterUid,
+    ) -> Result<Option<String>, ProviderError> {
+        let name = name(&spec.cluster);
         let response = self
             .iam
             .get_role_policy()
@@ -337,21 +346,10 @@ impl Connection {
         types.extend(has.as_ref().map(policy::types_allowed).unwrap_or_default());
         types.extend(self.types_in_use(uid).await?);
         let wanted = policy::managers(spec, &self.region, &types);
-        if has
+        let is_complete = has
             .as_ref()
-            .is_some_and(|has| policy::allows_all(has, &wanted))
-        {
-            return Ok(is_limited.then(|| format!("IAM role {name}")));
-        }
-        let policy = policy::completed(has, wanted).to_string();
-        let put = self
-            .iam
-            .put_role_policy()
-            .role_name(&name)
-            .policy_name(POLICY)
-            .policy_document(policy);
-        call!(put,).map_err(|error| needs_administrator(error, "change"))?;
-        Ok(Some(format!("IAM role {name}")))
+            .is_some_and(|has| policy::allows_all(has, &wanted));
+        Ok((!is_complete).then(|| policy::completed(has, wanted).to_string()))
     }
 
     /// Returns the roles of an instance profile.

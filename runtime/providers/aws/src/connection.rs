@@ -9,8 +9,8 @@ use aws_config::{BehaviorVersion, Region};
 use aws_smithy_http_client::tls;
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
 
-use crate::provider::guarded;
 use crate::references::IdCache;
+use crate::requests::guarded;
 use crate::trace::traced;
 
 /// Timeout of one call. EC2 answers a launch of a thousand machines within seconds.

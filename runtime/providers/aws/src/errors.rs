@@ -3,7 +3,8 @@
 //! the result of the call is unknown.
 
 use aws_sdk_ec2::error::{ProvideErrorMetadata, SdkError};
-use kit_model::{CallError, ErrorClass, Outcome, ProviderError};
+use kit_model::{ErrorClass, ProviderError};
+use kit_provider::CloudError;
 
 /// Meaning of an error code for the call that got it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,15 +56,23 @@ const CODES: &[(ErrorMeaning, &[&str])] = &[
             "InsufficientInstanceCapacity",
             "InsufficientHostCapacity",
             "InsufficientReservedInstanceCapacity",
+            // Error codes:
+            "InsufficientAddressCapacity",
+            "InsufficientVolumeCapacity",
+            "SpotMaxPriceTooLow",
+        ],
+    ),
+    // The same, but the termination of an instance makes room.
+    (
+        Refused(ErrorClass::Quota),
+        &[
+            // Launching:
             "InstanceLimitExceeded",
             "VcpuLimitExceeded",
             // Error codes:
-            "InsufficientAddressCapacity",
             "InsufficientFreeAddressesInSubnet",
-            "InsufficientVolumeCapacity",
             "VolumeLimitExceeded",
             "MaxSpotInstanceCountExceeded",
-            "SpotMaxPriceTooLow",
         ],
     ),
     // Retried after the next listing: a resource is not ready yet, or EC2 does not show it yet.
@@ -296,19 +305,32 @@ impl Failure {
         matches!(self, Self::Answered { code, .. } if code.ends_with("NotFound") || code == "NoSuchEntity")
     }
 
-    /// Outcome of a call that was sent.
-    pub(crate) fn into_outcome(self) -> Outcome {
-        match self {
+    /// True if there was nothing to do.
+    pub(crate) const fn is_already_so(&self) -> bool {
+        matches!(
+            self,
             Self::Answered {
+                meaning: AlreadySo,
+                ..
+            }
+        )
+    }
+}
+
+impl From<Failure> for CloudError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Answered {
                 code,
                 message,
                 meaning,
             } => match meaning {
-                AlreadySo => Outcome::Done,
-                Refused(class) => refused(class, &code, message),
-                Unknown => Outcome::Unknown(format!("{code}: {message}")),
+                // The next listing shows it.
+                AlreadySo => Self::not_yet(&code, message),
+                Refused(class) => Self::refused(class, &code, message),
+                Unknown => Self::unknown(format!("{code}: {message}")),
             },
-            Self::Silent(why) => Outcome::Unknown(why),
+            Failure::Silent(why) => Self::unknown(why),
         }
     }
 }
@@ -332,10 +354,12 @@ impl From<Failure> for ProviderError {
 }
 
 /// Returns the outcome of a call that was not sent, because a request before it failed.
-pub(crate) fn not_sent(failure: impl Into<Failure>) -> Outcome {
+pub(crate) fn not_sent(failure: impl Into<Failure>) -> CloudError {
     match failure.into() {
-        Failure::Answered { code, message, .. } => Outcome::NotSent(format!("{code}: {message}")),
-        Failure::Silent(why) => Outcome::NotSent(why),
+        Failure::Answered { code, message, .. } => {
+            CloudError::NotSent(format!("{code}: {message}"))
+        }
+        Failure::Silent(why) => CloudError::NotSent(why),
     }
 }
 
@@ -382,24 +406,6 @@ fn no_credentials(sources: &str) -> String {
     format!(
         "no AWS credentials found{profile}. Set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
     )
-}
-
-pub(crate) fn refused(class: ErrorClass, code: &str, message: impl Into<String>) -> Outcome {
-    Outcome::Refused(CallError {
-        class,
-        code: code.to_owned(),
-        message: message.into(),
-    })
-}
-
-/// Returns the refusal of a call that always fails.
-pub(crate) fn fatal(code: &str, message: impl Into<String>) -> Outcome {
-    refused(ErrorClass::Fatal, code, message)
-}
-
-/// Returns the refusal of a call that is retried after the next listing.
-pub(crate) fn not_yet(code: &str, message: impl Into<String>) -> Outcome {
-    refused(ErrorClass::NotYet, code, message)
 }
 
 pub(crate) fn failed(code: &str, message: impl Into<String>) -> ProviderError {

@@ -9,9 +9,11 @@ use aws_sdk_ec2::types::{
     self as ec2, Filter, InstanceLifecycleType, InstanceStateName, VolumeAttachmentState,
 };
 use kit_model::{
-    Address, Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId,
-    MachineState, Now, Outcome, ProviderError, ResourceId, Timestamp, UnmanagedResource, Volume,
-    VolumeId, VolumeState,
+    Address, Attachment, ClusterUid, Generation, MachineId, MachineState, OwnershipTags,
+    ProviderError, ResourceId, Timestamp, UnmanagedResource, VolumeState,
+};
+use kit_provider::{
+    CloudMachine, CloudResource, CloudResult, CloudVolume, MachineEnd, Scope, labels,
 };
 use tokio::task::JoinSet;
 
@@ -70,84 +72,87 @@ pub(crate) fn instances_in(reservations: Vec<ec2::Reservation>) -> Vec<ec2::Inst
 }
 
 impl Connection {
-    /// Returns the cluster's inventory. Takes one call for each thousand resources of a kind, and
-    /// two more.
-    pub(crate) async fn list(
+    pub(crate) async fn machines(&self, scope: Scope<'_>) -> Result<Vec<CloudMachine>, Failure> {
+        let instances = self.instances(scope).await?;
+        let interrupted = self.interrupted(instances.values()).await;
+        let machine = |(id, instance): (&String, &ec2::Instance)| {
+            self.known
+                .forget_launch(tags::value(instance.tags(), tags::TOKEN).unwrap_or_default());
+            let announced = interrupted
+                .contains(&MachineId::new(id))
+                .then_some(MachineEnd::Announced);
+            CloudMachine {
+                id: MachineId::new(id),
+                name: id.clone(),
+                noun: "instance",
+                labels: tags::to_labels(instance.tags()),
+                state: state_of(instance),
+                has_run: true,
+                ips: Vec::from_iter(instance.private_ip_address().and_then(|ip| ip.parse().ok())),
+                networks: Vec::from_iter(instance.vpc_id.clone()),
+                public_ip: instance.public_ip_address().and_then(|ip| ip.parse().ok()),
+                type_name: instance.instance_type().map(ToString::to_string),
+                // Each volume has its own state.
+                volumes: Vec::new(),
+                created: instance.launch_time.and_then(|time| time.try_into().ok()),
+                end: termination_reason(instance)
+                    .map(MachineEnd::Terminated)
+                    .or(announced),
+            }
+        };
+        Ok(instances.iter().map(machine).collect())
+    }
+
+    /// Returns the declared resources, with the targets of their load balancers.
+    pub(crate) async fn described_resources(
         &self,
         uid: &ClusterUid,
-        ips: &[IpAddr],
-        at: Now,
-    ) -> Result<Inventory, Failure> {
-        // Machines first: if one is terminated during the listing, it is shown as before, and its
-        // volume as it is afterwards.
-        let instances = self.instances(uid).await?;
-        let volumes = self.volumes(uid).await?;
+    ) -> Result<Vec<CloudResource>, Failure> {
         let resources = self.resources(uid).await?;
-        let unmanaged = self.unmanaged(uid, ips, &instances, &resources).await?;
-        let machines = instances
-            .values()
-            .filter_map(|instance| machine(instance, uid))
-            .collect();
-        let unclear = unclear(instances.values(), &volumes, uid);
-        let mut listed: Vec<(Volume, bool)> = volumes
-            .iter()
-            .filter_map(|volume| volume_of(volume, uid))
-            .collect();
-        listed.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
-        let of = |retired: bool| {
-            listed
-                .iter()
-                .filter(move |(_, is)| *is == retired)
-                .map(|(volume, _)| volume.clone())
-        };
-        let mut reading = JoinSet::new();
-        for resource in resources
-            .iter()
-            .filter(|resource| resource.is_load_balancer && resource.ready)
-            .cloned()
-        {
+        self.known.learn(uid, &resources);
+        let describe = |Resource {
+                            id,
+                            mark,
+                            ready,
+                            is_load_balancer,
+                            ..
+                        }| {
+            let ResourceTag {
+                address,
+                content,
+                token,
+            } = mark;
+            let owner = OwnershipTags {
+                uid: uid.clone(),
+                address,
+                generation: Generation(0),
+                content,
+                token,
+            };
             let connection = self.clone();
-            reading.spawn(async move {
-                (
-                    resource.mark.address,
-                    connection.read_load_balancer(&resource.id).await,
-                )
-            });
-        }
-        let mut live: Vec<LiveResource> = resources
-            .into_iter()
-            .map(|resource| LiveResource {
-                id: ResourceId::new(resource.id),
-                address: resource.mark.address,
-                content: resource.mark.content,
-                ready: resource.ready,
-            })
-            .collect();
-        live.sort_by(|a, b| (&a.address, &a.id).cmp(&(&b.address, &b.id)));
-        // Of two duplicates, the one with the lower ID counts. The other one is deleted by its
-        // creator, or else by `kitc destroy`.
-        live.dedup_by(|later, first| later.address == first.address);
-        Ok(Inventory {
-            machines,
-            volumes: of(false).collect(),
-            retired: of(true).collect(),
-            resources: live,
-            unmanaged,
-            complete: unclear.is_empty(),
-            unclear,
-            strong: false,
-            ending: self.interrupted(instances.values()).await,
-            snapshots: volumes.iter().filter_map(last_snapshot).collect(),
-            load_balancers: reading.join_all().await.into_iter().collect(),
-            details: details(instances.values(), &volumes),
-            at,
-            ..Inventory::default()
-        })
+            async move {
+                let load_balancer = match is_load_balancer && ready {
+                    true => Some(connection.read_load_balancer(&id).await),
+                    false => None,
+                };
+                CloudResource {
+                    name: ResourceId::new(&id),
+                    id,
+                    labels: labels::from_ownership(&owner, &owner.content),
+                    subnet: None,
+                    load_balancer,
+                    is_ready: ready,
+                }
+            }
+        };
+        Ok(JoinSet::from_iter(resources.into_iter().map(describe))
+            .join_all()
+            .await)
     }
 
     /// Returns the instance types of the cluster's machines.
     pub(crate) async fn types_in_use(&self, uid: &ClusterUid) -> Result<BTreeSet<String>, Failure> {
-        let instances = self.instances(uid).await?;
+        let instances = self.instances(Scope::Cluster(uid)).await?;
         Ok(instances
             .values()
             .filter_map(|one| one.instance_type())
@@ -155,12 +160,18 @@ impl Connection {
             .collect())
     }
 
-    /// Returns the cluster's instances by ID. Includes terminated ones while EC2 shows them.
-    async fn instances(
+    /// Returns instances by ID. Includes terminated ones while EC2 shows them.
+    pub(crate) async fn instances(
         &self,
-        uid: &ClusterUid,
+        scope: Scope<'_>,
     ) -> Result<BTreeMap<String, ec2::Instance>, Failure> {
-        let instances = self.instances_by(of_tag(tags::UID, uid.as_str())).await?;
+        let instances = self
+            .instances_by(match scope {
+                Scope::All => filter("instance-id", ["*"]),
+                Scope::Cluster(uid) => of_tag(tags::UID, uid.as_str()),
+                Scope::Machine(id) => filter("instance-id", [id.as_str()]),
+            })
+            .await?;
         let with_id = |it: ec2::Instance| (it.instance_id.clone().unwrap_or_default(), it);
         Ok(instances.into_iter().map(with_id).collect())
     }
@@ -285,7 +296,7 @@ impl Connection {
         &self,
         uid: &ClusterUid,
         address: &Address,
-    ) -> Result<Option<Resource>, Outcome> {
+    ) -> CloudResult<Option<Resource>> {
         let resources = self.resources(uid).await.map_err(not_sent)?;
         Ok(resources.into_iter().find(|it| it.mark.address == *address))
     }
@@ -293,19 +304,24 @@ impl Connection {
     /// Returns resources that use one of `ips` in the cluster's networks and do not belong to the
     /// cluster. An existing VPC is known only from the cluster's machines; before the first one,
     /// its launch reports a conflict.
-    async fn unmanaged(
+    pub(crate) async fn unmanaged(
         &self,
         uid: &ClusterUid,
         ips: &[IpAddr],
-        instances: &BTreeMap<String, ec2::Instance>,
-        resources: &[Resource],
+        machines: &[CloudMachine],
+        resources: &[&CloudResource],
     ) -> Result<Vec<UnmanagedResource>, Failure> {
         let own = resources
             .iter()
             .map(|resource| resource.id.as_str())
             .filter(|id| id.starts_with(VPC));
         let vpcs: BTreeSet<&str> = own
-            .chain(instances.values().filter_map(ec2::Instance::vpc_id))
+            .chain(
+                machines
+                    .iter()
+                    .flat_map(|machine| &machine.networks)
+                    .map(String::as_str),
+            )
             .collect();
         let mut unmanaged = Vec::new();
         for some in ips.chunks(MAX_FILTER_VALUES).filter(|_| !vpcs.is_empty()) {
@@ -318,7 +334,7 @@ impl Connection {
                 let instance = interface.attachment().and_then(|it| it.instance_id());
                 // Created with a machine, or declared. A declared one has the address even without a
                 // machine.
-                if instance.is_some_and(|id| instances.contains_key(id))
+                if instance.is_some_and(|id| machines.iter().any(|machine| machine.name == id))
                     || tags::value(interface.tag_set(), tags::UID) == Some(uid.as_str())
                     || ResourceTag::among(interface.tag_set(), uid).is_some()
                 {
@@ -354,37 +370,6 @@ pub(crate) fn ips_of(interface: &ec2::NetworkInterface) -> impl Iterator<Item = 
     addresses.filter_map(|address| address.private_ip_address()?.parse().ok())
 }
 
-/// Instance types, volume sizes and creation times, by ID.
-fn details<'a>(
-    instances: impl Iterator<Item = &'a ec2::Instance>,
-    volumes: &[ec2::Volume],
-) -> BTreeMap<String, Details> {
-    let instances = instances.map(|instance| {
-        let details = Details {
-            type_name: instance
-                .instance_type()
-                .map(|kind| kind.as_str().to_owned()),
-            created_at: instance.launch_time().and_then(timestamp),
-            public_ip: instance.public_ip_address().and_then(|ip| ip.parse().ok()),
-            termination_reason: termination_reason(instance),
-            ..Details::default()
-        };
-        (
-            instance.instance_id().unwrap_or_default().to_owned(),
-            details,
-        )
-    });
-    let volumes = volumes.iter().map(|volume| {
-        let details = Details {
-            size: volume.size().map(|gib| format!("{gib}GiB")),
-            created_at: volume.create_time().and_then(timestamp),
-            ..Details::default()
-        };
-        (volume.volume_id().unwrap_or_default().to_owned(), details)
-    });
-    instances.chain(volumes).collect()
-}
-
 /// Returns why EC2 terminated an instance by itself. Source: EC2 API reference, `StateReason`. Its
 /// message begins with the code.
 fn termination_reason(instance: &ec2::Instance) -> Option<ProviderError> {
@@ -408,26 +393,6 @@ pub(crate) fn timestamp(time: &DateTime) -> Option<Timestamp> {
         .map(Timestamp::from_millis)
 }
 
-/// Returns the time of a volume's last snapshot, from its tag, or else that of its creation.
-fn last_snapshot(volume: &ec2::Volume) -> Option<(VolumeId, Timestamp)> {
-    let tag = tags::value(volume.tags(), tags::SNAPSHOT);
-    let tagged = tag.and_then(|text| DateTime::from_str(text, DateTimeFormat::DateTime).ok());
-    Some((
-        VolumeId::from(volume.volume_id()?),
-        timestamp(tagged.as_ref().or(volume.create_time())?)?,
-    ))
-}
-
-/// Converts an instance to a machine. None without an ID or ownership tags.
-fn machine(instance: &ec2::Instance, uid: &ClusterUid) -> Option<Machine> {
-    Some(Machine {
-        id: MachineId::from(instance.instance_id()?),
-        ownership: tags::ownership(instance.tags(), uid)?,
-        state: state_of(instance),
-        ip: instance.private_ip_address().and_then(|ip| ip.parse().ok()),
-    })
-}
-
 pub(crate) fn state_of(instance: &ec2::Instance) -> MachineState {
     state(instance.state().and_then(|state| state.name()))
 }
@@ -444,27 +409,6 @@ const fn state(name: Option<&InstanceStateName>) -> MachineState {
     }
 }
 
-/// Returns the IDs of resources with the cluster's ID but incomplete ownership tags: someone
-/// changed them, so their member is unknown. Terminated instances are left out, because EC2 removes
-/// their tags.
-fn unclear<'a>(
-    instances: impl IntoIterator<Item = &'a ec2::Instance>,
-    volumes: &'a [ec2::Volume],
-    uid: &ClusterUid,
-) -> Vec<String> {
-    let unmarked = |tags: &[ec2::Tag]| tags::ownership(tags, uid).is_none();
-    let instances = instances
-        .into_iter()
-        .filter(|instance| !state_of(instance).is_terminal() && unmarked(instance.tags()));
-    let volumes = volumes
-        .iter()
-        .filter(|volume| !is_going(volume) && unmarked(volume.tags()));
-    let ids = instances
-        .map(ec2::Instance::instance_id)
-        .chain(volumes.map(ec2::Volume::volume_id));
-    ids.map(|id| id.unwrap_or("(no ID)").to_owned()).collect()
-}
-
 /// True if a volume is being deleted, or is deleted.
 pub(crate) fn is_going(volume: &ec2::Volume) -> bool {
     matches!(
@@ -473,8 +417,8 @@ pub(crate) fn is_going(volume: &ec2::Volume) -> bool {
     )
 }
 
-/// Converts a volume, and returns whether it is retired. None if it is deleted.
-fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
+/// Converts a volume. None if it is deleted.
+pub(crate) fn volume_of(volume: &ec2::Volume) -> Option<CloudVolume> {
     use ec2::VolumeState as Ec2State;
     if is_going(volume) {
         return None;
@@ -493,13 +437,23 @@ fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
         // Attached to an unknown machine: the next listing shows to which.
         _ => VolumeState::Unknown,
     };
-    let listed = Volume {
-        id: VolumeId::from(volume.volume_id()?),
-        ownership: tags::ownership(volume.tags(), uid)?,
-        state,
-        formed: tags::value(volume.tags(), tags::FORMED).is_some(),
-    };
-    Some((listed, tags::is_retired(volume.tags())))
+    let last_snapshot = tags::value(volume.tags(), tags::SNAPSHOT).and_then(|text| {
+        DateTime::from_str(text, DateTimeFormat::DateTime)
+            .ok()?
+            .try_into()
+            .ok()
+    });
+    Some(CloudVolume {
+        id: volume.volume_id()?.into(),
+        labels: tags::to_labels(volume.tags()),
+        bytes: volume
+            .size
+            .and_then(|gib| Some(u64::try_from(gib).ok()? * crate::volumes::GIB)),
+        zone: volume.availability_zone.clone(),
+        created: volume.create_time.and_then(|time| time.try_into().ok()),
+        snapshots: Vec::from_iter(last_snapshot.map(|time| ("last".into(), time))),
+        state: Some(state),
+    })
 }
 
 #[cfg(test)]
@@ -550,37 +504,10 @@ mod tests {
                 .set_tags(Some(tags))
                 .build()
         };
-        let seen =
-            |state: &str| volume_of(&volume(state), &"u".into()).map(|(volume, _)| volume.state);
+        let seen = |state: &str| volume_of(&volume(state)).and_then(|volume| volume.state);
         assert_eq!(seen("in-use"), Some(VolumeState::Unknown));
         assert_eq!(seen("error"), Some(VolumeState::Unknown));
         assert_eq!(seen("available"), Some(VolumeState::Available));
         assert_eq!(seen("deleting"), None);
-    }
-
-    #[test]
-    fn missing_tags_are_reported_unless_terminated() {
-        let only_uid = || Some(vec![tags::tag(tags::UID, "u")]);
-        let instance = |id: &str, state: InstanceStateName| {
-            let state = ec2::InstanceState::builder().name(state).build();
-            ec2::Instance::builder()
-                .instance_id(id)
-                .state(state)
-                .set_tags(only_uid())
-                .build()
-        };
-        let volume = |id: &str, state: &str| {
-            ec2::Volume::builder()
-                .volume_id(id)
-                .state(state.into())
-                .set_tags(only_uid())
-                .build()
-        };
-        let instances = [
-            instance("i-1", InstanceStateName::Terminated),
-            instance("i-2", InstanceStateName::Running),
-        ];
-        let volumes = [volume("vol-1", "deleting"), volume("vol-2", "available")];
-        assert_eq!(unclear(&instances, &volumes, &"u".into()), ["i-2", "vol-2"]);
     }
 }

@@ -15,15 +15,16 @@ use aws_sdk_elasticloadbalancingv2::types::{
 };
 use kit_graph::{Properties, Value};
 use kit_model::{
-    GuardedCall, LoadBalancer, MachineId, Outcome, ProviderError, ResourceId, TargetState,
+    Difference, LoadBalancer, MachineId, ProviderError, ResourceSpec, Setting, TargetState,
 };
+use kit_provider::{CloudError, CloudResult};
 use tokio::time::timeout;
 
 use crate::connection::Connection;
-use crate::errors::{Failure, fatal, if_found, not_sent};
+use crate::errors::{Failure, if_found, not_sent};
 use crate::listing::filter;
-use crate::provider::{done, sent};
 use crate::references::{int, list, of_network, text};
+use crate::requests::{done, sent};
 use crate::resources::{ResourceCreation, id_of};
 use crate::tags;
 
@@ -49,13 +50,9 @@ fn name_of(group: &str) -> String {
 impl ResourceCreation<'_> {
     /// Creates or changes the load balancer of a security group, with its target groups and
     /// listeners. May be repeated.
-    pub(crate) async fn apply_load_balancer(
-        &self,
-        group: &str,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    pub(crate) async fn apply_load_balancer(&self, group: &str) -> CloudResult {
         let elb = &self.connection.elb;
-        let arn = self.ensure_load_balancer_subnets(group, call).await?;
+        let arn = self.ensure_load_balancer_subnets(group).await?;
         let response = elb
             .describe_listeners()
             .load_balancer_arn(&arn)
@@ -72,9 +69,7 @@ impl ResourceCreation<'_> {
             .iter()
             .filter_map(Value::as_map)
         {
-            let targets = self
-                .apply_target_group(group, listener, &existing, call)
-                .await?;
+            let targets = self.apply_target_group(group, listener, &existing).await?;
             let action = elb::Action::builder()
                 .r#type(ActionTypeEnum::Forward)
                 .target_group_arn(&targets)
@@ -97,7 +92,7 @@ impl ResourceCreation<'_> {
                     .protocol(protocol)
                     .set_ssl_policy(policy)
                     .set_certificates(certificates);
-                done(call, request.default_actions(action).send()).await?;
+                done(request.default_actions(action).send()).await?;
             } else {
                 let request = elb
                     .create_listener()
@@ -108,12 +103,11 @@ impl ResourceCreation<'_> {
                     .protocol(protocol)
                     .set_ssl_policy(policy)
                     .set_certificates(certificates);
-                done(call, request.default_actions(action).send()).await?;
+                done(request.default_actions(action).send()).await?;
             }
         }
         for listener in former {
             done(
-                call,
                 elb.delete_listener()
                     .set_listener_arn(listener.listener_arn)
                     .send(),
@@ -125,21 +119,13 @@ impl ResourceCreation<'_> {
             .filter_map(TargetGroup::target_group_arn)
             .filter(|arn| !used.contains(*arn))
         {
-            done(
-                call,
-                elb.delete_target_group().target_group_arn(unused).send(),
-            )
-            .await?;
+            done(elb.delete_target_group().target_group_arn(unused).send()).await?;
         }
         Ok(())
     }
 
     /// Creates the load balancer, or changes its subnets. Returns its ARN.
-    async fn ensure_load_balancer_subnets(
-        &self,
-        group: &str,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<String, Outcome> {
+    async fn ensure_load_balancer_subnets(&self, group: &str) -> CloudResult<String> {
         let elb = &self.connection.elb;
         let subnets = self.load_balancer_subnets().await?;
         let scheme = if self.is_internal() {
@@ -157,7 +143,7 @@ impl ResourceCreation<'_> {
                 let why = format!(
                     "it exists and is {other}, which cannot change: give the resource another name"
                 );
-                return Err(fatal("InvalidScheme", why));
+                return Err(CloudError::fatal("InvalidScheme", why));
             }
             let arn = id_of(existing.load_balancer_arn.clone())?;
             let before: BTreeSet<&str> = existing
@@ -167,7 +153,6 @@ impl ResourceCreation<'_> {
                 .collect();
             if before != subnets.iter().map(String::as_str).collect() {
                 done(
-                    call,
                     elb.set_subnets()
                         .load_balancer_arn(&arn)
                         .set_subnets(Some(subnets))
@@ -188,7 +173,7 @@ impl ResourceCreation<'_> {
             .set_security_groups(Some(groups))
             .security_groups(group)
             .tags(self.cluster_tag());
-        let created = sent(call, request.send()).await?;
+        let created = sent(request.send()).await?;
         id_of(
             created
                 .load_balancers()
@@ -199,7 +184,7 @@ impl ResourceCreation<'_> {
 
     /// Returns the IDs of the load balancer's subnets, after comparing them with those of the
     /// machines.
-    async fn load_balancer_subnets(&self) -> Result<Vec<String>, Outcome> {
+    async fn load_balancer_subnets(&self) -> CloudResult<Vec<String>> {
         let mut ids = Vec::new();
         for subnet in list(self.fields.get("subnets")) {
             ids.push(self.resolve(Some(subnet), "subnets").await?);
@@ -234,7 +219,7 @@ impl ResourceCreation<'_> {
             } else {
                 continue;
             };
-            return Err(fatal("InvalidSubnet", why));
+            return Err(CloudError::fatal("InvalidSubnet", why));
         }
         Ok(ids)
     }
@@ -245,8 +230,7 @@ impl ResourceCreation<'_> {
         group: &str,
         listener: &Properties,
         existing: &[TargetGroup],
-        call: &mut GuardedCall<'_>,
-    ) -> Result<String, Outcome> {
+    ) -> CloudResult<String> {
         let elb = &self.connection.elb;
         let port = int(listener, "target_port").unwrap_or_default();
         let path = text(listener, "health_path").map(str::to_owned);
@@ -261,7 +245,6 @@ impl ResourceCreation<'_> {
                     .modify_target_group()
                     .set_target_group_arn(existing.target_group_arn.clone());
                 done(
-                    call,
                     request
                         .health_check_protocol(check)
                         .set_health_check_path(path)
@@ -286,7 +269,7 @@ impl ResourceCreation<'_> {
                     .healthy_threshold_count(2)
                     .unhealthy_threshold_count(2)
                     .tags(self.cluster_tag());
-                sent(call, request.send())
+                sent(request.send())
                     .await?
                     .target_groups()
                     .first()
@@ -311,7 +294,7 @@ impl ResourceCreation<'_> {
                 .build()
         });
         let request = elb.modify_target_group_attributes().target_group_arn(&arn);
-        done(call, request.set_attributes(Some(attributes.into())).send()).await?;
+        done(request.set_attributes(Some(attributes.into())).send()).await?;
         Ok(arn)
     }
 
@@ -362,6 +345,62 @@ impl Connection {
                 .is_some_and(|name| name.starts_with(&prefix))
         });
         Ok(all)
+    }
+
+    /// Compares the listeners of a security group's load balancer with the file.
+    pub(crate) async fn compare_listeners(
+        &self,
+        group: &str,
+        resource: &ResourceSpec,
+    ) -> CloudResult<Vec<Difference>> {
+        let Some(balancer) = self.load_balancer(group).await? else {
+            let whole = Setting::Other(format!("the load balancer {}", name_of(group)));
+            return Ok(Difference::between(&resource.address, [whole], []));
+        };
+        let request = self
+            .elb
+            .describe_listeners()
+            .set_load_balancer_arn(balancer.load_balancer_arn);
+        let listeners = request
+            .send()
+            .await
+            .map_err(not_sent)?
+            .listeners
+            .unwrap_or_default();
+        let groups = self.target_groups_named(group).await?;
+        let actual = listeners.iter().map(|listener| {
+            let arn = listener
+                .default_actions()
+                .first()
+                .and_then(elb::Action::target_group_arn);
+            let targets = groups
+                .iter()
+                .find(|targets| targets.target_group_arn() == arn);
+            let checked =
+                targets.filter(|targets| targets.health_check_protocol != Some(ProtocolEnum::Tcp));
+            let certificate = listener
+                .certificates()
+                .first()
+                .and_then(Certificate::certificate_arn);
+            describe_listener(
+                listener.port,
+                targets.and_then(TargetGroup::port),
+                checked.and_then(TargetGroup::health_check_path),
+                certificate,
+            )
+        });
+        let wanted = list(resource.instance.properties.get("listeners"))
+            .iter()
+            .filter_map(Value::as_map)
+            .map(|fields| {
+                describe_listener(
+                    int(fields, "port"),
+                    int(fields, "target_port"),
+                    text(fields, "health_path"),
+                    text(fields, "certificate"),
+                )
+            });
+        Ok(Difference::between(&resource.address, wanted, actual))
     }
 
     /// Returns the DNS name of a load balancer, and the ARNs of Kit's target groups that it uses.
@@ -447,18 +486,16 @@ impl Connection {
     /// Registers or deregisters machines in all target groups of a load balancer.
     pub(crate) async fn set_targets(
         &self,
-        group: &ResourceId,
+        group: &str,
         machines: &[MachineId],
         is_registered: bool,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    ) -> CloudResult {
         let target = |id: &MachineId| TargetDescription::builder().id(id.as_str()).build();
         let targets = || Some(machines.iter().map(target).collect());
-        let (_, arns) = self.target_groups(group.as_str()).await.map_err(not_sent)?;
+        let (_, arns) = self.target_groups(group).await.map_err(not_sent)?;
         for arn in arns {
             if is_registered {
                 done(
-                    call,
                     self.elb
                         .register_targets()
                         .target_group_arn(arn)
@@ -468,7 +505,6 @@ impl Connection {
                 .await?;
             } else {
                 done(
-                    call,
                     self.elb
                         .deregister_targets()
                         .target_group_arn(arn)
@@ -480,6 +516,19 @@ impl Connection {
         }
         Ok(())
     }
+}
+
+fn describe_listener(
+    port: Option<i32>,
+    target_port: Option<i32>,
+    health_path: Option<&str>,
+    certificate: Option<&str>,
+) -> Setting {
+    let mut text = format!("the listener {}", port.unwrap_or_default());
+    text.extend(target_port.map(|port| format!(" to port {port}")));
+    text.extend(certificate.map(|arn| format!(" with {arn}")));
+    text.extend(health_path.map(|path| format!(" (health check {path})")));
+    Setting::Other(text)
 }
 
 /// Returns the state of a machine from its states in some of a load balancer's `groups`.

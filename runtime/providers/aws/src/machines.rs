@@ -1,8 +1,7 @@
 //! Machines as EC2 instances. The private IP address of the network interface is the lock of a
 //! member: EC2 gives it to one instance at a time, and keeps it until that instance is terminated.
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Instant;
 
 use aws_sdk_ec2::operation::run_instances::builders::RunInstancesFluentBuilder;
@@ -11,28 +10,28 @@ use aws_sdk_ec2::types::{
     IamInstanceProfileSpecification, InstanceMarketOptionsRequest, InstanceMetadataEndpointState,
     InstanceMetadataOptionsRequest, InstanceNetworkInterfaceSpecification, InstanceType,
     MarketType, Placement, ResourceType, ShutdownBehavior, SpotInstanceType, SpotMarketOptions,
-    SummaryStatus, Tag, VolumeType,
+    SummaryStatus, VolumeType,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kit_graph::{Properties, Script, Value};
+use kit_graph::{Properties, Value};
 use kit_model::{
-    Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, ContentHash, DataDisk,
-    Epoch, ErrorClass, GuardedCall, MachineId, MachineRequest, Outcome,
+    Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, DataDisk, Epoch, ErrorClass,
+    MachineId, MachineRequest,
 };
+use kit_provider::user_data::UserData;
+use kit_provider::{CloudError, CloudResult, CloudVolume};
 
 use crate::cluster_claim;
 use crate::connection::Connection;
-use crate::errors::{Failure, fatal, not_sent, not_yet, refused};
+use crate::errors::{Failure, not_sent};
 use crate::listing::{filter, of_tag};
 use crate::policy::types_of;
-use crate::provider::{done, send_request};
 use crate::references::{Attempt, gib, int, of_network, text};
+use crate::requests::{done, send_request};
 use crate::subnets::{Subnet, rotate};
 use crate::tags::{self, ResourceTag};
-use crate::volumes::{self, MemberVolume};
-use kit_provider::user_data::{Program, UserData, UserDataError};
-use kit_system::machine::JOIN_PORT;
+use crate::volumes;
 
 /// Maximum size of user data on EC2, before base64 encoding.
 pub(crate) const MAX_USER_DATA_BYTES: usize = 16 << 10;
@@ -54,76 +53,22 @@ pub(crate) struct InstanceLaunch<'a> {
     pub(crate) request: &'a MachineRequest,
     /// The authority of the request.
     pub(crate) authority: Authority,
-    /// The revision, for the machine that initializes the Swarm.
-    pub(crate) revision: Option<&'a [u8]>,
-    /// Path of `kitc` on the managers.
-    pub(crate) kitc_path: Option<&'a str>,
-    /// The `kitc` for machines whose configuration names none.
-    pub(crate) release: Option<&'a Program>,
-}
-
-/// Checks that the user data of `request` is not too long, with the `revision` for the first
-/// manager. Sends nothing: values that only EC2 and the managers know are assumed to have their
-/// maximum length.
-///
-/// # Errors
-/// If it is too long; the reason.
-pub(crate) fn check_user_data_size(
-    request: &MachineRequest,
-    revision: Option<&[u8]>,
-    release: Option<&Program>,
-) -> Result<(), UserDataError> {
-    let volume = |name| MemberVolume {
-        id: any_id("vol", name).as_str().into(),
-        bytes: u64::MAX,
-        formed: true,
-        zone: String::new(),
-    };
-    let boot = boot_document(
-        request,
-        request.boot.has_volume.then(|| volume("own")),
-        Some(volume("data")),
-    );
-    let setup = match request.machine.properties.get("setup") {
-        Some(Value::Script(script)) => {
-            let any = |address: &str| Some(any_id("subnet-", address));
-            Some(script.resolve(&any)?)
-        }
-        _ => None,
-    };
-    let program = Program::of(&request.machine, release)?;
-    let hash = ContentHash::of(&[b"kitc"]);
-    let others = request
-        .boot
-        .manager_ips
-        .iter()
-        .filter(|_| !request.boot.seed);
-    let managers: Vec<String> = others
-        .map(|ip| format!("http://{ip}:65535/kitc/{hash}"))
-        .collect();
-    UserData {
-        boot: &boot,
-        program: program.as_ref(),
-        managers: &managers,
-        setup: setup.as_ref(),
-        revision,
-    }
-    .render(MAX_USER_DATA_BYTES)
-    .map(drop)
+    /// Its user data, without the disks.
+    pub(crate) user_data: UserData<'a>,
 }
 
 /// Returns the boot document with the fields that the provider adds.
 fn boot_document(
     request: &MachineRequest,
-    volume: Option<MemberVolume>,
-    data: Option<MemberVolume>,
+    volume: Option<CloudVolume>,
+    data: Option<CloudVolume>,
 ) -> BootDocument {
     let machine = &request.machine.properties;
-    let disk = |volume: MemberVolume, device: &str| BootDisk {
+    let disk = |volume: CloudVolume, device: &str| BootDisk {
         serial: volumes::serial(volume.id.as_str()),
         device: Some(device.to_owned()),
-        bytes: Some(volume.bytes),
-        is_new: !volume.formed,
+        bytes: volume.bytes,
+        is_new: !volume.labels.contains_key(kit_provider::labels::FORMED),
     };
     let data = data
         .map(|volume| disk(volume, volumes::DATA_DEVICE))
@@ -148,24 +93,6 @@ fn data_mount(machine: &Properties) -> Option<&str> {
 
 pub(crate) fn is_spot(machine: &Properties) -> bool {
     machine.get("spot") == Some(&Value::Bool(true))
-}
-
-/// Returns an ID that is as long as EC2's, unique for `thing`, and compresses worse: it has 36
-/// different digits instead of 16.
-fn any_id(kind: &str, thing: &str) -> String {
-    let hash = ContentHash::of(&[thing.as_bytes()]);
-    let value = |digits: &[u8]| {
-        digits
-            .iter()
-            .filter_map(|digit| char::from(*digit).to_digit(16))
-            .fold(0, |a, b| a * 16 + b)
-    };
-    let digits = hash
-        .as_str()
-        .as_bytes()
-        .chunks(2)
-        .filter_map(|two| char::from_digit(value(two) % 36, 36));
-    format!("{kind}0{}", digits.collect::<String>())
 }
 
 /// Network interface of a new machine.
@@ -219,7 +146,7 @@ pub(crate) fn has_root_disk(machine: &Properties) -> bool {
 }
 
 impl InstanceLaunch<'_> {
-    pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn run(&self) -> CloudResult {
         let request = self.request;
         let machine = &request.machine.properties;
         if request.machine.kind != MACHINE {
@@ -227,7 +154,7 @@ impl InstanceLaunch<'_> {
                 "the aws provider cannot create a machine of type {}",
                 request.machine.kind
             );
-            return Err(fatal("UnknownKind", why));
+            return Err(CloudError::fatal("UnknownKind", why));
         }
         let volume = self
             .volume(request.boot.has_volume.then(|| request.address.clone()))
@@ -290,12 +217,12 @@ impl InstanceLaunch<'_> {
             }))
             .user_data(user_data)
             .set_tag_specifications(Some(tagged));
-        self.launch(&launch, &interface, call).await
+        self.launch(&launch, &interface).await
     }
 
     /// Returns the network interface of the launch: the declared one, which outlives the machine,
     /// or a new one. A machine is in the zone of its `volume`.
-    async fn interface(&self, volume: Option<&MemberVolume>) -> Result<Interface, Outcome> {
+    async fn interface(&self, volume: Option<&CloudVolume>) -> CloudResult<Interface> {
         let machine = &self.request.machine.properties;
         if let declared @ Some(Value::Ref(_)) = machine.get("interface") {
             return Ok(Interface::Declared(
@@ -307,7 +234,7 @@ impl InstanceLaunch<'_> {
             .subnets_for(self.cluster, self.uid, machine, self.request.ip)
             .await?;
         match volume {
-            Some(volume) => subnets.retain(|subnet| subnet.zone == volume.zone),
+            Some(volume) => subnets.retain(|subnet| Some(&subnet.zone) == volume.zone.as_ref()),
             None => rotate(
                 &mut subnets,
                 self.request.address.slot().unwrap_or_default(),
@@ -316,9 +243,14 @@ impl InstanceLaunch<'_> {
         if let (Some(volume), true) = (volume, subnets.is_empty()) {
             let why = format!(
                 "volume {} is in {}, where the network has no subnet",
-                volume.id, volume.zone
+                volume.id,
+                volume.zone.as_deref().unwrap_or_default()
             );
-            return Err(refused(ErrorClass::Conflict, "VolumeInOtherZone", why));
+            return Err(CloudError::refused(
+                ErrorClass::Conflict,
+                "VolumeInOtherZone",
+                why,
+            ));
         }
         let groups = self.connection.groups_of(self.uid, machine).await?;
         Ok(Interface::New { subnets, groups })
@@ -330,8 +262,7 @@ impl InstanceLaunch<'_> {
         &self,
         launch: &RunInstancesFluentBuilder,
         interface: &Interface,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    ) -> CloudResult {
         let machine = &self.request.machine.properties;
         let kinds: Vec<&str> = types_of(machine).collect();
         // All subnets are tried with the preferred type first.
@@ -345,7 +276,7 @@ impl InstanceLaunch<'_> {
         };
         let has_others = options.len() > 1;
         let (known, token) = (&self.connection.known, &self.request.token);
-        let chooses_ip = self.reserve_or_choose_ip(subnets.first(), call).await?;
+        let chooses_ip = self.reserve_or_choose_ip(subnets.first()).await?;
         let varies = has_others || chooses_ip;
         let mut attempt = match known.next_attempt(token) {
             Some(attempt) => attempt,
@@ -362,7 +293,7 @@ impl InstanceLaunch<'_> {
         let mut lack_of_capacity = None;
         while let Some((kind, subnet)) = options.get(attempt.option).copied() {
             if let (Some(subnet), None) = (subnet, attempt.ip)
-                && self.reserve_or_choose_ip(Some(subnet), call).await?
+                && self.reserve_or_choose_ip(Some(subnet)).await?
             {
                 attempt.ip = Some(self.choose_ip(subnet, &tried).await?);
             }
@@ -376,7 +307,7 @@ impl InstanceLaunch<'_> {
             let request = request
                 .client_token(attempt.token(token))
                 .instance_type(InstanceType::from(kind));
-            return match send_request(call, request.send()).await? {
+            return match send_request(request.send()).await? {
                 Ok(_) => Ok(()),
                 // `Unsupported`: the zone does not offer this instance type.
                 Err(failure)
@@ -395,7 +326,7 @@ impl InstanceLaunch<'_> {
                     }
                     known.record_attempt(token, Attempt::default());
                     // Capacity may return, so that error counts.
-                    Err(lack_of_capacity.unwrap_or(failure).into_outcome())
+                    Err(lack_of_capacity.unwrap_or(failure).into())
                 }
                 // Another machine took it first.
                 Err(failure) if failure.is("InvalidIPAddress.InUse") && attempt.ip.is_some() => {
@@ -405,7 +336,7 @@ impl InstanceLaunch<'_> {
                         continue;
                     }
                     let why = "other machines took all IP addresses that were chosen; the next attempt chooses another one";
-                    Err(not_yet("InvalidIPAddress.InUse", why))
+                    Err(CloudError::not_yet("InvalidIPAddress.InUse", why))
                 }
                 // An earlier request with this token had other user data: since then, the volume
                 // was marked as formed, or the Swarm got a new key. The machine of the earlier
@@ -416,13 +347,16 @@ impl InstanceLaunch<'_> {
                 Err(failure) => Err(self.explain(failure, kind).await),
             };
         }
-        Err(fatal("MissingType", "the machine has no instance type"))
+        Err(CloudError::fatal(
+            "MissingType",
+            "the machine has no instance type",
+        ))
     }
 
     /// Returns the outcome of a refused launch with the instance type `kind`, with any advice.
-    async fn explain(&self, failure: Failure, kind: &str) -> Outcome {
-        let mut outcome = failure.into_outcome();
-        let Outcome::Refused(CallError { code, message, .. }) = &mut outcome else {
+    async fn explain(&self, failure: Failure, kind: &str) -> CloudError {
+        let mut outcome = CloudError::from(failure);
+        let CloudError::Refused(CallError { code, message, .. }) = &mut outcome else {
             return outcome;
         };
         match code.as_str() {
@@ -448,20 +382,16 @@ impl InstanceLaunch<'_> {
 
     /// True if Kit chooses a free IP address of the subnet, because EC2 might assign a member's. A
     /// member gets its own in any case.
-    async fn reserve_or_choose_ip(
-        &self,
-        subnet: Option<&Subnet>,
-        call: &GuardedCall<'_>,
-    ) -> Result<bool, Outcome> {
+    async fn reserve_or_choose_ip(&self, subnet: Option<&Subnet>) -> CloudResult<bool> {
         let Some(subnet) = subnet else {
             return Ok(false);
         };
-        let reserved = self.reserve_member_ips(subnet, call).await;
+        let reserved = self.reserve_member_ips(subnet).await;
         Ok(self.request.ip.is_none() && !reserved?)
     }
 
     /// Returns the root disk, if the file describes it.
-    async fn root_disk(&self) -> Result<Option<BlockDeviceMapping>, Outcome> {
+    async fn root_disk(&self) -> CloudResult<Option<BlockDeviceMapping>> {
         let machine = &self.request.machine.properties;
         if !has_root_disk(machine) {
             return Ok(None);
@@ -487,7 +417,7 @@ impl InstanceLaunch<'_> {
     /// True if another manager created the machine, with any option. With `waits`, waits until EC2
     /// would show it. If another manager had to use another zone in the last minute, the cluster
     /// gets a machine too many, which its leader terminates.
-    async fn created_by_another_manager(&self, waits: bool) -> Result<bool, Outcome> {
+    async fn created_by_another_manager(&self, waits: bool) -> CloudResult<bool> {
         if let Some(by_this) = self.was_created().await.map_err(not_sent)? {
             return Ok(by_this);
         }
@@ -504,7 +434,7 @@ impl InstanceLaunch<'_> {
         {
             return Ok(false);
         }
-        Err(not_yet(
+        Err(CloudError::not_yet(
             "NotShownYet",
             "another manager may have created it with another instance type; EC2 shows that within a minute",
         ))
@@ -523,16 +453,16 @@ impl InstanceLaunch<'_> {
 
     /// Outcome if EC2 refuses the token because another request used it: success if that request
     /// was the same.
-    async fn check_same_request(&self, failure: Failure) -> Result<(), Outcome> {
+    async fn check_same_request(&self, failure: Failure) -> CloudResult {
         // This request was refused. Only the result of the earlier one is unknown.
         match self
             .was_created()
             .await
-            .map_err(|error| Outcome::Unknown(format!("{error:?}")))?
+            .map_err(|error| CloudError::unknown(format!("{error:?}")))?
         {
             Some(true) => Ok(()),
-            Some(false) => Err(failure.into_outcome()),
-            None => Err(not_yet(
+            Some(false) => Err(failure.into()),
+            None => Err(CloudError::not_yet(
                 "IdempotentParameterMismatch",
                 "an earlier request created this machine, and EC2 does not show it yet",
             )),
@@ -555,77 +485,26 @@ impl InstanceLaunch<'_> {
         ))
     }
 
-    async fn user_data(&self, volume: Option<MemberVolume>) -> Result<String, Outcome> {
+    async fn user_data(&self, volume: Option<CloudVolume>) -> CloudResult<String> {
         let data = data_mount(&self.request.machine.properties)
             .map(|_| self.request.address.data_volume());
         let boot = boot_document(self.request, volume, self.volume(data).await?);
-        let setup = match self.request.machine.properties.get("setup") {
-            None | Some(Value::Null) => None,
-            Some(Value::Script(script)) => Some(self.setup(script).await?),
-            Some(_) => {
-                return Err(fatal("InvalidScript", "`setup`: expected a script"));
-            }
-        };
-        let program = Program::of(&self.request.machine, self.release);
-        let program = program.map_err(|why| fatal("InvalidProgram", why.to_string()))?;
-        let managers = self.managers_kitc();
         UserData {
             boot: &boot,
-            program: program.as_ref(),
-            managers: &managers,
-            setup: setup.as_ref(),
-            revision: self.revision,
+            ..self.user_data
         }
         .render(MAX_USER_DATA_BYTES)
-        .map_err(|error| fatal("UserDataTooLong", error.to_string()))
-    }
-
-    /// Returns the URLs of the managers' `kitc`. Empty for the first machine, and for one that an
-    /// operator creates.
-    fn managers_kitc(&self) -> Vec<String> {
-        let boot = &self.request.boot;
-        let Some(path) = self.kitc_path.filter(|_| !boot.seed) else {
-            return Vec::new();
-        };
-        let others = boot
-            .manager_ips
-            .iter()
-            .filter(|ip| Some(**ip) != self.request.ip);
-        others
-            .map(|ip| format!("http://{}{path}", SocketAddr::new(*ip, JOIN_PORT)))
-            .collect()
-    }
-
-    async fn setup(&self, script: &Script) -> Result<Script, Outcome> {
-        let mut resources = BTreeMap::new();
-        if !script.variables.is_empty() {
-            for live in self
-                .connection
-                .resources(self.uid)
-                .await
-                .map_err(not_sent)?
-            {
-                resources.insert(format!("{}.id", live.mark.address), live.id);
-            }
-        }
-        script
-            .resolve(&|address| resources.get(address).cloned())
-            .map_err(|why| {
-                fatal(
-                    "InvalidScript",
-                    format!("the setup script cannot run: {why}"),
-                )
-            })
+        .map_err(|error| CloudError::fatal("UserDataTooLong", error.to_string()))
     }
 
     /// Returns the volume with this address, which must exist.
-    async fn volume(&self, address: Option<Address>) -> Result<Option<MemberVolume>, Outcome> {
+    async fn volume(&self, address: Option<Address>) -> CloudResult<Option<CloudVolume>> {
         let Some(address) = &address else {
             return Ok(None);
         };
         let volume = self.connection.member_volume(self.uid, address).await?;
         volume.map(Some).ok_or_else(|| {
-            not_yet(
+            CloudError::not_yet(
                 "NoSuchVolume",
                 format!("the volume of {address} does not exist yet"),
             )
@@ -658,33 +537,13 @@ impl Connection {
         Ok(String::from_utf8_lossy(&output).into_owned())
     }
 
-    pub(crate) async fn start(
-        &self,
-        machine: &MachineId,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
-        done(
-            call,
-            self.writer
-                .start_instances()
-                .instance_ids(machine.as_str())
-                .send(),
-        )
-        .await
-    }
-
     /// Reboots a machine. If its host fails, stops the machine instead: the controller starts it
     /// again, and EC2 then runs it on another host, with the same IP address and volumes.
-    pub(crate) async fn reboot(
-        &self,
-        machine: &MachineId,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    pub(crate) async fn reboot(&self, machine: &MachineId) -> CloudResult {
         // If the state of the host is unknown, or the role of an older cluster does not allow a
         // stop, the machine is rebooted.
         if self.is_on_failing_host(machine).await.unwrap_or(false) {
             match send_request(
-                call,
                 self.writer
                     .stop_instances()
                     .instance_ids(machine.as_str())
@@ -697,11 +556,10 @@ impl Connection {
                     if failure.is("UnsupportedOperation")
                         || failure.is("UnauthorizedOperation") => {}
                 Ok(_) => return Ok(()),
-                Err(failure) => return Err(failure.into_outcome()),
+                Err(failure) => return Err(failure.into()),
             }
         }
         done(
-            call,
             self.writer
                 .reboot_instances()
                 .instance_ids(machine.as_str())
@@ -736,78 +594,5 @@ impl Connection {
             });
             checks == Some(&SummaryStatus::Impaired) || leaves
         }))
-    }
-
-    /// Removes the tags without a value, then sets the others. In this order, the machines never
-    /// have too many.
-    pub(crate) async fn change_tags(
-        &self,
-        machines: &[MachineId],
-        tags: &BTreeMap<String, Option<String>>,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
-        let ids = || Some(machines.iter().map(ToString::to_string).collect());
-        let tags = tags
-            .iter()
-            .map(|(name, value)| Tag::builder().key(name).set_value(value.clone()).build());
-        let (set, removed): (Vec<Tag>, Vec<Tag>) = tags.partition(|tag| tag.value.is_some());
-        // Without any tag, DeleteTags deletes all.
-        if !removed.is_empty() {
-            done(
-                call,
-                self.writer
-                    .delete_tags()
-                    .set_resources(ids())
-                    .set_tags(Some(removed))
-                    .send(),
-            )
-            .await?;
-        }
-        if !set.is_empty() {
-            done(
-                call,
-                self.writer
-                    .create_tags()
-                    .set_resources(ids())
-                    .set_tags(Some(set))
-                    .send(),
-            )
-            .await?;
-        }
-        Ok(())
-    }
-
-    /// Terminates one machine. A batch would fail for all machines of a zone if one of them has
-    /// termination protection.
-    pub(crate) async fn terminate(
-        &self,
-        machine: &MachineId,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
-        done(
-            call,
-            self.writer
-                .terminate_instances()
-                .instance_ids(machine.as_str())
-                .send(),
-        )
-        .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn placeholder_id_has_the_length_of_an_ec2_id() {
-        assert_eq!(
-            any_id("subnet-", "net.lan.id").len(),
-            "subnet-0123456789abcdef0".len()
-        );
-        assert_ne!(
-            any_id("subnet-", "net.lan.id"),
-            any_id("subnet-", "net.vpc.id")
-        );
     }
 }

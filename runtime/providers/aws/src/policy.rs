@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_graph::{Graph, Properties, Value as Field};
-use kit_model::{Address, Spec};
+use kit_model::Spec;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
@@ -417,7 +417,7 @@ struct ExternalResources {
     snapshots: bool,
     /// True if a machine is a spot instance.
     spot: bool,
-    /// True if a machine has `tags`.
+    /// True if a machine has `tags` or `labels`.
     tags: bool,
 }
 
@@ -432,7 +432,11 @@ impl ExternalResources {
         for machine in machines {
             volumes.extend(machine.get("data_volume").and_then(Field::as_map));
             used.spot |= is_spot(machine);
-            used.tags |= machine.contains_key("tags");
+            used.tags |= machine.contains_key("tags")
+                || machine
+                    .get("labels")
+                    .and_then(Field::as_map)
+                    .is_some_and(|labels| !labels.is_empty());
             used.read_actions
                 .extend(has_root_disk(machine).then_some("DescribeImages"));
             used.read_actions
@@ -763,6 +767,7 @@ fn operator_writes(kinds: &BTreeSet<&str>) -> (BTreeSet<&'static str>, BTreeSet<
     let mut changes = BTreeSet::from([
         "AttachVolume",
         "DetachVolume",
+        "ModifyNetworkInterfaceAttribute",
         "ModifyVolume",
         "StartInstances",
         "TerminateInstances",
@@ -789,6 +794,7 @@ fn optional_statements(
     let in_existing = [
         "ec2:CreateNetworkInterface",
         "ec2:CreateSecurityGroup",
+        "ec2:ModifyNetworkInterfaceAttribute",
         "ec2:RunInstances",
     ];
     let mut optional = used.statements("*", &in_existing);
@@ -951,80 +957,6 @@ fn within_boundary(sid: &str, actions: &[&str], role: &str, provider: &Propertie
         role,
         equals("iam:PermissionsBoundary", boundary),
     )
-}
-
-/// Reason why there is no policy for an adoption.
-#[derive(Debug, thiserror::Error)]
-pub enum NotAdoptable {
-    /// Kit adopts no resource with the prefix of this ID.
-    #[error(
-        "cannot adopt {0}: expected the ID of a VPC, subnet, internet gateway, volume or instance"
-    )]
-    UnknownKind(String),
-    /// The machine of this member is named, but not its volume.
-    #[error("{0} has a volume: add its ID, too, as {0}=vol-…")]
-    WithoutVolume(Address),
-}
-
-/// Kinds of EC2 resources that can be adopted, by the prefix of their IDs.
-const ADOPTABLE: [(&str, &str); 5] = [
-    ("i-", "instance"),
-    ("igw-", "internet-gateway"),
-    ("subnet-", "subnet"),
-    ("vol-", "volume"),
-    ("vpc-", "vpc"),
-];
-
-/// Returns the policy of an importer, who may adopt the resources in `adoptions` and no others.
-///
-/// # Errors
-/// If a resource cannot be adopted, or the volume of an adopted machine is missing.
-pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value, NotAdoptable> {
-    let region = region_of(&spec.provider.properties);
-    let mut resources = Vec::with_capacity(adoptions.len());
-    for (address, id) in adoptions {
-        let Some((_, kind)) = ADOPTABLE.iter().find(|(start, _)| id.starts_with(start)) else {
-            return Err(NotAdoptable::UnknownKind(id.clone()));
-        };
-        let has_volume = spec
-            .members
-            .get(address)
-            .is_some_and(|member| member.volume.is_some());
-        let named = || {
-            adoptions
-                .iter()
-                .any(|(other, id)| other == address && id.starts_with("vol-"))
-        };
-        if *kind == "instance" && has_volume && !named() {
-            return Err(NotAdoptable::WithoutVolume(address.clone()));
-        }
-        resources.push(format!("arn:aws:ec2:{region}:*:{kind}/{id}"));
-    }
-    Ok(document(vec![
-        allow(
-            "Look",
-            [
-                "ec2:DescribeInstances",
-                "ec2:DescribeInternetGateways",
-                "ec2:DescribeRouteTables",
-                "ec2:DescribeSubnets",
-                "ec2:DescribeTags",
-                "ec2:DescribeVolumes",
-                "ec2:DescribeVpcs",
-            ],
-            "*",
-        ),
-        allow_if(
-            "MarkWhatIsNobodys",
-            "ec2:CreateTags",
-            resources,
-            json!({
-                "StringEqualsIfExists": { format!("aws:ResourceTag/{CLUSTER}"): spec.cluster },
-                "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): spec.cluster },
-            }),
-        ),
-        allow("TheAnchor", "iam:GetRole", role_arn(&spec.cluster)),
-    ]))
 }
 
 #[cfg(test)]

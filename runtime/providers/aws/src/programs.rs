@@ -11,9 +11,9 @@ use kit_model::{Address, GroupSpec, MemberSpec, Spec};
 use kit_provider::user_data::Program;
 use kit_system::machine_program::{self, Architecture, MachineProgram};
 
+use crate::cloud::Account;
 use crate::connection::Connection;
 use crate::listing::filter;
-use crate::provider::AwsProvider;
 use crate::references::text;
 use crate::tags;
 
@@ -39,19 +39,19 @@ fn field_for(architecture: &Architecture) -> String {
     }
 }
 
-impl AwsProvider {
+impl Account {
     /// Returns the program of the release for a machine that this process creates. Without one, the
     /// operator sends `kitc` over SSH.
     pub(crate) async fn release_for(&self, machine: &Instance) -> Option<Program> {
         // A repair must not depend on the checksums on the release page.
-        let is_on_manager = self.kitc_path.is_some();
+
         if machine_program::is_release()
-            && !is_on_manager
+            && !self.is_on_manager
             && let Some(architecture) = self.connection().await.architecture(machine).await
         {
             return downloadable(&MachineProgram::find(&architecture).ok()?);
         }
-        self.release.clone()
+        crate::release()
     }
 }
 

@@ -1,17 +1,19 @@
 //! Resolves references to resources into EC2 IDs. The ID of a resource never changes while the
 //! cluster exists, so each is requested once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
 use kit_graph::{Properties, Value, parse_bytes};
-use kit_model::{Address, ClusterUid, Inventory, Outcome, Token};
+use kit_model::{Address, ClusterUid, Token};
+use kit_provider::{CloudError, CloudResult};
 use parking_lot::Mutex;
 
 use crate::connection::Connection;
-use crate::errors::{fatal, not_sent, not_yet};
+use crate::errors::not_sent;
+use crate::listing::Resource;
 use crate::subnets::Subnet;
 use crate::volumes::GIB;
 
@@ -67,25 +69,21 @@ pub(crate) struct IdCache {
 }
 
 impl IdCache {
-    /// Updates the cache from a listing.
-    pub(crate) fn learn(&self, uid: &ClusterUid, inventory: &Inventory) {
+    /// Replaces the IDs of a cluster by those of a listing. Of two duplicates, the first one counts.
+    pub(crate) fn learn(&self, uid: &ClusterUid, resources: &[Resource]) {
         let mut known = self.resources.lock();
         known.retain(|(of, _), _| of != uid);
-        known.extend(inventory.resources.iter().map(|live| {
-            (
-                (uid.clone(), live.address.clone()),
-                live.id.as_str().to_owned(),
-            )
-        }));
-        let mut launches = self.launches.lock();
-        if !launches.is_empty() {
-            let listed: BTreeSet<&Token> = inventory
-                .machines
+        known.extend(
+            resources
                 .iter()
-                .map(|machine| &machine.ownership.token)
-                .collect();
-            launches.retain(|token, _| !listed.contains(token));
-        }
+                .rev()
+                .map(|live| ((uid.clone(), live.mark.address.clone()), live.id.clone())),
+        );
+    }
+
+    /// Forgets a launch whose machine is listed.
+    pub(crate) fn forget_launch(&self, token: &str) {
+        self.launches.lock().remove(&Token::from(token));
     }
 
     /// Stores the current or next attempt of a launch.
@@ -124,18 +122,23 @@ impl Connection {
         uid: &ClusterUid,
         value: Option<&Value>,
         what: &str,
-    ) -> Result<String, Outcome> {
+    ) -> CloudResult<String> {
         let address = match value {
             Some(Value::String(id)) => return Ok(id.clone()),
             Some(Value::Ref(reference)) => Address::from(referenced(reference)),
-            _ => return Err(fatal("MissingReference", format!("`{what}` is missing"))),
+            _ => {
+                return Err(CloudError::fatal(
+                    "MissingReference",
+                    format!("`{what}` is missing"),
+                ));
+            }
         };
         let key = (uid.clone(), address.clone());
         if let Some(id) = self.known.resources.lock().get(&key) {
             return Ok(id.clone());
         }
         let resource = self.resource(uid, &address).await?.ok_or_else(|| {
-            not_yet(
+            CloudError::not_yet(
                 "NoSuchResource",
                 format!("{address} does not exist yet (needed for `{what}`)"),
             )
@@ -149,7 +152,7 @@ impl Connection {
         &self,
         uid: &ClusterUid,
         described: &Properties,
-    ) -> Result<Vec<String>, Outcome> {
+    ) -> CloudResult<Vec<String>> {
         let mut ids = Vec::new();
         for group in security_groups(described) {
             ids.push(self.id(uid, Some(group), "security_groups").await?);
@@ -158,7 +161,7 @@ impl Connection {
     }
 
     /// Returns the device name of an image's root disk.
-    pub(crate) async fn root_device(&self, image: &str) -> Result<String, Outcome> {
+    pub(crate) async fn root_device(&self, image: &str) -> CloudResult<String> {
         let known = &self.known.root_devices;
         if let Some(device) = known.lock().get(image) {
             return Ok(device.clone());
@@ -170,7 +173,7 @@ impl Connection {
             .first()
             .and_then(|image| image.root_device_name.clone())
             .ok_or_else(|| {
-                fatal(
+                CloudError::fatal(
                     "InvalidAMIID.NotFound",
                     format!("image {image} does not exist, or has no root disk"),
                 )

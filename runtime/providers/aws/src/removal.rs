@@ -1,17 +1,19 @@
 //! Deletion of the declared resources when a cluster is destroyed: in reverse order of their
 //! creation, and only those with the tags of the cluster.
 
+use aws_sdk_ec2::types::Tag;
 use kit_model::{Address, ClusterUid, ProviderError};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed, if_found};
 use crate::listing::filter;
-use crate::provider::send_as_operator;
+use crate::requests::send_request;
+use crate::tags;
 
 /// Sends a request of the operator. A resource that is already gone is no error.
 macro_rules! call {
     ($request:expr) => {
-        match send_as_operator($request.send()).await? {
+        match send_request($request.send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() || failure.is("Gateway.NotAttached") => Ok(()),
             Err(failure) => Err(ProviderError::from(failure)),
@@ -38,6 +40,27 @@ impl Connection {
                 false => self.remove_one(&resource.id).await?,
             }
         }
+        Ok(())
+    }
+
+    /// Removes Kit's tags from a resource that stays, such as a network that an earlier version has adopted.
+    async fn let_go(&self, id: &str) -> Result<(), ProviderError> {
+        // All in one call: the right to remove tags depends on one of them.
+        let names = [
+            tags::CLUSTER,
+            tags::ADDRESS,
+            tags::READY,
+            tags::ADOPTED,
+            tags::RESOURCE,
+        ];
+        let ownership = names.map(|name| Tag::builder().key(name).build()).into();
+        let delete = self
+            .writer
+            .delete_tags()
+            .resources(id)
+            .set_tags(Some(ownership))
+            .send();
+        if_found(send_request(delete).await?)?;
         Ok(())
     }
 

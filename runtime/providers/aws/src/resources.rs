@@ -5,18 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use aws_sdk_ec2::types::{
-    AvailabilityMode, IpPermission, IpRange, Ipv6Range, NatGatewayState, ResourceType, Tag,
-    TagSpecification, UserIdGroupPair,
-};
+use aws_sdk_ec2::types::{AvailabilityMode, NatGatewayState, ResourceType, Tag, TagSpecification};
 use kit_graph::{Properties, Value};
-use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, GuardedCall, Outcome, Token};
+use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, Token};
+use kit_provider::{CloudError, CloudResult};
 
 use crate::connection::Connection;
-use crate::errors::{fatal, not_sent, not_yet, refused};
+use crate::errors::not_sent;
 use crate::load_balancers::LOAD_BALANCER;
-use crate::provider::{done, send_request, sent};
 use crate::references::{list, of_network, text};
+use crate::requests::{done, send_request, sent};
 use crate::tags::{self, ResourceTag};
 
 /// Inputs for creating a resource.
@@ -36,70 +34,73 @@ pub(crate) struct ResourceCreation<'a> {
 impl ResourceCreation<'_> {
     /// Creates the resource, finishes an earlier attempt, or changes an existing one.
     /// `changes` is true if the resource exists with another configuration.
-    pub(crate) async fn run(
-        &self,
-        changes: bool,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    pub(crate) async fn run(&self, changes: bool) -> CloudResult {
         let id = match self.connection.resource(self.uid, self.address).await? {
             // The operator corrected the file after AWS refused a part of it, such as a
             // certificate.
             Some(existing) if existing.mark.content != *self.content && !existing.ready => {
-                self.change(&existing.id, call).await?;
-                return self.mark_ready(&existing.id, call).await;
+                self.change(&existing.id).await?;
+                return self.mark_ready(&existing.id).await;
+            }
+            // Only the security groups of an interface can drift.
+            Some(existing)
+                if changes
+                    && existing.mark.content == *self.content
+                    && self.kind == "aws.Interface" =>
+            {
+                let groups = self.connection.groups_of(self.uid, self.fields).await?;
+                return self.connection.set_groups(&existing.id, groups).await;
             }
             Some(existing) if changes && existing.ready => {
-                return self.change(&existing.id, call).await;
+                return self.change(&existing.id).await;
             }
             Some(existing) if existing.mark.content != *self.content => {
                 return Err(self.is_fixed(&existing.id));
             }
             Some(existing) if existing.ready => return Ok(()),
             Some(existing) => existing.id,
-            None => self.create(call).await?,
+            None => self.create().await?,
         };
-        self.finish(&id, call).await?;
-        self.mark_ready(&id, call).await
+        self.finish(&id).await?;
+        self.mark_ready(&id).await
     }
 
-    fn is_fixed(&self, id: &str) -> Outcome {
+    fn is_fixed(&self, id: &str) -> CloudError {
         let why = format!(
             "{} already exists as {id}, with another configuration",
             self.address
         );
-        refused(ErrorClass::Conflict, "AlreadyExists", why)
+        CloudError::refused(ErrorClass::Conflict, "AlreadyExists", why)
     }
 
     /// Changes an existing resource. Its tag is changed last, so that an interrupted change is
     /// repeated.
-    async fn change(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    async fn change(&self, id: &str) -> CloudResult {
         match self.kind {
             "aws.SecurityGroup" | LOAD_BALANCER => {
                 // Until the end, it has neither configuration, so that the former one can be
                 // applied again.
                 let mark = self.mark(&"changing".into())?;
-                self.connection.add_tag(id, mark, call).await?;
+                self.connection.add_tag(id, mark).await?;
                 // In this order, a port with another range of addresses is never closed.
-                self.finish(id, call).await?;
-                self.close_ports(id, call).await?;
+                self.finish(id).await?;
+                self.connection.close_ports(id, self.fields).await?;
             }
-            "aws.RouteTable" => self.finish_routes(id, call).await?,
+            "aws.RouteTable" => self.finish_routes(id).await?,
             _ => return Err(self.is_fixed(id)),
         }
-        self.connection
-            .add_tag(id, self.mark(self.content)?, call)
-            .await
+        self.connection.add_tag(id, self.mark(self.content)?).await
     }
 
-    async fn create(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
+    async fn create(&self) -> CloudResult<String> {
         let ec2 = &self.connection.writer;
         match self.kind {
             "aws.Vpc" => {
                 let request = ec2.create_vpc().cidr_block(self.field("cidr"));
                 let request = request.tag_specifications(self.tags(ResourceType::Vpc)?);
-                let created = sent(call, request.send()).await?;
+                let created = sent(request.send()).await?;
                 let id = id_of(created.vpc.and_then(|vpc| vpc.vpc_id))?;
-                self.only_one(id, call).await
+                self.only_one(id).await
             }
             "aws.Subnet" => {
                 let vpc = self.vpc().await?;
@@ -110,20 +111,20 @@ impl ResourceCreation<'_> {
                 let request = request
                     .set_availability_zone(self.zone().await?)
                     .tag_specifications(self.tags(ResourceType::Subnet)?);
-                let created = sent(call, request.send()).await?;
+                let created = sent(request.send()).await?;
                 id_of(created.subnet.and_then(|subnet| subnet.subnet_id))
             }
             "aws.InternetGateway" => {
                 let request = ec2
                     .create_internet_gateway()
                     .tag_specifications(self.tags(ResourceType::InternetGateway)?);
-                let created = sent(call, request.send()).await?;
+                let created = sent(request.send()).await?;
                 let id = id_of(
                     created
                         .internet_gateway
                         .and_then(|gateway| gateway.internet_gateway_id),
                 )?;
-                self.only_one(id, call).await
+                self.only_one(id).await
             }
             "aws.RouteTable" => {
                 let vpc = self.vpc().await?;
@@ -132,9 +133,9 @@ impl ResourceCreation<'_> {
                     .client_token(self.token_in(&vpc))
                     .vpc_id(vpc)
                     .tag_specifications(self.tags(ResourceType::RouteTable)?);
-                let created = sent(call, request.send()).await?;
+                let created = sent(request.send()).await?;
                 let id = id_of(created.route_table.and_then(|table| table.route_table_id))?;
-                self.only_one(id, call).await
+                self.only_one(id).await
             }
             "aws.NatGateway" => {
                 let vpc = self.vpc().await?;
@@ -145,23 +146,23 @@ impl ResourceCreation<'_> {
                     .client_token(self.token_in(&vpc))
                     .vpc_id(vpc)
                     .tag_specifications(self.tags(ResourceType::Natgateway)?);
-                let created = sent(call, request.send()).await?;
+                let created = sent(request.send()).await?;
                 id_of(
                     created
                         .nat_gateway
                         .and_then(|gateway| gateway.nat_gateway_id),
                 )
             }
-            "aws.SecurityGroup" | LOAD_BALANCER => self.create_security_group(call).await,
-            "aws.Interface" => self.create_interface(call).await,
+            "aws.SecurityGroup" | LOAD_BALANCER => self.create_security_group().await,
+            "aws.Interface" => self.create_interface().await,
             other => {
                 let why = format!("this version of kitc cannot create a resource of type {other}");
-                Err(fatal("UnknownKind", why))
+                Err(CloudError::fatal("UnknownKind", why))
             }
         }
     }
 
-    async fn create_security_group(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
+    async fn create_security_group(&self) -> CloudResult<String> {
         let ec2 = &self.connection.writer;
         let fields = self.fields;
         let vpc = fields
@@ -175,10 +176,10 @@ impl ResourceCreation<'_> {
             .description(tags::description(self.cluster, self.address))
             .vpc_id(vpc)
             .tag_specifications(self.tags(ResourceType::SecurityGroup)?);
-        id_of(sent(call, request.send()).await?.group_id)
+        id_of(sent(request.send()).await?.group_id)
     }
 
-    async fn create_interface(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
+    async fn create_interface(&self) -> CloudResult<String> {
         let ec2 = &self.connection.writer;
         let ip = self.field("ip");
         let subnets = self
@@ -195,7 +196,7 @@ impl ResourceCreation<'_> {
             .set_groups(Some(groups))
             .private_ip_address(ip)
             .tag_specifications(self.tags(ResourceType::NetworkInterface)?);
-        let created = sent(call, request.send()).await?;
+        let created = sent(request.send()).await?;
         id_of(
             created
                 .network_interface
@@ -212,7 +213,7 @@ impl ResourceCreation<'_> {
 
     /// Returns the availability zone of a subnet: the one in the file, or that of the cluster's
     /// existing volumes, or one that offers its instance types. None if EC2 must choose.
-    async fn zone(&self) -> Result<Option<String>, Outcome> {
+    async fn zone(&self) -> CloudResult<Option<String>> {
         if let Some(zone) = text(self.fields, "zone") {
             return Ok(Some(zone.to_owned()));
         }
@@ -234,38 +235,37 @@ impl ResourceCreation<'_> {
                     "the cluster has volumes in {one} and {other}: set `zone` of {}",
                     self.address
                 );
-                Err(fatal("SeveralZones", why))
+                Err(CloudError::fatal("SeveralZones", why))
             }
         }
     }
 
     /// Resolves duplicates, which two operators or a repeated request can create: the first one
     /// stays, and the new one, which is still empty, is deleted. Returns the ID that stays.
-    async fn only_one(&self, id: String, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
+    async fn only_one(&self, id: String) -> CloudResult<String> {
         let first = self.connection.resource(self.uid, self.address).await?;
         let Some(first) = first.filter(|first| first.id < id) else {
             return Ok(id);
         };
         let ec2 = &self.connection.writer;
         match self.kind {
-            "aws.Vpc" => done(call, ec2.delete_vpc().vpc_id(id).send()).await?,
+            "aws.Vpc" => done(ec2.delete_vpc().vpc_id(id).send()).await?,
             "aws.InternetGateway" => {
                 let request = ec2.delete_internet_gateway().internet_gateway_id(id);
-                done(call, request.send()).await?;
+                done(request.send()).await?;
             }
-            _ => done(call, ec2.delete_route_table().route_table_id(id).send()).await?,
+            _ => done(ec2.delete_route_table().route_table_id(id).send()).await?,
         }
         Ok(first.id)
     }
 
     /// Sends the requests that follow the creation. Each may be repeated.
-    async fn finish(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    async fn finish(&self, id: &str) -> CloudResult {
         let ec2 = &self.connection.writer;
         match self.kind {
             "aws.InternetGateway" => {
                 let vpc = self.vpc().await?;
                 done(
-                    call,
                     ec2.attach_internet_gateway()
                         .internet_gateway_id(id)
                         .vpc_id(vpc)
@@ -274,18 +274,18 @@ impl ResourceCreation<'_> {
                 .await
             }
             "aws.NatGateway" => self.is_available(id).await,
-            "aws.RouteTable" => self.finish_routes(id, call).await,
-            "aws.SecurityGroup" => self.open_ports(id, call).await,
+            "aws.RouteTable" => self.finish_routes(id).await,
+            "aws.SecurityGroup" => self.connection.open_ports(id, self.fields).await,
             LOAD_BALANCER => {
-                self.open_ports(id, call).await?;
-                self.apply_load_balancer(id, call).await
+                self.connection.open_ports(id, self.fields).await?;
+                self.apply_load_balancer(id).await
             }
-            "aws.Interface" => self.finish_address(id, call).await,
+            "aws.Interface" => self.finish_address(id).await,
             _ => Ok(()),
         }
     }
 
-    async fn finish_routes(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    async fn finish_routes(&self, id: &str) -> CloudResult {
         let ec2 = &self.connection.writer;
         for route in list(self.fields.get("routes")) {
             let to = route.get("to").and_then(Value::as_str).unwrap_or_default();
@@ -299,7 +299,7 @@ impl ResourceCreation<'_> {
                 }
                 _ => request.gateway_id(self.resolve(route.get("through"), "through").await?),
             };
-            done(call, request.send()).await?;
+            done(request.send()).await?;
         }
         let tables = self
             .connection
@@ -319,7 +319,6 @@ impl ResourceCreation<'_> {
             let subnet = self.resolve(Some(subnet), "subnet").await?;
             if !associated.contains(&subnet.as_str()) {
                 done(
-                    call,
                     ec2.associate_route_table()
                         .route_table_id(id)
                         .subnet_id(subnet)
@@ -331,85 +330,8 @@ impl ResourceCreation<'_> {
         Ok(())
     }
 
-    /// Returns the ports that the file opens.
-    fn ports(&self, id: &str) -> Vec<IngressRule> {
-        let field = |name: &str| list(self.fields.get(name));
-        let mut ports = Vec::new();
-        for rule in field("allow") {
-            let from = rule.get("from").and_then(Value::as_str).unwrap_or_default();
-            ports.push(IngressRule::of(rule, Source::Addresses(from.to_owned())));
-        }
-        for rule in field("inside") {
-            ports.push(IngressRule::of(rule, Source::Group(id.to_owned())));
-        }
-        for from in field("from").iter().filter_map(Value::as_str) {
-            for listener in field("listeners") {
-                ports.push(IngressRule::of(
-                    listener,
-                    Source::Addresses(from.to_owned()),
-                ));
-            }
-        }
-        ports
-    }
-
-    async fn open_ports(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let ec2 = &self.connection.writer;
-        let rules: Vec<IpPermission> = self.ports(id).iter().map(IngressRule::permission).collect();
-        if rules.is_empty() {
-            return Ok(());
-        }
-        let request = ec2.authorize_security_group_ingress().group_id(id);
-        let all = request.clone().set_ip_permissions(Some(rules.clone()));
-        match sent(call, all.send()).await {
-            Ok(_) => Ok(()),
-            // If one rule exists already, EC2 refuses all of them.
-            Err(Outcome::Done) => {
-                for rule in rules {
-                    done(call, request.clone().ip_permissions(rule).send()).await?;
-                }
-                Ok(())
-            }
-            Err(outcome) => Err(outcome),
-        }
-    }
-
-    /// Closes all ports that the file does not open.
-    async fn close_ports(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let answer = self
-            .connection
-            .reader
-            .describe_security_groups()
-            .group_ids(id)
-            .send()
-            .await
-            .map_err(not_sent)?;
-        let open = answer
-            .security_groups()
-            .iter()
-            .flat_map(|group| group.ip_permissions())
-            .flat_map(IngressRule::all_of);
-        let wanted = self.ports(id);
-        let extra: Vec<IpPermission> = open
-            .filter(|port| !wanted.contains(port))
-            .map(|port| port.permission())
-            .collect();
-        if extra.is_empty() {
-            return Ok(());
-        }
-        let ec2 = &self.connection.writer;
-        done(
-            call,
-            ec2.revoke_security_group_ingress()
-                .group_id(id)
-                .set_ip_permissions(Some(extra))
-                .send(),
-        )
-        .await
-    }
-
     /// Associates the Elastic IP of an interface, unless something else uses it.
-    async fn finish_address(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    async fn finish_address(&self, id: &str) -> CloudResult {
         let elastic_ip = self.field("elastic_ip");
         let associate = self
             .connection
@@ -417,7 +339,7 @@ impl ResourceCreation<'_> {
             .associate_address()
             .allocation_id(elastic_ip)
             .network_interface_id(id);
-        match send_request(call, associate.allow_reassociation(false).send()).await? {
+        match send_request(associate.allow_reassociation(false).send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("Resource.AlreadyAssociated") => {
                 let answer = self
@@ -439,19 +361,23 @@ impl ResourceCreation<'_> {
                 let why = format!(
                     "Elastic IP {elastic_ip} is in use by {holder}: disassociate it there, or choose another one"
                 );
-                Err(refused(ErrorClass::Conflict, "ElasticIpInUse", why))
+                Err(CloudError::refused(
+                    ErrorClass::Conflict,
+                    "ElasticIpInUse",
+                    why,
+                ))
             }
-            Err(failure) => Err(failure.into_outcome()),
+            Err(failure) => Err(failure.into()),
         }
     }
 
     /// Tags a resource as ready, as the last call of several.
-    async fn mark_ready(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    async fn mark_ready(&self, id: &str) -> CloudResult {
         if self.is_created_atomically() {
             return Ok(());
         }
         let ready = tags::tag(tags::READY, self.uid.as_str());
-        self.connection.add_tag(id, ready, call).await
+        self.connection.add_tag(id, ready).await
     }
 
     fn is_created_atomically(&self) -> bool {
@@ -459,14 +385,14 @@ impl ResourceCreation<'_> {
     }
 
     /// Returns the tag with the address and the configuration.
-    fn mark(&self, content: &ContentHash) -> Result<Tag, Outcome> {
+    fn mark(&self, content: &ContentHash) -> CloudResult<Tag> {
         let mark = ResourceTag {
             address: self.address.clone(),
             content: content.clone(),
             token: self.token.clone(),
         };
         let value = mark.value(self.uid).ok_or_else(|| {
-            fatal(
+            CloudError::fatal(
                 "AddressTooLong",
                 format!("address {} is too long for an EC2 tag", self.address),
             )
@@ -474,7 +400,7 @@ impl ResourceCreation<'_> {
         Ok(tags::tag(tags::RESOURCE, value))
     }
 
-    fn tags(&self, kind: ResourceType) -> Result<TagSpecification, Outcome> {
+    fn tags(&self, kind: ResourceType) -> CloudResult<TagSpecification> {
         let mut tags = tags::of_resource(self.cluster, self.address, self.fields);
         if self.kind == LOAD_BALANCER {
             tags.push(tags::tag(tags::LOAD_BALANCER, self.uid.as_str()));
@@ -492,21 +418,17 @@ impl ResourceCreation<'_> {
     }
 
     /// Returns the ID of the VPC in the field `vpc`.
-    async fn vpc(&self) -> Result<String, Outcome> {
+    async fn vpc(&self) -> CloudResult<String> {
         self.resolve(self.fields.get("vpc"), "vpc").await
     }
 
     /// Returns the ID of the resource that `value` refers to. `what` names the field in errors.
-    pub(crate) async fn resolve(
-        &self,
-        value: Option<&Value>,
-        what: &str,
-    ) -> Result<String, Outcome> {
+    pub(crate) async fn resolve(&self, value: Option<&Value>, what: &str) -> CloudResult<String> {
         self.connection.id(self.uid, value, what).await
     }
 
     /// Waits until a NAT gateway can be used, which takes two minutes.
-    async fn is_available(&self, id: &str) -> Result<(), Outcome> {
+    async fn is_available(&self, id: &str) -> CloudResult {
         let answer = self
             .connection
             .reader
@@ -525,9 +447,13 @@ impl ResourceCreation<'_> {
                 let why = format!(
                     "NAT gateway {id} cannot be created: {why}. Delete it, and run the same command again"
                 );
-                Err(refused(ErrorClass::Conflict, "NatGatewayFailed", why))
+                Err(CloudError::refused(
+                    ErrorClass::Conflict,
+                    "NatGatewayFailed",
+                    why,
+                ))
             }
-            _ => Err(not_yet(
+            _ => Err(CloudError::not_yet(
                 "NatGatewayPending",
                 format!("NAT gateway {id} is being created"),
             )),
@@ -535,100 +461,6 @@ impl ResourceCreation<'_> {
     }
 }
 
-/// Origin of allowed connections.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Source {
-    /// A range of addresses.
-    Addresses(String),
-    /// The machines of a security group.
-    Group(String),
-}
-
-/// An open port of a security group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct IngressRule {
-    protocol: String,
-    /// First and last port. None for protocols without ports.
-    ports: Option<(i32, i32)>,
-    from: Source,
-}
-
-/// Number of the protocol ESP.
-pub(crate) const ESP: &str = "50";
-
-impl IngressRule {
-    fn of(rule: &Value, from: Source) -> Self {
-        let protocol = match rule
-            .get("protocol")
-            .and_then(Value::as_str)
-            .unwrap_or("tcp")
-        {
-            "esp" => ESP,
-            other => other,
-        };
-        let port = match rule.get("port") {
-            Some(Value::Int(port)) if protocol != ESP => i32::try_from(*port).ok(),
-            _ => None,
-        };
-        Self {
-            protocol: protocol.to_owned(),
-            ports: port.map(|port| (port, port)),
-            from,
-        }
-    }
-
-    /// Returns the openings of a rule, as EC2 shows it: one for each source.
-    fn all_of(rule: &IpPermission) -> Vec<Self> {
-        let protocol = rule.ip_protocol().unwrap_or_default();
-        let has_ports = ["tcp", "udp"].contains(&protocol);
-        let ports = rule.from_port().zip(rule.to_port()).filter(|_| has_ports);
-        let ipv6 = rule
-            .ipv6_ranges()
-            .iter()
-            .filter_map(|range| range.cidr_ipv6());
-        let addresses = rule
-            .ip_ranges()
-            .iter()
-            .filter_map(|range| range.cidr_ip())
-            .chain(ipv6)
-            .map(str::to_owned);
-        let groups = rule
-            .user_id_group_pairs()
-            .iter()
-            .filter_map(|pair| pair.group_id())
-            .map(str::to_owned);
-        let sources = addresses
-            .map(Source::Addresses)
-            .chain(groups.map(Source::Group));
-        sources
-            .map(|from| Self {
-                protocol: protocol.to_owned(),
-                ports,
-                from,
-            })
-            .collect()
-    }
-
-    fn permission(&self) -> IpPermission {
-        // EC2 ignores the ports of other protocols.
-        let (first, last) = self.ports.unwrap_or_default();
-        let rule = IpPermission::builder()
-            .ip_protocol(&self.protocol)
-            .from_port(first)
-            .to_port(last);
-        match &self.from {
-            Source::Addresses(range) if range.contains(':') => {
-                rule.ipv6_ranges(Ipv6Range::builder().cidr_ipv6(range).build())
-            }
-            Source::Addresses(range) => rule.ip_ranges(IpRange::builder().cidr_ip(range).build()),
-            Source::Group(id) => {
-                rule.user_id_group_pairs(UserIdGroupPair::builder().group_id(id).build())
-            }
-        }
-        .build()
-    }
-}
-
-pub(crate) fn id_of(id: Option<String>) -> Result<String, Outcome> {
-    id.ok_or_else(|| Outcome::Unknown("the answer of EC2 has no ID".to_owned()))
+pub(crate) fn id_of(id: Option<String>) -> CloudResult<String> {
+    id.ok_or_else(|| CloudError::unknown("the answer of EC2 has no ID".to_owned()))
 }

@@ -5,14 +5,13 @@ use std::cmp::Reverse;
 
 use aws_sdk_ec2::primitives::{DateTime, DateTimeFormat};
 use aws_sdk_ec2::types::{self as ec2, ResourceType, SnapshotState};
-use kit_model::{
-    Address, ClusterUid, GuardedCall, Outcome, Snapshot, SnapshotId, Timestamp, VolumeId,
-};
+use kit_model::{Address, ClusterUid, Snapshot, SnapshotId, Timestamp, VolumeId};
+use kit_provider::{CloudError, CloudResult};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, not_sent};
 use crate::listing::{filter, of_member, timestamp};
-use crate::provider::{done, sent};
+use crate::requests::{done, sent};
 use crate::tags;
 
 impl Connection {
@@ -26,8 +25,7 @@ impl Connection {
         volume: &VolumeId,
         since: Timestamp,
         keep: usize,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    ) -> CloudResult {
         let existing = self
             .tagged_snapshots(uid, address)
             .await
@@ -54,19 +52,19 @@ impl Connection {
                     .volume_id(volume.as_str())
                     .description(tags::description(cluster, address))
                     .tag_specifications(tags::specification(ResourceType::Snapshot, ownership));
-                sent(call, request.send())
-                    .await?
-                    .start_time()
-                    .and_then(timestamp)
+                sent(request.send()).await?.start_time().and_then(timestamp)
             }
         };
         let at = at
             .and_then(|at| i64::try_from(at.since_epoch().as_secs()).ok())
             .map(DateTime::from_secs);
         let Some(at) = at.and_then(|at| at.fmt(DateTimeFormat::DateTime).ok()) else {
-            return Err(Outcome::Unknown("the answer of EC2 has no time".to_owned()));
+            return Err(CloudError::unknown(
+                "the answer of EC2 has no time".to_owned(),
+            ));
         };
-        self.note(volume, tags::SNAPSHOT, &at, call).await?;
+        self.add_tag(volume.as_str(), tags::tag(tags::SNAPSHOT, at))
+            .await?;
         for old in snapshots
             .iter()
             .filter(|snapshot| snapshot.complete)
@@ -74,7 +72,6 @@ impl Connection {
         {
             // One that an image uses cannot be deleted. The next round tries again.
             let _ = done(
-                call,
                 self.writer
                     .delete_snapshot()
                     .snapshot_id(old.id.as_str())

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use aws_sdk_ec2::types as ec2;
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::{Properties, Value};
-use kit_model::{ClusterUid, Outcome, ResourceSpec, Spec};
+use kit_model::{ClusterUid, ResourceSpec, Spec};
+use kit_provider::{CloudError, CloudResult};
 
 use crate::connection::Connection;
-use crate::errors::{not_sent, not_yet};
+use crate::errors::not_sent;
 use crate::listing::{filter, of_tag};
 use crate::references::{of_network, text};
 use crate::tags;
@@ -49,7 +50,7 @@ impl Connection {
         uid: &ClusterUid,
         described: &Properties,
         ip: Option<IpAddr>,
-    ) -> Result<Vec<Subnet>, Outcome> {
+    ) -> CloudResult<Vec<Subnet>> {
         let filters = match of_network(described, "subnets") {
             Some(Value::Map(existing)) => {
                 vec![filter("subnet-id", existing.iter().map(|(id, _)| id))]
@@ -90,7 +91,7 @@ impl Connection {
             let what = ip.map_or("a subnet of the network".to_owned(), |ip| {
                 format!("the subnet of {ip}")
             });
-            return Err(not_yet(
+            return Err(CloudError::not_yet(
                 "NoSuchResource",
                 format!("EC2 does not show {what} yet"),
             ));

@@ -18,10 +18,6 @@ pub(crate) const UID: &str = "kit:uid";
 pub(crate) const REGION: &str = "kit:region";
 /// Its address in the file.
 pub(crate) const ADDRESS: &str = "kit:address";
-/// Its generation: the operation that created it.
-pub(crate) const GENERATION: &str = "kit:generation";
-/// Hash of the configuration from which it was created.
-pub(crate) const CONTENT: &str = "kit:content";
 /// The idempotency token of its creation.
 pub(crate) const TOKEN: &str = "kit:token";
 /// The hash of the request that created it.
@@ -52,11 +48,6 @@ pub(crate) const MAX_VALUE_CHARACTERS: usize = 256;
 /// Returns the value of a tag.
 pub(crate) fn value<'t>(tags: &'t [Tag], name: &str) -> Option<&'t str> {
     tags.iter().find(|tag| tag.key() == Some(name))?.value()
-}
-
-/// True if a volume with these tags was retired, and not returned to its member since.
-pub(crate) fn is_retired(tags: &[Tag]) -> bool {
-    value(tags, RETIRED).is_some_and(|value| value != "false")
 }
 
 /// Returns the description of a resource, which the AWS console shows.
@@ -121,14 +112,11 @@ pub(crate) fn of_ownership(
     ownership: &OwnershipTags,
     request: &ContentHash,
 ) -> Vec<Tag> {
-    let mut tags = of_listed_part(cluster, &ownership.uid, &ownership.address);
-    tags.extend([
-        tag(GENERATION, ownership.generation.to_string()),
-        tag(CONTENT, ownership.content.as_str()),
-        tag(TOKEN, ownership.token.as_str()),
-        tag(REQUEST, request.as_str()),
-    ]);
-    tags
+    from_labels(
+        cluster,
+        &ownership.address,
+        &labels::from_ownership(ownership, request),
+    )
 }
 
 /// Returns all tags of a new machine.
@@ -168,10 +156,28 @@ pub(crate) fn by_name(tags: &[Tag]) -> Labels {
         .collect()
 }
 
-/// Reads the ownership tags of a resource of `uid`. None if it belongs to another cluster, or a tag
-/// is missing or invalid.
-pub(crate) fn ownership(tags: &[Tag], uid: &ClusterUid) -> Option<OwnershipTags> {
-    labels::ownership(&by_name(tags), "kit:", uid)
+/// Exchanges the prefix of Kit's tags with that of its labels, in both directions.
+pub(crate) fn key_of(name: &str) -> String {
+    match name.split_at_checked(labels::PREFIX.len()) {
+        Some(("kit:", rest)) => format!("{}{rest}", labels::PREFIX),
+        Some((labels::PREFIX, rest)) => format!("kit:{rest}"),
+        _ => name.to_owned(),
+    }
+}
+
+pub(crate) fn to_labels(tags: &[Tag]) -> Labels {
+    by_name(tags)
+        .into_iter()
+        .map(|(name, value)| (key_of(&name), value))
+        .collect()
+}
+
+/// Returns the tags of a new machine or volume with these labels of Kit.
+pub(crate) fn from_labels(cluster: &str, address: &Address, labels: &Labels) -> Vec<Tag> {
+    let own = labels.iter().map(|(name, value)| tag(&key_of(name), value));
+    let mut tags = of_part(cluster, address);
+    tags.extend(own.filter(|tag| tag.key() != Some(ADDRESS)));
+    tags
 }
 
 /// Separator in the tag of a resource. It occurs in no ID, hash or address.

@@ -7,15 +7,15 @@ use aws_sdk_ec2::types::{
 };
 use kit_graph::{Properties, Value};
 use kit_model::{
-    Address, ClusterUid, Generation, GuardedCall, MachineId, Outcome, OwnershipTags, ProviderError,
-    SnapshotId, Token, VolumeId,
+    Address, ClusterUid, Generation, MachineId, OwnershipTags, SnapshotId, Token, VolumeId,
 };
+use kit_provider::{CloudError, CloudResult, CloudVolume};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, failed, fatal, if_found, not_sent, not_yet};
-use crate::listing::{filter, instances_in, is_going, of_member, state_of};
-use crate::provider::{done, send_as_operator, send_request, sent};
+use crate::errors::{Failure, not_sent};
+use crate::listing::{filter, instances_in, of_member, state_of, volume_of};
 use crate::references::{gib, int, text};
+use crate::requests::{done, send_request, sent};
 use crate::subnets::Subnet;
 use crate::tags;
 
@@ -27,16 +27,6 @@ pub(crate) const DATA_DEVICE: &str = "/dev/sdg";
 
 pub(crate) const GIB: u64 = 1 << 30;
 
-/// A member's volume.
-#[derive(Debug, Clone)]
-pub(crate) struct MemberVolume {
-    pub(crate) id: VolumeId,
-    pub(crate) bytes: u64,
-    pub(crate) formed: bool,
-    /// Its availability zone.
-    pub(crate) zone: String,
-}
-
 /// Returns the availability zone of a new volume, from the `subnets` that its machine can use.
 pub(crate) fn zone_of<'s>(address: &Address, subnets: &'s [Subnet]) -> &'s str {
     // Without an IP address, members are distributed over the zones by their names.
@@ -45,9 +35,9 @@ pub(crate) fn zone_of<'s>(address: &Address, subnets: &'s [Subnet]) -> &'s str {
 }
 
 /// Returns the size in the fields of a volume, in GiB.
-fn gib_in(properties: &Properties) -> Result<i32, Outcome> {
+fn gib_in(properties: &Properties) -> CloudResult<i32> {
     let size = gib(properties, "size").and_then(|size| size.try_into().ok());
-    size.ok_or_else(|| fatal("InvalidSize", "the volume has no valid size"))
+    size.ok_or_else(|| CloudError::fatal("InvalidSize", "the volume has no valid size"))
 }
 
 /// Returns the ownership tags of a volume, with the hash of its request.
@@ -81,23 +71,16 @@ fn has_ended<'a>(
 }
 
 /// Returns the member's volume among `volumes`. Retired and deleted ones do not count.
-fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<MemberVolume> {
-    let own_volumes = volumes.iter().filter_map(|volume| {
-        let tags = volume.tags();
-        let ours =
-            tags::ownership(tags, uid).is_some() && !tags::is_retired(tags) && !is_going(volume);
-        let id = VolumeId::from(volume.volume_id()?);
-        let bytes = u64::try_from(volume.size().unwrap_or_default()).unwrap_or_default() * GIB;
-        let zone = volume.availability_zone().unwrap_or_default().to_owned();
-        ours.then(|| MemberVolume {
-            id,
-            bytes,
-            formed: tags::value(tags, tags::FORMED).is_some(),
-            zone,
-        })
-    });
+fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<CloudVolume> {
+    let is_current = |volume: &CloudVolume| {
+        volume.is_in_use() && kit_provider::labels::ownership(&volume.labels, uid).is_some()
+    };
     // The same order as in a listing.
-    own_volumes.min_by(|a, b| a.id.cmp(&b.id))
+    volumes
+        .iter()
+        .filter_map(volume_of)
+        .filter(is_current)
+        .min_by(|a, b| a.id.cmp(&b.id))
 }
 
 impl Connection {
@@ -108,8 +91,7 @@ impl Connection {
         snapshot: Option<&SnapshotId>,
         token: &Token,
         tags: Vec<ec2::Tag>,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    ) -> CloudResult {
         let encrypted = properties.get("encrypted") != Some(&Value::Bool(false));
         let create = self
             .writer
@@ -126,7 +108,7 @@ impl Connection {
             .set_encrypted((encrypted || snapshot.is_none()).then_some(encrypted))
             .set_kms_key_id(text(properties, "kms_key").map(str::to_owned))
             .tag_specifications(tags::specification(ResourceType::Volume, tags));
-        sent(call, create.send()).await.map(drop)
+        sent(create.send()).await.map(drop)
     }
 
     /// Returns the volume of a member, if it has one.
@@ -134,7 +116,7 @@ impl Connection {
         &self,
         uid: &ClusterUid,
         address: &Address,
-    ) -> Result<Option<MemberVolume>, Outcome> {
+    ) -> CloudResult<Option<CloudVolume>> {
         let volumes = self.volumes_by(of_member(uid, address)).await;
         Ok(current_volume(&volumes.map_err(not_sent)?, uid))
     }
@@ -152,8 +134,7 @@ impl Connection {
         address: &Address,
         volume: &VolumeId,
         machine: &MachineId,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    ) -> CloudResult {
         let device = if address.owner().is_some() {
             DATA_DEVICE
         } else {
@@ -165,14 +146,14 @@ impl Connection {
             .volume_id(volume.as_str())
             .instance_id(machine.as_str())
             .device(device);
-        match send_request(call, attach.send()).await? {
+        match send_request(attach.send()).await? {
             Ok(_) => Ok(()),
             // An earlier attempt may have attached it to this machine.
             Err(failure) if failure.is("VolumeInUse") => match self.holders(volume).await {
                 Ok(Some(holders)) if holders.contains(machine) => Ok(()),
-                _ => Err(failure.into_outcome()),
+                _ => Err(failure.into()),
             },
-            Err(failure) => Err(failure.into_outcome()),
+            Err(failure) => Err(failure.into()),
         }
     }
 
@@ -183,8 +164,7 @@ impl Connection {
         &self,
         volume: &VolumeId,
         properties: &Properties,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    ) -> CloudResult {
         let size = gib_in(properties)?;
         let kind = VolumeType::from(text(properties, "type").unwrap_or("gp3"));
         // Without a value, EC2 keeps the former one.
@@ -230,21 +210,12 @@ impl Connection {
             .volume_id(volume.as_str())
             .size(size)
             .volume_type(kind);
-        done(
-            call,
-            change.set_iops(iops).set_throughput(throughput).send(),
-        )
-        .await
+        done(change.set_iops(iops).set_throughput(throughput).send()).await
     }
 
     /// Detaches a volume by force from a terminated machine, and never from one that may still
     /// write to it.
-    pub(crate) async fn force_detach(
-        &self,
-        volume: &VolumeId,
-        machine: &MachineId,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
+    pub(crate) async fn force_detach(&self, volume: &VolumeId, machine: &MachineId) -> CloudResult {
         let response = self
             .reader
             .describe_instances()
@@ -268,7 +239,7 @@ impl Connection {
             Err(failure) => return Err(not_sent(failure)),
         };
         if !ended {
-            return Err(not_yet(
+            return Err(CloudError::not_yet(
                 "HolderLives",
                 format!("volume {volume} is attached to {machine}, which is not terminated yet"),
             ));
@@ -279,33 +250,12 @@ impl Connection {
             .volume_id(volume.as_str())
             .instance_id(machine.as_str())
             .force(true);
-        sent(call, detach.send()).await.map(drop)
-    }
-
-    /// Adds a tag to a volume.
-    pub(crate) async fn note(
-        &self,
-        volume: &VolumeId,
-        name: &str,
-        value: &str,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
-        self.add_tag(volume.as_str(), tags::tag(name, value), call)
-            .await
+        done(detach.send()).await
     }
 
     /// Adds a tag to a resource of any kind.
-    pub(crate) async fn add_tag(
-        &self,
-        id: &str,
-        tag: ec2::Tag,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
-        done(
-            call,
-            self.writer.create_tags().resources(id).tags(tag).send(),
-        )
-        .await
+    pub(crate) async fn add_tag(&self, id: &str, tag: ec2::Tag) -> CloudResult {
+        done(self.writer.create_tags().resources(id).tags(tag).send()).await
     }
 
     /// Returns the machines to which a volume is attached. None if EC2 does not show the volume.
@@ -318,28 +268,6 @@ impl Connection {
                 .filter_map(|it| it.instance_id().map(MachineId::from))
                 .collect()
         }))
-    }
-
-    /// Deletes a volume of this cluster with its data.
-    pub(crate) async fn delete_volume(
-        &self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-    ) -> Result<(), ProviderError> {
-        let described = if_found(self.volume(volume).await)?.flatten();
-        if described.is_none_or(|it| tags::ownership(it.tags(), uid).is_none()) {
-            return Err(failed(
-                "NoSuchVolume",
-                format!("the cluster has no volume {volume}"),
-            ));
-        }
-        let delete = self
-            .writer
-            .delete_volume()
-            .volume_id(volume.as_str())
-            .send();
-        if_found(send_as_operator(delete).await?)?;
-        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ mod world;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kit_aws::{Adoptions, AwsSource, of_administrator, of_importer, of_managers, of_operator};
+use kit_aws::{AwsSource, of_administrator, of_managers, of_operator};
 use kit_graph::{Cluster, FORMAT_VERSION, Graph, Instance, Resource};
 use kit_model::{
     Action, Address, Authority, Console as _, MachineId, MachineState, MetadataQuery,
@@ -337,25 +337,21 @@ async fn operator_policy_matches_calls() {
     let Some(adopted) = world::empty_world() else {
         return;
     };
-    let vpc = by_hand(&format!(
-        "print(ec2.create_vpc(CidrBlock='{}')['Vpc']['VpcId'])",
-        adopted.cidrs()[0]
-    ))
-    .remove(0);
-    let adoptions: Adoptions = [("net.vpc".into(), vpc)].into();
-    adopted
-        .provider
-        .adopt(&adopted.uid, &spec(&adopted), &adoptions)
-        .await
-        .expect("adopted");
+    // Earlier versions could adopt a network.
+    let (address, vpc) = adopted.network().remove(0);
+    done(&adopted, world::create(&adopted.uid, &address, vpc)).await;
+    let (vpc, uid) = (adopted.list().await.resources.remove(0).id, &adopted.uid);
+    by_hand(&format!(
+        "ec2.create_tags(Resources=['{vpc}'], Tags=[{{'Key': 'kit:adopted', 'Value': '{uid}'}}])"
+    ));
     let Some(mut world) = world::empty_world() else {
         return;
     };
     world.by = Authority::Operator;
     let [elastic_ip, _] = elastic_ip_by_hand();
-    let mut adoptions = world.network();
-    adoptions.push(("entry".into(), world.interface(2, &elastic_ip)));
-    adoptions.push((
+    let mut resources = world.network();
+    resources.push(("entry".into(), world.interface(2, &elastic_ip)));
+    resources.push((
         "nat".into(),
         instance("aws.NatGateway", &[("vpc", world::reference("net.vpc"))]),
     ));
@@ -378,7 +374,7 @@ async fn operator_policy_matches_calls() {
     let web = world.load_balancer("ab", r#"[{"port": 80, "target_port": 8080}]"#);
     let policy = operator_policy(
         &world,
-        adoptions.iter().chain([&("web".into(), Arc::clone(&web))]),
+        resources.iter().chain([&("web".into(), Arc::clone(&web))]),
     );
     let limit = Limit::to(&policy);
     let provider = instance("aws.Provider", &[("region", "us-east-1".into())]);
@@ -397,10 +393,10 @@ async fn operator_policy_matches_calls() {
         .ensure_manager_role(&spec(&world))
         .await
         .expect("ready");
-    for (address, described) in &adoptions {
+    for (address, described) in &resources {
         done(&world, create(&world.uid, address, Arc::clone(described))).await;
     }
-    let (address, firewall) = adoptions
+    let (address, firewall) = resources
         .iter()
         .find(|(_, made)| made.kind == "aws.SecurityGroup")
         .expect("a firewall");
@@ -436,7 +432,12 @@ async fn operator_policy_matches_calls() {
         .expect("listed")
         .machines
         .remove(0);
-    world.provider.output(&machine.id).await.expect("read");
+    world
+        .provider
+        .account
+        .output(&machine.id)
+        .await
+        .expect("read");
     let properties = Arc::new([("size".to_owned(), "2GiB".into())].into_iter().collect());
     for _ in 0..2 {
         // A repeated request must not fail, although EC2 refuses a second change for hours.
@@ -461,7 +462,7 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
         world.cluster,
         world.ip(9)
     ));
-    for (address, _) in adoptions.iter().rev() {
+    for (address, _) in resources.iter().rev() {
         world
             .provider
             .remove_resource(&world.uid, address)
@@ -470,6 +471,7 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
     }
     world
         .provider
+        .account
         .snapshots_of(&world.uid, &"a.m1".into())
         .await
         .expect("listed");
@@ -529,91 +531,4 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
             world.cluster.as_str()
         );
     }
-}
-
-#[tokio::test]
-async fn importer_policy_matches_calls() {
-    let _turn = TURN.lock().await;
-    let Some(world) = world::empty_world() else {
-        return;
-    };
-    let [vpc, lan, way] = world::network_by_hand(&world);
-    let volume = world::volume_by_hand(&lan, 1);
-    world
-        .provider
-        .claim_cluster(&world.cluster, world.uid.clone())
-        .await
-        .expect("claimed");
-    let names = ["net.vpc", "net.lan", "net.gateway", "a.m1"];
-    let adoptions: Adoptions = names
-        .map(Address::from)
-        .into_iter()
-        .zip([vpc, lan, way, volume])
-        .collect();
-    let policy = of_importer(&spec(&world), &Vec::from_iter(adoptions.clone())).expect("a policy");
-    let limit = Limit::to(&policy);
-    provider_of(&world.cluster)
-        .cluster_claim(&world.cluster)
-        .await
-        .expect("asked")
-        .expect("there");
-    world
-        .provider
-        .check_adoptions(None, &spec(&world), &adoptions)
-        .await
-        .expect("they match");
-    world
-        .provider
-        .adopt(&world.uid, &spec(&world), &adoptions)
-        .await
-        .expect("adopted");
-    let calls = asked_for();
-    let machine = by_hand(&format!(
-        "i = ec2.run_instances(ImageId='{}', InstanceType='t3.small', MinCount=1, MaxCount=1, SubnetId='{}', \
-         PrivateIpAddress='{}')['Instances'][0]['InstanceId']\n\
-         ec2.get_waiter('instance_running').wait(InstanceIds=[i])\nprint(i)",
-        world::image(),
-        adoptions[&"net.lan".into()],
-        world.ip(2)
-    ));
-    lab("calls-clear", None);
-    let one: Adoptions = [("b.m1".into(), machine[0].clone())].into();
-    let why = world
-        .provider
-        .check_adoptions(Some(&world.uid), &spec(&world), &one)
-        .await
-        .expect_err("the security group is missing");
-    assert!(
-        why.message.contains("net.firewall does not exist yet"),
-        "{why:?}"
-    );
-    by_hand(&format!(
-        "ec2.terminate_instances(InstanceIds=['{}'])",
-        machine[0]
-    ));
-    assert_eq!(&calls | &asked_for(), allowed(&policy));
-    drop(limit);
-    let ownership = policy["Statement"].as_array().expect("statements").iter();
-    let ownership = ownership
-        .filter(|statement| statement["Action"] == "ec2:CreateTags")
-        .map(|ownership| &ownership["Resource"]);
-    let ids = adoptions.values().map(String::as_str);
-    assert!(
-        ownership
-            .flat_map(|arns| arns.as_array().expect("ARNs"))
-            .zip(ids)
-            .all(|(arn, id)| {
-                arn.as_str().is_some_and(|arn| {
-                    arn.starts_with("arn:aws:ec2:us-east-1:") && arn.ends_with(id)
-                })
-            })
-    );
-    let machine = [("b.m1".into(), machine[0].clone())];
-    let why = of_importer(&spec(&world), &machine).expect_err("the volume needs a permission, too");
-    assert!(why.to_string().contains("b.m1=vol-"), "{why}");
-    world
-        .provider
-        .release_cluster(&world.cluster, &world.uid)
-        .await
-        .expect("released");
 }

@@ -86,6 +86,7 @@ fn machine(container: ContainerSummary) -> CloudMachine {
         public_ip: None,
         type_name: None,
         created: created.map(|seconds| UNIX_EPOCH + Duration::from_secs(seconds)),
+        end: None,
     }
 }
 

@@ -27,6 +27,7 @@ fn resource(network: Network) -> Option<CloudResource> {
         labels: network.labels?.into_iter().collect(),
         load_balancer: None,
         subnet: config.ip_range.or(config.subnet)?.parse().ok(),
+        is_ready: true,
     })
 }
 

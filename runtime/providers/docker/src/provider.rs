@@ -8,7 +8,7 @@ use kit_model::{ClusterUid, Spec, StepLog};
 use kit_provider::labels::Labels;
 use kit_provider::{
     Cloud, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume, Exec, Launch,
-    NewObject, NewVolume, Object, Power, ProviderDefinition, invalid_settings,
+    NewObject, NewVolume, Object, Power, ProviderDefinition, Scope, invalid_settings,
 };
 use kit_system::OperatorError;
 
@@ -88,7 +88,7 @@ impl Cloud for DockerCloud {
         self.engine.create_claim(cluster, labels).await
     }
 
-    async fn machines(&self) -> CloudResult<Vec<CloudMachine>> {
+    async fn machines(&self, _scope: Scope<'_>) -> CloudResult<Vec<CloudMachine>> {
         self.engine.machines().await
     }
 

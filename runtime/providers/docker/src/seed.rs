@@ -160,6 +160,7 @@ mod tests {
             spot: false,
             maintenance: None,
             restores: false,
+            docker_version: None,
             health: false,
             join: None,
         };

@@ -80,6 +80,7 @@ impl Engine {
                 zone: None,
                 created: None,
                 snapshots: Vec::new(),
+                state: None,
             }
         };
         let with_data = volumes

@@ -33,6 +33,7 @@ pub(crate) struct ServerType {
 struct Offer {
     name: String,
     deprecation: Option<Deprecation>,
+    available: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -61,6 +62,13 @@ impl ServerType {
             .end_in(location)
             .is_some_and(|end| end < jiff::Timestamp::now());
         !is_retired && self.locations.iter().any(|it| it.name == location)
+    }
+
+    /// True if Hetzner lists it as sold out. Users report that a creation may succeed anyway.
+    pub(crate) fn is_sold_out_in(&self, location: &str) -> bool {
+        self.locations
+            .iter()
+            .any(|offer| offer.name == location && offer.available == Some(false))
     }
 
     /// Returns the architecture of its `kitc`.

@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::catalog::ServerType;
 use crate::client::{Client, Named, Token};
 use crate::servers::Fields;
+use crate::volumes::Misplaced;
 use crate::{Project, networks};
 
 /// Maximum number of servers in a spread placement group.
@@ -155,25 +156,11 @@ impl Project {
                 return Ok(Some((address.clone(), why)));
             }
         }
-        self.find_moved(&machines).await
-    }
-
-    /// Finds a member whose volume is in another location than the file names.
-    async fn find_moved(
-        &self,
-        machines: &[(Address, Fields)],
-    ) -> CloudResult<Option<(Address, String)>> {
-        let Some(uid) = self.uid().await? else {
-            return Ok(None);
-        };
-        let moved = self.list_volumes(&uid).await?.into_iter().find_map(|volume| {
-            let owner = labels::address_in(&volume.labels, &uid)?;
-            let (address, fields) = machines.iter().find(|(address, _)| *address == owner)?;
-            let zone = volume.zone.as_ref().filter(|zone| *zone != self.location_of(fields))?;
-            let why = format!("its volume {} is in {zone}, and cannot move. Keep that `location`, or replace the member by one with another name", volume.id);
-            volume.is_in_use().then(|| (address.clone(), why))
-        });
-        Ok(moved)
+        let misplaced = self.misplaced_volumes(spec).await?;
+        Ok(misplaced.into_iter().find(|volume| volume.may_have_data).map(|Misplaced { member, id, location, .. }| {
+let why = format!("its volume {id} is in {location}, and cannot move. Keep that `location`, or replace the member by one with another name");
+(member, why)
+}))
     }
 
     /// Checks that a token can write to this project. With that of another project, the managers
@@ -200,14 +187,25 @@ impl Project {
     /// Returns warnings about what would fail later: logins and repairs.
     pub(crate) async fn spec_warnings(&self, spec: &Spec) -> Vec<String> {
         let mut warnings = BTreeSet::new();
-        let is_ssh = |rule: &networks::Rule| rule.port == 22 && rule.protocol == "tcp";
+        let is_ssh = |rule: &networks::Rule| {
+            rule.port == 22 && rule.protocol == "tcp" && rule.from.addr().is_ipv4()
+        };
         for resource in &spec.resources {
             if parse_network(&resource.instance).is_some_and(|it| !it.allow.iter().any(is_ssh)) {
                 warnings.insert(format!(
-                    "port 22 of {} is closed, so kitc reaches its machines only from inside the network; add it to `allow`",
+                    "port 22 of {} is closed for IPv4, so kitc reaches its machines only from inside the network; add it to `allow`",
                     resource.address
                 ));
             }
+        }
+        for Misplaced {
+            member,
+            id,
+            location,
+            may_have_data,
+        } in self.misplaced_volumes(spec).await.unwrap_or_default()
+        {
+            warnings.extend((!may_have_data).then(|| format!("{member} gets a new volume, and Kit deletes its unused volume {id} in {location}")));
         }
         // Without an answer, the checks of the machines have the error.
         let Ok(types) = self.api.server_types().await else {
@@ -219,6 +217,12 @@ impl Project {
             if offered(&types, &fields.kind, location).is_ok() {
                 let checked = architecture_of_all(&types, &fields, location);
                 warnings.extend(checked.err().map(|error| error.to_string()));
+            }
+            let is_sold_out = |name: &&str| {
+                offered(&types, name, location).is_ok_and(|kind| kind.is_sold_out_in(location))
+            };
+            if fields.types().iter().all(is_sold_out) {
+                warnings.insert(format!("Hetzner lists {} as sold out in {location}, so new machines may have to wait; add other types to `or_types`", fields.types().join(" and ")));
             }
             for kind in types
                 .iter()

@@ -2,12 +2,16 @@
 
 use async_trait::async_trait;
 use kit_graph::{Instance, Properties, SecretText};
-use kit_model::{Address, ClusterUid, ListingPace, MonthlyCost, ResourceSpec, Spec};
-use kit_provider::labels::{self, Labels};
+use kit_model::{
+    Address, ClusterUid, Difference, ListingPace, MachineId, MachineRequest, MonthlyCost,
+    ResourceSpec, Spec, StepLog,
+};
+use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::{
     Cloud, CloudMachine, CloudResource, CloudResult, CloudVolume, Launch, NewObject, NewVolume,
-    Object, Power, parse_fields,
+    Object, Power, Scope, parse_fields,
 };
+use kit_system::{OperatorError, ResultExt as _, codes};
 use serde_json::json;
 
 use crate::Project;
@@ -60,7 +64,7 @@ impl Cloud for Project {
         self.api.post("placement_groups", group).await
     }
 
-    async fn machines(&self) -> CloudResult<Vec<CloudMachine>> {
+    async fn machines(&self, _scope: Scope<'_>) -> CloudResult<Vec<CloudMachine>> {
         let servers = self.servers().await?;
         Ok(servers.into_iter().map(Server::into_machine).collect())
     }
@@ -97,14 +101,18 @@ impl Cloud for Project {
         }
     }
 
-    async fn set_target(
+    async fn set_targets(
         &self,
         load_balancer: &CloudResource,
-        machine: &CloudMachine,
+        machines: &[MachineId],
         is_target: bool,
     ) -> CloudResult {
-        self.change_target(load_balancer.name.as_str(), machine, is_target)
-            .await
+        for machine in machines {
+            kit_provider::check_lease().await?;
+            self.change_target(load_balancer.name.as_str(), machine, is_target)
+                .await?;
+        }
+        Ok(())
     }
 
     async fn create_volume(&self, volume: &NewVolume<'_>) -> CloudResult {
@@ -132,6 +140,52 @@ impl Cloud for Project {
 
     async fn prepare_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult {
         self.prepare_server(machine, launch).await
+    }
+
+    async fn change_machine(
+        &self,
+        machine: &CloudMachine,
+        _fields: &Properties,
+        changes: &LabelChanges,
+    ) -> CloudResult {
+        // The request replaces all labels.
+        let mut labels = labels::as_listed(&machine.labels);
+        for (name, value) in changes {
+            match value {
+                Some(value) => labels.insert(name.clone(), value.clone()),
+                None => labels.remove(name),
+            };
+        }
+        self.api
+            .put(
+                &format!("servers/{}", machine.id),
+                json!({ "labels": labels }),
+            )
+            .await
+    }
+
+    async fn differences(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+        machines: &[(Address, CloudMachine)],
+    ) -> CloudResult<Vec<Difference>> {
+        let (firewalls, load_balancers) = tokio::try_join!(
+            self.compare_firewalls(uid, spec),
+            self.compare_load_balancers(uid, spec)
+        )?;
+        let labels = machines
+            .iter()
+            .flat_map(|(address, machine)| labels::differences(spec, address, &machine.labels));
+        Ok([firewalls, load_balancers, labels.collect()].concat())
+    }
+
+    async fn prepare(&self, spec: &Spec, step: StepLog<'_>) -> Result<(), OperatorError> {
+        let deleted = self.delete_misplaced_volumes(spec, step).await;
+        deleted.context(
+            codes::PROVIDER_SILENT,
+            "cannot check the locations of the volumes",
+        )
     }
 
     async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult {
@@ -179,8 +233,15 @@ impl Cloud for Project {
         self.check_server(&parse_fields(&machine.properties)?).await
     }
 
-    async fn check_spec(&self, spec: &Spec) -> CloudResult<Option<(Address, String)>> {
-        self.find_misfit(spec).await
+    async fn check_spec(
+        &self,
+        spec: &Spec,
+        new: &[MachineRequest],
+    ) -> CloudResult<Option<(Address, String)>> {
+        match new {
+            [] => Ok(None),
+            _ => self.find_misfit(spec).await,
+        }
     }
 
     async fn check_resource(&self, resource: &ResourceSpec, spec: &Spec) -> CloudResult {
@@ -198,7 +259,7 @@ impl Cloud for Project {
         self.cost_of(spec).await.map(Some)
     }
 
-    async fn warnings(&self, spec: &Spec) -> Vec<String> {
+    async fn warnings(&self, spec: &Spec, _is_new: bool) -> Vec<String> {
         self.spec_warnings(spec).await
     }
 }

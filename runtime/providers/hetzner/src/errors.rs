@@ -5,12 +5,20 @@ use kit_provider::CloudError;
 use kit_system::root_cause;
 use serde::Deserialize;
 
-/// Codes with which Hetzner refuses a server for lack of hardware.
-pub(crate) const SOLD_OUT: [&str; 2] = ["resource_unavailable", "placement_error"];
+/// Codes with which Hetzner refuses a server for lack of hardware, or in a closed location.
+const SOLD_OUT: [&str; 3] = [
+    "resource_unavailable",
+    "placement_error",
+    "no_space_left_in_location",
+];
+
+/// Message of an `invalid_input` for a type that is retired or sold out. Source: issue 16 of
+/// paperclipinc/karpenter-provider-hetzner, 2026.
+const UNSUPPORTED_LOCATION: &str = "unsupported location for server type";
 
 /// Codes that end when another action does. A deleted server leaves the listing at once, and keeps
 /// its addresses and its volume for some more seconds.
-const NOT_YET: [&str; 12] = [
+const NOT_YET: [&str; 15] = [
     "locked",
     "resource_locked",
     "conflict",
@@ -19,9 +27,13 @@ const NOT_YET: [&str; 12] = [
     "resource_in_use",
     "ip_not_available",
     "primary_ip_assigned",
+    "primary_ip_already_assigned",
     "volume_already_attached",
     "server_already_attached",
     "target_already_defined",
+    // Hetzner's Terraform provider repeats the attachment of a network after these.
+    "service_error",
+    "no_subnet_available",
     // An earlier request with the same name has arrived. The next listing shows its object.
     "uniqueness_error",
 ];
@@ -32,20 +44,21 @@ const NOT_YET: [&str; 12] = [
 pub(crate) struct ApiError {
     pub(crate) code: String,
     pub(crate) message: String,
+    details: serde_json::Value,
 }
 
 impl ApiError {
     /// Classifies the error of a request with this HTTP status.
     pub(crate) fn into_refusal(self, status: u16) -> CloudError {
         let class = match self.class() {
-            Some(class) => class,
+            Some(class) if status < 500 || self.code != "service_error" => class,
             None if self.code == "not_found" => return CloudError::NotFound(self.message),
             // A proxy may have answered after the API got the request.
-            None if status >= 500 || self.code.is_empty() => {
+            _ if status >= 500 || self.code.is_empty() => {
                 let why = format!("Hetzner answered with status {status} {}", self.message);
                 return CloudError::unknown(why.trim_end());
             }
-            None => ErrorClass::Fatal,
+            _ => ErrorClass::Fatal,
         };
         CloudError::refused(class, &self.code, self.message)
     }
@@ -61,7 +74,13 @@ impl ApiError {
         match self.code.as_str() {
             code if NOT_YET.contains(&code) => Some(ErrorClass::NotYet),
             code if SOLD_OUT.contains(&code) => Some(ErrorClass::Capacity),
-            "resource_limit_exceeded" | "no_space_left_in_location" => Some(ErrorClass::Capacity),
+            "invalid_input"
+                if self.message.contains(UNSUPPORTED_LOCATION)
+                    || self.details.to_string().contains(UNSUPPORTED_LOCATION) =>
+            {
+                Some(ErrorClass::Capacity)
+            }
+            "resource_limit_exceeded" => Some(ErrorClass::Quota),
             _ => None,
         }
     }
@@ -91,8 +110,12 @@ mod tests {
     use super::*;
 
     fn refusal(status: u16, code: &str) -> CloudError {
-        let (code, message) = (code.to_owned(), String::new());
-        ApiError { code, message }.into_refusal(status)
+        let code = code.to_owned();
+        ApiError {
+            code,
+            ..ApiError::default()
+        }
+        .into_refusal(status)
     }
 
     #[test]

@@ -2,9 +2,11 @@
 //! only while it is a ready node.
 
 use kit_graph::{Instance, Value};
-use kit_model::{ClusterUid, LoadBalancer, ResourceSpec, Spec, TargetState};
+use kit_model::{
+    ClusterUid, Difference, LoadBalancer, MachineId, ResourceSpec, Setting, Spec, TargetState,
+};
 use kit_provider::labels::{self, Labels};
-use kit_provider::{CloudError, CloudMachine, CloudResource, CloudResult, NewObject, parse_fields};
+use kit_provider::{CloudError, CloudResource, CloudResult, NewObject, parse_fields};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -43,6 +45,27 @@ struct Listed {
 #[derive(Deserialize)]
 struct Service {
     listen_port: u16,
+    #[serde(flatten)]
+    settings: serde_json::Value,
+}
+
+/// Describes a service in the form of the API.
+fn describe_service(port: u16, service: &serde_json::Value) -> Setting {
+    let check = &service["health_check"];
+    let protocol = service["protocol"].as_str().unwrap_or_default();
+    let proxy = if service["proxyprotocol"] == true {
+        " with the PROXY protocol"
+    } else {
+        ""
+    };
+    let path = check["http"]["path"]
+        .as_str()
+        .filter(|_| check["protocol"] != "tcp")
+        .unwrap_or_default();
+    Setting::Other(format!(
+        "the listener {port}/{protocol} to port {}{proxy} (health check {}{path})",
+        service["destination_port"], check["port"]
+    ))
 }
 
 #[derive(Default, Deserialize)]
@@ -112,6 +135,7 @@ impl Listed {
             labels: self.labels,
             subnet: None,
             load_balancer: Some(load_balancer),
+            is_ready: true,
         }
     }
 }
@@ -123,6 +147,36 @@ impl Project {
     ) -> CloudResult<Vec<CloudResource>> {
         let listed: Vec<Listed> = self.api.list_own("load_balancers", uid).await?;
         Ok(listed.into_iter().map(Listed::into_resource).collect())
+    }
+
+    pub(crate) async fn compare_load_balancers(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+    ) -> CloudResult<Vec<Difference>> {
+        let mut differences = Vec::new();
+        for listed in self.api.list_own::<Listed>("load_balancers", uid).await? {
+            let address = labels::address_in(&listed.labels, uid);
+            let Some(resource) = address.and_then(|address| spec.resource(&address)) else {
+                continue;
+            };
+            let fields: Fields = parse_fields(&resource.instance.properties)?;
+            let kind = |name: &str| [Setting::Other(format!("the type {name}"))];
+            let wanted = fields
+                .listeners
+                .iter()
+                .map(|listener| describe_service(listener.port, &listener.to_service()));
+            let actual = listed
+                .services
+                .iter()
+                .map(|service| describe_service(service.listen_port, &service.settings));
+            differences.extend(Difference::between(
+                &resource.address,
+                wanted.chain(kind(&fields.kind)),
+                actual.chain(kind(&listed.load_balancer_type.name)),
+            ));
+        }
+        Ok(differences)
     }
 
     /// Checks that the type of a load balancer exists, and has room for its listeners and targets.
@@ -208,10 +262,10 @@ impl Project {
     pub(crate) async fn change_target(
         &self,
         path: &str,
-        server: &CloudMachine,
+        server: &MachineId,
         is_target: bool,
     ) -> CloudResult {
-        let id = number_of(server.id.as_str())?;
+        let id = number_of(server.as_str())?;
         let mut target = json!({ "type": "server", "server": { "id": id } });
         let mut action = "remove_target";
         if is_target {

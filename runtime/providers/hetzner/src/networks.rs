@@ -5,10 +5,13 @@
 
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::Instance;
-use kit_model::{ClusterUid, OwnershipTags};
+use kit_model::{Address, ClusterUid, Difference, OwnershipTags, Setting, Spec};
 use kit_provider::labels::{self, Labels};
-use kit_provider::{CloudError, CloudResource, CloudResult, NewObject, parse_fields};
-use serde::Deserialize;
+use kit_provider::{
+    Cloud as _, CloudError, CloudMachine, CloudResource, CloudResult, NewObject, Scope,
+    parse_fields,
+};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::Project;
@@ -35,7 +38,7 @@ pub(crate) struct Fields {
 #[derive(Deserialize)]
 pub(crate) struct Rule {
     pub(crate) port: u16,
-    from: IpNet,
+    pub(crate) from: IpNet,
     pub(crate) protocol: String,
 }
 
@@ -60,9 +63,73 @@ struct Subnet {
     network_zone: String,
 }
 
+#[derive(Deserialize)]
+struct Firewall {
+    labels: Labels,
+    rules: Vec<FirewallRule>,
+    applied_to: Vec<Value>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct FirewallRule {
+    direction: String,
+    protocol: String,
+    port: Option<String>,
+    source_ips: Vec<IpNet>,
+    #[serde(skip_serializing)]
+    destination_ips: Vec<IpNet>,
+}
+
+impl Firewall {
+    /// Returns the cluster's servers in its network to which it does not apply.
+    fn lacks(
+        &self,
+        uid: &ClusterUid,
+        servers: &[CloudMachine],
+    ) -> impl Iterator<Item = (Address, u64)> {
+        servers.iter().filter_map(|server| {
+            let id = number_of(server.id.as_str()).ok()?;
+            let is_outside = server.networks.contains(self.labels.get(NETWORK)?)
+                && !self
+                    .applied_to
+                    .iter()
+                    .any(|target| target["server"]["id"] == id);
+            Some((
+                labels::address_in(&server.labels, uid).filter(|_| is_outside)?,
+                id,
+            ))
+        })
+    }
+}
+
+impl FirewallRule {
+    fn settings(&self) -> Vec<Setting> {
+        let ports = match &self.port {
+            Some(port) => format!("{port}/{}", self.protocol),
+            None => self.protocol.clone(),
+        };
+        let incoming = self.source_ips.iter().map(|from| Setting::Rule {
+            ports: ports.clone(),
+            from: from.to_string(),
+        });
+        let outgoing = self
+            .destination_ips
+            .iter()
+            .map(|to| Setting::Other(format!("the outgoing rule {ports} to {to}")));
+        incoming.chain(outgoing).collect()
+    }
+}
+
 impl Fields {
-    fn rules(&self) -> Vec<Value> {
-        let rule = |rule: &Rule| json!({ "direction": "in", "protocol": rule.protocol, "port": rule.port.to_string(), "source_ips": [rule.from] });
+    fn rules(&self) -> Vec<FirewallRule> {
+        let rule = |rule: &Rule| FirewallRule {
+            direction: "in".to_owned(),
+            protocol: rule.protocol.clone(),
+            port: Some(rule.port.to_string()),
+            source_ips: vec![rule.from],
+            destination_ips: Vec::new(),
+        };
         self.allow.iter().map(rule).collect()
     }
 
@@ -89,9 +156,41 @@ impl Project {
                 subnet: Some(labels.get(SUBNET)?.replace('-', "/").parse().ok()?),
                 load_balancer: None,
                 labels,
+                is_ready: true,
             })
         };
         Ok(firewalls.into_iter().filter_map(network).collect())
+    }
+
+    /// Compares the rules of the firewalls with `spec`, and finds servers outside of their firewall.
+    pub(crate) async fn compare_firewalls(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+    ) -> CloudResult<Vec<Difference>> {
+        // A server that is created in between must not seem to be outside.
+        let servers = self.machines(Scope::All).await?;
+        let mut differences = Vec::new();
+        for firewall in self.api.list_own::<Firewall>("firewalls", uid).await? {
+            let address = labels::address_in(&firewall.labels, uid);
+            let Some(resource) = address.and_then(|address| spec.resource(&address)) else {
+                continue;
+            };
+            let rules = parse_fields::<Fields>(&resource.instance.properties)?.rules();
+            let attachments = firewall.lacks(uid, &servers).map(|(member, id)| {
+                Setting::Other(format!("the firewall on server {id} of {member}"))
+            });
+            let wanted = rules
+                .iter()
+                .flat_map(FirewallRule::settings)
+                .chain(attachments);
+            differences.extend(Difference::between(
+                &resource.address,
+                wanted,
+                firewall.rules.iter().flat_map(FirewallRule::settings),
+            ));
+        }
+        Ok(differences)
     }
 
     /// Returns the network in the field `existing`, if that is set.
@@ -191,6 +290,16 @@ impl Project {
         self.api
             .post(&path, json!({ "rules": fields.rules() }))
             .await?;
+        let servers = self.machines(Scope::All).await?;
+        let firewall: Firewall = self.api.get(listed.name.as_str()).await?;
+        let outside = firewall.lacks(&new.ownership.uid, &servers);
+        let outside = Vec::from_iter(
+            outside.map(|(_, id)| json!({ "type": "server", "server": { "id": id } })),
+        );
+        if !outside.is_empty() {
+            let path = format!("{}/actions/apply_to_resources", listed.name);
+            self.api.post(&path, json!({ "apply_to": outside })).await?;
+        }
         let labels = json!({ "labels": fields.labels(new, network.id) });
         self.api.put(listed.name.as_str(), labels).await
     }

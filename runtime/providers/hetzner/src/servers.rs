@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::Project;
 use crate::client::{Named, number_of, parse_time};
-use crate::errors::SOLD_OUT;
+
 use crate::networks::firewall_of;
 
 pub(crate) const MAX_USER_DATA_BYTES: usize = 32 << 10;
@@ -111,9 +111,9 @@ impl Server {
     fn state(&self) -> MachineState {
         match self.status.as_str() {
             "running" | "migrating" => MachineState::Running,
-            "starting" | "rebuilding" => MachineState::Pending,
+            "initializing" | "starting" | "rebuilding" => MachineState::Pending,
             "stopping" => MachineState::Stopping,
-            "off" | "initializing" => MachineState::Stopped,
+            "off" => MachineState::Stopped,
             "deleting" => MachineState::ShuttingDown,
             _ => MachineState::Unknown,
         }
@@ -127,7 +127,8 @@ impl Server {
             noun: "server",
             state,
             has_run: !self.private_net.is_empty()
-                || !matches!(state, MachineState::Stopped | MachineState::Unknown),
+                || !(self.status == "initializing"
+                    || matches!(state, MachineState::Stopped | MachineState::Unknown)),
             ips: ips.copied().collect(),
             networks: networks().map(|it| it.network.to_string()).collect(),
             public_ip: self.public_net.ip(),
@@ -136,6 +137,7 @@ impl Server {
             created: self.created.as_deref().and_then(parse_time),
             name: self.name,
             labels: self.labels,
+            end: None,
         }
     }
 }
@@ -169,12 +171,14 @@ impl Project {
             let time = self.sold_out.lock().get(&key(kind)).copied();
             time.filter(|time| time.elapsed() < SOLD_OUT_FOR)
         });
+        let mut last_message = String::new();
         for kind in types {
             server["server_type"] = kind.into();
             match self.api.post("servers", server.clone()).await {
-                Err(CloudError::Refused(error)) if SOLD_OUT.contains(&error.code.as_str()) => {
+                Err(CloudError::Refused(error)) if error.class == ErrorClass::Capacity => {
+                    last_message = error.message;
                     self.sold_out.lock().insert(key(kind), Instant::now());
-                    launch.check_lease()?;
+                    kit_provider::check_lease().await?;
                 }
                 // The image is gone. No other process will create it.
                 Err(CloudError::NotFound(why)) => return Err(CloudError::invalid(why)),
@@ -182,7 +186,7 @@ impl Project {
             }
         }
         let why = format!(
-            "Hetzner has no free server of the type {} in {location}; add other types to `or_types`",
+            "Hetzner has no {} in {location}: {last_message}",
             fields.types().join(" or ")
         );
         Err(CloudError::refused(ErrorClass::Capacity, "SoldOut", why))
@@ -210,22 +214,34 @@ impl Project {
         {
             server["placement_group"] = group.id.into();
         }
-        if let Some(name) = &fields.primary_ip {
-            let id = self.primary_ip(name).await?.id;
-            server["public_net"] = json!({ "enable_ipv4": true, "enable_ipv6": true, "ipv4": id });
+        // The former server of its member may still have that address.
+        if fields.primary_ip.is_some() {
+            server["public_net"] = json!({ "enable_ipv4": false, "enable_ipv6": true });
         }
         Ok(server)
     }
 
-    /// Attaches the volume, and then the network. Both must be there at the first boot.
+    /// Attaches the primary IP, the volume, and then the network. All must be there at the first boot.
     pub(crate) async fn prepare_server(
         &self,
         server: &CloudMachine,
         launch: &Launch<'_>,
     ) -> CloudResult {
+        let fields: Fields = parse_fields(launch.fields)?;
+        if let Some(name) = fields.primary_ip.filter(|_| server.public_ip.is_none()) {
+            let path = format!(
+                "primary_ips/{}/actions/assign",
+                self.primary_ip(&name).await?.id
+            );
+            let assignee =
+                json!({ "assignee_type": "server", "assignee_id": number_of(server.id.as_str())? });
+            kit_provider::check_lease().await?;
+            self.api.post(&path, assignee).await?;
+            kit_provider::check_lease().await?;
+        }
         if let Some(volume) = launch.volume.filter(|it| !server.volumes.contains(&it.id)) {
             self.attach_volume(server, volume).await?;
-            launch.check_lease()?;
+            kit_provider::check_lease().await?;
         }
         let path = format!("servers/{}/actions/attach_to_network", server.id);
         let attachment = json!({ "network": number_of(&launch.network.id)?, "ip": launch.ip });

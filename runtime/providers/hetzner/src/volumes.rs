@@ -1,9 +1,9 @@
 //! Volumes.
 
 use kit_graph::Properties;
-use kit_model::ClusterUid;
+use kit_model::{Address, ClusterUid, Spec, StepLog, VolumeId};
 use kit_provider::labels::{self, Labels};
-use kit_provider::{Bytes, CloudResult, CloudVolume, NewVolume, parse_fields};
+use kit_provider::{Bytes, Cloud as _, CloudResult, CloudVolume, NewVolume, Scope, parse_fields};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -38,7 +38,72 @@ pub(crate) fn gibibytes(fields: &Properties) -> CloudResult<u64> {
     parse_fields(fields).map(|Fields { size }| size.0 / GIB)
 }
 
+/// A volume in another location than the file has for its member.
+pub(crate) struct Misplaced {
+    pub(crate) member: Address,
+    pub(crate) id: VolumeId,
+    pub(crate) location: String,
+    /// False as long as the cluster has never had a Swarm, and no server has one of its volumes.
+    pub(crate) may_have_data: bool,
+}
+
 impl Project {
+    pub(crate) async fn misplaced_volumes(&self, spec: &Spec) -> CloudResult<Vec<Misplaced>> {
+        let Some(uid) = self.uid().await? else {
+            return Ok(Vec::new());
+        };
+        let (volumes, servers) =
+            tokio::try_join!(self.list_volumes(&uid), self.machines(Scope::All))?;
+        let may_have_data = volumes.iter().any(|volume| {
+            volume.labels.contains_key(labels::FORMED)
+                || servers
+                    .iter()
+                    .any(|server| server.volumes.contains(&volume.id))
+                || !labels::address_in(&volume.labels, &uid)
+                    .is_some_and(|member| spec.managers().contains(&member))
+        });
+        let misplaced = volumes
+            .into_iter()
+            .filter(CloudVolume::is_in_use)
+            .filter_map(|volume| {
+                let member = labels::address_in(&volume.labels, &uid)?;
+                let fields = parse_fields(&spec.machine_of(&member)?.properties).ok()?;
+                let location = volume
+                    .zone
+                    .filter(|zone| zone != self.location_of(&fields))?;
+                Some(Misplaced {
+                    member,
+                    id: volume.id,
+                    location,
+                    may_have_data,
+                })
+            });
+        Ok(misplaced.collect())
+    }
+
+    /// Lets a new cluster leave a location that has accepted its volumes, but no server.
+    pub(crate) async fn delete_misplaced_volumes(
+        &self,
+        spec: &Spec,
+        step: StepLog<'_>,
+    ) -> CloudResult {
+        for Misplaced {
+            member,
+            id,
+            location,
+            may_have_data,
+        } in self.misplaced_volumes(spec).await?
+        {
+            if !may_have_data {
+                self.api.delete(&format!("volumes/{id}")).await?;
+                step(&format!(
+                    "{member}: deleted its unused volume {id} in {location}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) async fn list_volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
         let mut volumes: Vec<Volume> = self.api.list_own("volumes", uid).await?;
         for volume in &mut volumes {
@@ -54,6 +119,7 @@ impl Project {
             zone: volume.location.map(|it| it.name),
             created: volume.created.as_deref().and_then(parse_time),
             snapshots: Vec::new(),
+            state: None,
         });
         Ok(listed.collect())
     }

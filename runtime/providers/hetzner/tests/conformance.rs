@@ -199,11 +199,11 @@ async fn type_that_is_sold_out_falls_back_to_the_next() {
     let Some(mut world) = World::new().await else {
         return;
     };
-    // No other test uses these types.
+    // No other test uses these types. Hetzner refuses the retired cpx11 as invalid input.
     world.control(&["sell-out", "cx33"]);
     world.control(&["sell-out", "cx43"]);
     world.machine["type"] = "cx33".into();
-    world.machine["or_types"] = json!(["cx43", "cpx32", "cpx22"]);
+    world.machine["or_types"] = json!(["cx43", "cpx11", "cpx32", "cpx22"]);
     promises::new_machine_runs_with_its_tags(&world).await;
     assert_eq!(world.own("servers")["server_type"]["name"], "cpx32");
 }

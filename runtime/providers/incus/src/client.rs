@@ -232,7 +232,7 @@ fn refusal(status: u16, message: String) -> CloudError {
             "cannot allocate memory",
         ]) =>
         {
-            (ErrorClass::Capacity, "NoCapacity")
+            (ErrorClass::Quota, "NoCapacity")
         }
         _ => (ErrorClass::Fatal, "Incus"),
     };
@@ -294,7 +294,7 @@ mod tests {
                 "Instance is busy running a stop operation",
                 ErrorClass::NotYet,
             ),
-            ("write: no space left on device", ErrorClass::Capacity),
+            ("write: no space left on device", ErrorClass::Quota),
             ("Instance is protected", ErrorClass::Fatal),
         ];
         for (message, class) in classes {

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use ipnet::Ipv4Net;
 use kit_graph::{Instance, Properties, SecretText};
-use kit_model::{ClusterUid, ResourceSpec, Spec};
-use kit_provider::labels::Labels;
+use kit_model::{Address, ClusterUid, Difference, ResourceSpec, Spec};
+use kit_provider::labels::{LabelChanges, Labels};
 use kit_provider::{
     Cloud, CloudError, CloudMachine, CloudResource, CloudResult, CloudSnapshots, CloudVolume, Exec,
-    Launch, NewObject, NewVolume, Object, Power, parse_fields,
+    Launch, NewObject, NewVolume, Object, Power, Scope, parse_fields,
 };
 use reqwest::Method;
 use serde::Deserialize;
@@ -62,7 +62,7 @@ impl Cloud for Incus {
             .await
     }
 
-    async fn machines(&self) -> CloudResult<Vec<CloudMachine>> {
+    async fn machines(&self, _scope: Scope<'_>) -> CloudResult<Vec<CloudMachine>> {
         self.instances().await
     }
 
@@ -79,6 +79,7 @@ impl Cloud for Incus {
                 load_balancer: None,
                 subnet: labels.get(SUBNET)?.parse().ok(),
                 labels,
+                is_ready: true,
             })
         };
         let profiles: Vec<Profile> = self.get(&["profiles"]).await?;
@@ -114,6 +115,25 @@ impl Cloud for Incus {
 
     async fn prepare_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult {
         self.prepare_instance(&machine.name, launch).await
+    }
+
+    async fn change_machine(
+        &self,
+        machine: &CloudMachine,
+        fields: &Properties,
+        labels: &LabelChanges,
+    ) -> CloudResult {
+        self.change_instance(&machine.name, &parse_fields(fields)?, labels)
+            .await
+    }
+
+    async fn differences(
+        &self,
+        _uid: &ClusterUid,
+        spec: &Spec,
+        machines: &[(Address, CloudMachine)],
+    ) -> CloudResult<Vec<Difference>> {
+        self.compare_instances(spec, machines).await
     }
 
     async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult {
@@ -166,7 +186,7 @@ impl Cloud for Incus {
         self.check_certificate(secret).await
     }
 
-    async fn warnings(&self, spec: &Spec) -> Vec<String> {
+    async fn warnings(&self, spec: &Spec, _is_new: bool) -> Vec<String> {
         self.server_warnings(spec).await
     }
 }

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::MachineState;
-use kit_provider::labels::Labels;
+use kit_model::{Address, Difference, MachineState, Setting, Spec};
+use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::{Bytes, CloudError, CloudMachine, CloudResult, Launch, Power, parse_fields};
 use kit_system::machine::PROVIDED_VOLUME;
 use reqwest::Method;
@@ -44,6 +44,20 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
+    /// Returns the keys for CPUs and memory. Incus removes a key with an empty value.
+    fn limits(&self) -> [(String, String); 2] {
+        let limits = [
+            ("limits.cpu", self.cpus.map(u64::from)),
+            ("limits.memory", self.memory.map(|Bytes(bytes)| bytes)),
+        ];
+        limits.map(|(key, limit)| {
+            (
+                key.to_owned(),
+                limit.map(|limit| limit.to_string()).unwrap_or_default(),
+            )
+        })
+    }
+
     pub(crate) fn is_container(&self) -> bool {
         self.kind == "container"
     }
@@ -95,6 +109,7 @@ impl Instance {
             type_name: None,
             created: time_of(&self.created_at),
             name: self.name,
+            end: None,
         }
     }
 }
@@ -116,13 +131,12 @@ impl Incus {
         let mut config = to_config(&fields.labels);
         config.extend(to_config(&launch.object.labels));
         config.insert(NAME.to_owned(), launch.object.name.clone());
-        let limits = [
-            ("limits.cpu", fields.cpus.map(u64::from)),
-            ("limits.memory", fields.memory.map(|Bytes(it)| it)),
-        ];
-        for (key, limit) in limits {
-            config.extend(limit.map(|limit| (key.to_owned(), limit.to_string())));
-        }
+        config.extend(
+            fields
+                .limits()
+                .into_iter()
+                .filter(|(_, limit)| !limit.is_empty()),
+        );
         if fields.is_container() {
             // With its own ID map, a container cannot start while another one has its volume.
             let root = if fields.privileged {
@@ -177,6 +191,56 @@ impl Incus {
         let changes = json!({ "config": config, "devices": devices });
         self.change(Method::PATCH, &["instances", name], None, Some(changes))
             .await
+    }
+
+    pub(crate) async fn change_instance(
+        &self,
+        name: &str,
+        fields: &Fields,
+        labels: &LabelChanges,
+    ) -> CloudResult {
+        let labels = labels
+            .iter()
+            .map(|(name, value)| (name.clone(), value.clone().unwrap_or_default()));
+        let mut config = to_config(&labels.collect());
+        config.extend(fields.limits());
+        self.change(
+            Method::PATCH,
+            &["instances", name],
+            None,
+            Some(json!({ "config": config })),
+        )
+        .await
+    }
+
+    /// Compares the limits and the labels of machines with `spec`.
+    pub(crate) async fn compare_instances(
+        &self,
+        spec: &Spec,
+        machines: &[(Address, CloudMachine)],
+    ) -> CloudResult<Vec<Difference>> {
+        let instances: Vec<Instance> = self.get(&["instances"]).await?;
+        let mut differences = Vec::new();
+        for (address, machine) in machines {
+            let instance = instances
+                .iter()
+                .find(|instance| instance.name == machine.name);
+            let Some((instance, wanted)) = instance.zip(spec.machine_of(address)) else {
+                continue;
+            };
+            for (key, limit) in parse_fields::<Fields>(&wanted.properties)?.limits() {
+                let setting = |limit: &String| {
+                    (!limit.is_empty()).then(|| Setting::Other(format!("{key}={limit}")))
+                };
+                differences.extend(Difference::between(
+                    address,
+                    setting(&limit),
+                    instance.config.get(&key).and_then(setting),
+                ));
+            }
+            differences.extend(labels::differences(spec, address, &machine.labels));
+        }
+        Ok(differences)
     }
 
     pub(crate) async fn delete_instance(&self, name: &str) -> CloudResult {

@@ -71,6 +71,7 @@ impl Incus {
                     .filter_map(with_time)
                     .collect(),
                 zone: zone_of(volume.location),
+                state: None,
             });
         }
         Ok(volumes)

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use futures_util::future::{join_all, try_join_all};
-use kit_agent::INSTALL_DOCKER;
 use kit_graph::{Secrets, Value};
 use kit_model::{Address, ClusterUid, Generation, HostProblem, Spec, StepLog, Token};
 use kit_system::process::is_plain;
@@ -352,7 +351,7 @@ impl SshProvider {
             .collect())
     }
 
-    /// Installs Docker and `kitc` on a host, and records its member there.
+    /// Installs `kitc` on a host, and records its member there. Its boot installs Docker.
     async fn enroll(
         &self,
         uid: &ClusterUid,
@@ -363,13 +362,6 @@ impl SshProvider {
         let login = &self.login(host.ip)?;
         let program = host.program()?;
         let path = program.path()?;
-        // With a `setup`, the boot installs Docker after that, if it is still missing.
-        if !host.has_docker() && !host.has_setup {
-            step(&format!("{address}: install Docker on {}", host.ip));
-            run_script(login, INSTALL_DOCKER)
-                .await
-                .map_err(HostError::InstallDocker)?;
-        }
         if facts.one("kitc") != program.sha256() {
             step(&format!("{address}: install kitc on {}", host.ip));
             login.install_kitc(&path, program.sha256(), false).await?;

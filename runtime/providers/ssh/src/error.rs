@@ -40,8 +40,8 @@ pub(crate) enum AgentError {
     Swarm(#[from] SwarmError),
     #[error(transparent)]
     Uid(#[from] InvalidUid),
-    #[error("cannot find the home directory of {0}")]
-    NoHome(String),
+    #[error(transparent)]
+    AuthorizedKeys(#[from] kit_agent::authorized_keys::KeysError),
     #[error("cannot check if the setup script runs: {0}")]
     SetupLock(#[source] io::Error),
     #[error("{0}")]
@@ -115,8 +115,7 @@ pub(crate) enum HostError {
     Silent(IpAddr),
     #[error("cannot log in as root or with sudo: {0}")]
     NoRootLogin(#[source] InspectError),
-    #[error("cannot install Docker: {0}")]
-    InstallDocker(#[source] InspectError),
+
     #[error("the name of its user has unsupported characters")]
     UnsupportedUser,
     #[error("{0}: `power`: {1}")]

@@ -234,7 +234,7 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
     let operation = state.operations.get(address);
     let intent = state.intent(address);
     match &sent.call.action {
-        Action::CreateMachine(request) => {
+        Action::CreateMachine(request) | Action::ReserveMachine(request) => {
             let generation = intent.map(|intent| intent.generation);
             if generation != Some(request.generation) {
                 return Err(format!(

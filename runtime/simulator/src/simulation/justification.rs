@@ -18,6 +18,7 @@ impl Simulation {
             Condition::NeedsOutage => {
                 self.cluster.managers().len() == 1 || self.has_fault(FaultKind::Resize)
             }
+            Condition::UpdateStopped { .. } if self.has_fault(FaultKind::Capacity) => true,
             Condition::Paused { .. } => self.has_fault(FaultKind::Pause),
             Condition::ServiceWouldEnd { .. }
             | Condition::DataAtRisk { .. }

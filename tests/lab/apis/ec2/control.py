@@ -33,6 +33,8 @@ def run_verb(account, verb, argument, body):
         return {"ami": AMI, "run": account.options.run_id, "machines": machines}
     if verb == "calls":
         return account.call_log.calls
+    if verb == "signal":  # the presigned URL of a wait condition
+        return account.signals.setdefault(argument, json.loads(body)) if body else account.signals.get(argument)
     if verb == "denied":
         return account.call_log.denials()
     if verb == "calls-clear":
@@ -48,9 +50,9 @@ def run_verb(account, verb, argument, body):
     elif verb == "lag":
         account.options.consistency = float(argument)
     elif verb == "close":
-        account.closed_zones.add(argument)
+        account.sold_out.add(argument)
     elif verb == "open":
-        account.closed_zones.discard(argument)
+        account.sold_out.discard(argument)
     elif argument in account.instances:
         damage(account.instances[argument], verb)
     else:

@@ -9,7 +9,7 @@ from moto.core.responses import ActionResult
 from moto.ec2.models import elastic_network_interfaces
 from moto.ec2.models.core import TaggedEC2Resource
 from moto.ec2.models.elastic_block_store import EBSBackend, Volume
-from moto.ec2.models.instances import Instance
+from moto.ec2.models.instances import Instance, InstanceBackend
 from moto.ec2.models.subnets import Subnet
 from moto.ec2.responses.instances import InstanceResponse
 from moto.ec2.utils import EC2_PREFIX_TO_RESOURCE, get_prefix
@@ -20,6 +20,7 @@ from .protocol import ApiError, instance_not_found, volume_not_found
 
 
 def patch_moto(account):
+    patch_security_groups()
     public_ips = PUBLIC_IPS.hosts()
     elastic_network_interfaces.random_public_ip = lambda: str(next(public_ips))
     # See findings/moto-subnet-ipv6-state-is-a-python-dict.sh.
@@ -143,6 +144,25 @@ def describe_instances(handler, options):
         page[reservation.id].instances.append(model)
     next_token = base64.b64encode(listed_ids[end - 1].encode()).decode() if len(rows) > end else None
     return ActionResult({"Reservations": list(page.values()), "NextToken": next_token})
+
+
+def patch_security_groups():
+    """An instance has the groups of its first interface: "ModifyInstanceAttribute" in the EC2 API Reference; added in December 2026.
+    See findings/moto-instance-keeps-replaced-security-group.sh."""
+    interfaces = elastic_network_interfaces.NetworkInterfaceBackend
+    modify_interface = interfaces.modify_network_interface_attribute
+
+    def of_interface(backend, eni_id, group_ids, *others, **named):
+        modify_interface(backend, eni_id, group_ids, *others, **named)
+        interface = backend.get_network_interface(eni_id)
+        if group_ids and interface.instance:
+            interface.instance.security_groups = list(interface._group_set)
+
+    def of_instance(backend, instance_id, group_ids):
+        of_interface(backend, backend.get_instance(instance_id).nics[0].id, group_ids)
+
+    interfaces.modify_network_interface_attribute = of_interface
+    InstanceBackend.modify_instance_security_groups = of_instance
 
 
 def check_listing(ids, limit):

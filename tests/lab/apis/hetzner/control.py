@@ -43,6 +43,8 @@ def run_locked(project, words):
             project.sold_out |= {(type, location) for location in locations or EVERYWHERE}
         case ["restock", type, *locations]:
             project.sold_out -= {(type, location) for location in locations or EVERYWHERE}
+        case ["close", *locations]:
+            project.closed_locations = set(locations)
         case ["remaining", count]:
             project.rate_limit.set(int(count))
         case ["limit", kind, count]:

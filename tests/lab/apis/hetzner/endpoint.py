@@ -46,7 +46,7 @@ def parse_request(method, target, content):
 
 
 def injected(fault):
-    return ApiError(fault["code"], "injected by the lab", status=fault.get("status"))
+    return ApiError(fault["code"], fault.get("message", "injected by the lab"), status=fault.get("status"))
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -53,6 +53,7 @@ class Project:
         self.rate_limit = RateLimit()
         self.limits = {}  # by the plural of a kind
         self.sold_out = set()
+        self.closed_locations = set()
         self.faults, self.calls = [], []
         self.ids = itertools.count(100_000_001)
         self.action_ids = itertools.count(600_000_000_000_001)  # more than 32 bits, as at Hetzner

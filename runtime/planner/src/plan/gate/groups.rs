@@ -9,6 +9,7 @@ use crate::observed::NodeHealth;
 use crate::plan::gate::{Cause, Disruption, refuse};
 use crate::plan::proposals::groups::is_healthy_slot;
 use crate::plan::{MemberContext, PlanInput, Planner, StepResult};
+use crate::reconcile_state::UNAVAILABLE_FOR;
 use crate::timers::Timer;
 
 impl<'s> Planner<'s> {
@@ -57,6 +58,33 @@ impl<'s> Planner<'s> {
         match self.input.window_of(member.group) {
             Some(WindowState::Closed { left }) if is_limited && !is_urgent() => {
                 Err(Condition::OutsideWindow { left })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A healthy machine stays while the provider refuses machines like its successor.
+    pub(super) fn successor_is_likely(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        self.check_available(disruption.member)
+    }
+
+    /// Checks that the provider has not just refused the machine that an update would create.
+    pub(crate) fn check_available(&self, member: &MemberContext<'s>) -> StepResult {
+        let input = self.input;
+        let spec = input.specs.get(self.update_revision(member));
+        let refusal = spec.and_then(|spec| {
+            input
+                .reconcile_state
+                .unavailable
+                .get(spec.content_of(&member.address)?)
+        });
+        match refusal {
+            Some((since, why))
+                if !input
+                    .timer(UNAVAILABLE_FOR, input.now.since(*since))
+                    .is_zero() =>
+            {
+                Err(Condition::NoSuccessor { why: why.clone() })
             }
             _ => Ok(()),
         }

@@ -1,5 +1,7 @@
 //! Phase `Create`: a new machine for a member or slot without one, and attempts that have failed.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
@@ -56,6 +58,9 @@ impl<'s> Planner<'s> {
                 return self.restart(address, operation.kind, wanted);
             }
             return self.restart_creation(member, operation, &dead.id);
+        }
+        if self.try_other_type(member, operation)?.is_sent() {
+            return Ok(());
         }
         let wanted = self.wanted_revision(member, operation, dead);
         let is_new_volume = member.has_volume() && member.observed.volume().is_none();
@@ -266,6 +271,15 @@ impl<'s> Planner<'s> {
         request: MachineRequest,
         why: String,
     ) -> StepResult {
+        let request = MachineRequest {
+            reserved_ips: self.reserved_ips(),
+            ..request
+        };
+        self.add_step(address, Action::CreateMachine(Arc::new(request)), why)
+    }
+
+    /// Returns the IP addresses that only their members may get.
+    pub(crate) fn reserved_ips(&self) -> Arc<BTreeSet<IpAddr>> {
         let mut reserved_ips = Arc::clone(self.input.observed.pinned_ips());
         // A removed member of a service needs its address until it has left.
         for member in self
@@ -279,11 +293,7 @@ impl<'s> Planner<'s> {
                 Arc::make_mut(&mut reserved_ips).insert(member.ip);
             }
         }
-        let request = MachineRequest {
-            reserved_ips,
-            ..request
-        };
-        self.add_step(address, Action::CreateMachine(Arc::new(request)), why)
+        reserved_ips
     }
 
     /// Restarts an operation after its new machine is gone. Unless the machine was healthy before,

@@ -13,12 +13,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, Batch, Condition, GroupSpec, Machine, MachineState, Node,
-    NodeState, OperationKind, Phase, Role, Token, UnfinishedMachine,
+    Action, Address, Availability, Batch, Condition, ErrorClass, GroupSpec, Machine, MachineState,
+    Node, NodeState, OperationKind, Phase, Role, Token, UnfinishedMachine,
 };
 
 use crate::budget::saturating_count;
 use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::plan::life_cycle::capacity::REFUSALS;
 use crate::plan::proposals::groups::{
     MAX_RANGES, concerns_one_member, is_healthy_slot, limit_ranges, ranges,
 };
@@ -40,8 +41,10 @@ enum Successor {
     Ready,
     /// This plan has a request for it.
     Requested,
-    /// The provider has no capacity for it, with this error.
-    Refused(String),
+    /// A quota has no room for it, with this error. The former machine goes first.
+    OverQuota(String),
+    /// The provider has no capacity for it, with this error. The former machine stays.
+    SoldOut(String),
     /// Its machine has ended. Anything may have terminated it, so the first time does not stop the
     /// update.
     Ended(String),
@@ -284,12 +287,18 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         let input = self.input;
         input.check_listing()?;
+        let mut sold_out = Vec::new();
         let (mut refused, mut failed, mut is_waiting) = (Vec::new(), BTreeSet::new(), false);
         for slot in slots.iter().filter(|slot| slot.former.is_some()) {
             let address = &slot.member.address;
             let (why, is_tolerated) = match self.advance_successor(slot, wave) {
                 Ok(Successor::Ready) => continue,
-                Ok(Successor::Refused(why)) => {
+                Ok(Successor::SoldOut(why)) => {
+                    self.wait(Some(address), Condition::NoSuccessor { why });
+                    sold_out.push(address);
+                    continue;
+                }
+                Ok(Successor::OverQuota(why)) => {
                     refused.push((address, why));
                     continue;
                 }
@@ -339,6 +348,7 @@ impl<'s> Planner<'s> {
             .iter()
             .skip(room as usize)
             .map(|(address, _)| *address)
+            .chain(sold_out)
             .collect();
         if !excess.is_empty() {
             self.check_settled(slots)?;
@@ -429,8 +439,12 @@ impl<'s> Planner<'s> {
             ));
         }
 
-        if let Some(why) = retries.lacks_capacity(address) {
-            return Ok(Successor::Refused(why.to_owned()));
+        let refusal = |class| retries.refusal(address, &token, class, REFUSALS);
+        if let Some(why) = refusal(ErrorClass::Quota) {
+            return Ok(Successor::OverQuota(why.to_owned()));
+        }
+        if let Some(why) = refusal(ErrorClass::Capacity) {
+            return Ok(Successor::SoldOut(why.to_owned()));
         }
         let spec = input
             .specs

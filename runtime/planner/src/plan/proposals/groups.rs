@@ -145,19 +145,27 @@ impl<'s> Planner<'s> {
     fn start_update(&mut self, member: &MemberContext<'s>) -> StepResult {
         let permit = self.admit(Disruption::new(Harm::Begin, Cause::Update, member))?;
         self.begin(permit)?;
-        // While the update to the committed revision is stopped, an order gets the last good one.
-        let revision = match self.stopped_update(member.group) {
-            Some(_) => self.repair_revision(member.group, &member.address, None),
-            None => &self.input.spec.revision,
-        };
+        let (address, revision) = (&member.address, self.update_revision(member));
         self.start(
-            &member.address,
+            address,
             OperationKind::Update,
             revision,
             RESERVED_OPERATIONS,
         )?;
+        if member.member.is_some() && self.input.inventory.creates_in_steps {
+            self.next_state.advance(address, Some(Phase::Surge));
+        }
         self.plan_member(member);
         Ok(())
+    }
+
+    /// Returns the revision of an update that starts now. While the update to the committed one is
+    /// stopped, an order gets the last good one.
+    pub(crate) fn update_revision(&self, member: &MemberContext<'s>) -> &'s RevisionId {
+        match self.stopped_update(member.group) {
+            Some(_) => self.repair_revision(member.group, &member.address, None),
+            None => &self.input.spec.revision,
+        }
     }
 
     /// Replaces outdated members of a group without managers.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use kit_aws::AwsProvider;
 use kit_graph::{SecretText, Secrets};
 use kit_model::{Action, ErrorClass, Outcome, Permissions as _, Provider as _, SecretStore as _};
 use kit_provider::Bootstrap as _;
@@ -97,22 +96,32 @@ async fn first_manager_gets_secrets() {
             .collect()
     };
     let machine = provider_of(&world.cluster);
-    assert_eq!(machine.secrets(&world.uid).await, Ok(None));
+    assert_eq!(machine.account.secrets(&world.uid).await, Ok(None));
     // An interrupted operator repeats the transfer, here with another secret.
     for text in ["hunter2", "hunter3"] {
-        world.provider.set_secrets(secrets(text));
+        world.provider.bootstrap.set_secrets(secrets(text));
         world
             .provider
             .ensure_manager_role(&world::spec(&world))
             .await
             .expect("ready");
-        assert_eq!(machine.secrets(&world.uid).await, Ok(Some(secrets(text))));
+        assert_eq!(
+            machine.account.secrets(&world.uid).await,
+            Ok(Some(secrets(text)))
+        );
     }
     for _ in 0..2 {
-        machine.forget_secrets(&world.uid).await.expect("deleted");
-        assert_eq!(machine.secrets(&world.uid).await, Ok(None));
+        machine
+            .account
+            .forget_secrets(&world.uid)
+            .await
+            .expect("deleted");
+        assert_eq!(machine.account.secrets(&world.uid).await, Ok(None));
     }
-    world.provider.set_secrets(secrets(&"x".repeat(70_000)));
+    world
+        .provider
+        .bootstrap
+        .set_secrets(secrets(&"x".repeat(70_000)));
     let error = world
         .provider
         .ensure_manager_role(&world::spec(&world))
@@ -242,7 +251,7 @@ async fn missing_permissions_are_added() {
         return;
     };
     let spec = world::spec(&world);
-    let renew = || world.provider.update_permissions(&spec);
+    let renew = || world.provider.account.update_permissions(&spec);
     assert_eq!(renew().await, Ok(None), "there is no role");
     world
         .provider
@@ -300,7 +309,7 @@ iam.put_role_policy(RoleName='{role}', PolicyName='kit', PolicyDocument=json.dum
     }
     larger.members.clear();
     assert_eq!(
-        world.provider.update_permissions(&larger).await,
+        world.provider.account.update_permissions(&larger).await,
         Ok(Some(format!("IAM role {role}")))
     );
     assert_eq!(
@@ -342,7 +351,7 @@ print(iam.create_policy(PolicyName='kit-boundary', PolicyDocument=json.dumps(doc
         ("region", "us-east-1".into()),
         ("permissions_boundary", boundary.into()),
     ];
-    let provider = AwsProvider::of(&world.cluster, &world::instance("aws.Provider", &fields))
+    let provider = world::Process::of(&world.cluster, &world::instance("aws.Provider", &fields))
         .expect("a provider");
     provider
         .claim_cluster(&world.cluster, world.uid.clone())
@@ -362,10 +371,10 @@ print(iam.create_policy(PolicyName='kit-boundary', PolicyDocument=json.dumps(doc
         .properties
         .insert("permissions_boundary".to_owned(), boundary.into());
     assert_eq!(
-        provider.update_permissions(&spec).await,
+        provider.account.update_permissions(&spec).await,
         Ok(Some(format!("IAM role {role}")))
     );
-    assert_eq!(provider.update_permissions(&spec).await, Ok(None));
+    assert_eq!(provider.account.update_permissions(&spec).await, Ok(None));
     let has = by_hand(&format!(
         "iam = boto3.client('iam')\nprint(iam.get_role(RoleName='{role}')['Role']['PermissionsBoundary']['PermissionsBoundaryArn'])"
     ));

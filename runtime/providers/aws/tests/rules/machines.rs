@@ -310,7 +310,14 @@ async fn too_large_user_data_sends_nothing() {
     request.boot.seed = true;
     world
         .provider
-        .set_first_revision(request.boot.revision.clone(), noise().into());
+        .prepare(
+            kit_model::Spec {
+                revision: request.boot.revision.clone(),
+                ..crate::world::spec(&world)
+            },
+            noise().into(),
+        )
+        .await;
     let outcome = world.call(Action::CreateMachine(Arc::new(request))).await;
     assert_eq!(class(&outcome), (ErrorClass::Fatal, "UserDataTooLong"));
     assert!(changes().is_empty());
@@ -350,7 +357,14 @@ async fn size_check_is_exact_enough() {
     }) - 1;
     world
         .provider
-        .set_first_revision(request.boot.revision.clone(), noise[..most].into());
+        .prepare(
+            kit_model::Spec {
+                revision: request.boot.revision.clone(),
+                ..crate::world::spec(&world)
+            },
+            noise[..most].into(),
+        )
+        .await;
     assert_eq!(
         world.call(Action::CreateMachine(Arc::new(request))).await,
         Outcome::Done,
@@ -416,22 +430,24 @@ async fn tags_change_while_the_machine_runs() {
         return;
     };
     let machine = crate::running(&world, "a.m1", 1).await;
-    for tags in [
-        [("team", Some("a")), ("cost", Some("1"))],
-        [("team", Some("b")), ("cost", None)],
+    for (tags, removed) in [
+        (r#"{"team": "a", "cost": "1"}"#, None),
+        (r#"{"team": "b"}"#, Some("cost")),
     ] {
-        let tags = tags
-            .map(|(name, value)| (name.to_owned(), value.map(str::to_owned)))
-            .into();
-        assert_eq!(
-            world
-                .call(Action::ChangeTags {
-                    machines: vec![machine.clone()],
-                    tags
-                })
-                .await,
-            Outcome::Done
-        );
+        let mut fields = world.request("a.m1", 1, None).machine;
+        Arc::make_mut(&mut fields)
+            .properties
+            .insert("tags".to_owned(), serde_json::from_str(tags).unwrap());
+        let change = kit_model::MachineChange {
+            machine: fields,
+            removed_labels: removed.map(str::to_owned).into_iter().collect(),
+            content: None,
+        };
+        let action = Action::ChangeMachines {
+            machines: vec![machine.clone()],
+            change: change.into(),
+        };
+        assert_eq!(world.call(action).await, Outcome::Done);
     }
     let tags = crate::world::by_hand(&format!(
         "tags = ec2.describe_instances(InstanceIds=['{machine}'])['Reservations'][0]['Instances'][0]['Tags']

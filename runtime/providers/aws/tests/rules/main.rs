@@ -108,16 +108,18 @@ async fn error_codes_have_documented_outcomes() {
     let Some((world, _turn)) = turn().await else {
         return;
     };
+    let machine = running(&world, "a.m1", 1).await;
+    lab("calls-clear", None);
     for (code, meaning) in known_codes() {
         let status = match meaning {
             ErrorMeaning::Unknown => 500,
             ErrorMeaning::Refused(ErrorClass::Throttled) => 503,
             _ => 400,
         };
-        fault("StartInstances", code, status, false);
+        fault("TerminateInstances", code, status, false);
         let outcome = world
-            .call(Action::StartMachine {
-                machine: "i-0123456789abcdef0".into(),
+            .call(Action::TerminateMachine {
+                machine: machine.clone(),
             })
             .await;
         match meaning {

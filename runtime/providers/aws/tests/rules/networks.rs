@@ -351,7 +351,7 @@ async fn subnet_without_zone_gets_one_with_the_instance_types() {
     let Some(world) = crate::world::empty_world() else {
         return;
     };
-    world.provider.set_first_spec(&spec(&world));
+    world.provider.prepare(spec(&world), Arc::default()).await;
     for (address, mut resource) in world.network() {
         Arc::make_mut(&mut resource).properties.remove("zone");
         assert_eq!(
@@ -404,7 +404,7 @@ async fn worker_skips_a_zone_without_its_type() {
         .await;
     assert_eq!(
         class(&first).0,
-        ErrorClass::Capacity,
+        ErrorClass::Quota,
         "the other zone may get capacity again"
     );
     assert_eq!(world.call(second()).await, Outcome::Done);

@@ -152,6 +152,7 @@ async fn volume_keeps_its_last_snapshots() {
     let taken = async || {
         world
             .provider
+            .account
             .snapshots_of(&world.uid, &address)
             .await
             .expect("snapshots")
@@ -209,6 +210,7 @@ print(ec2.create_snapshot(VolumeId='{0}', TagSpecifications=[dict(ResourceType='
     }
     let left = world
         .provider
+        .account
         .snapshots_of(&world.uid, &CALLER.into())
         .await
         .expect("snapshots");
@@ -233,6 +235,7 @@ async fn volume_is_created_from_a_snapshot() {
     assert_eq!(world.call(take).await, Outcome::Done);
     let taken = world
         .provider
+        .account
         .snapshots_of(&world.uid, &CALLER.into())
         .await
         .expect("snapshots")

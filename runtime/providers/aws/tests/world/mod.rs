@@ -13,13 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use kit_aws::AwsProvider;
+use kit_aws::{Account, InvalidProvider};
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Amount, Authority, BootDocument, BootInstant, Call, CallId, ClusterUid,
     ContentHash, Epoch, Generation, GroupSpec, Inventory, MachineRequest, MemberSpec, Outcome,
     Provider as _, ResourceSpec, Role, Spec, Token,
 };
+use kit_provider::{Bootstrap, CloudProvider, Revision};
 
 /// Variable with the endpoint. Never use AWS itself: the tests create and terminate machines.
 const ENDPOINT: &str = "AWS_ENDPOINT_URL";
@@ -34,8 +35,52 @@ static NETWORKS: AtomicU8 = AtomicU8::new(0);
 const ATTEMPTS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The provider of one process.
+pub struct Process {
+    pub account: Account,
+    pub bootstrap: Arc<dyn Bootstrap>,
+    provider: Arc<dyn Provider>,
+}
+
+impl std::ops::Deref for Process {
+    type Target = dyn Provider;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.provider
+    }
+}
+
+impl Process {
+    pub fn of(cluster: &str, fields: &Instance) -> Result<Self, InvalidProvider> {
+        let account = Account::of(cluster, fields)?;
+        let operator = CloudProvider::for_operator(cluster, account.clone());
+        Ok(Self {
+            account,
+            bootstrap: operator.bootstrap,
+            provider: operator.provider,
+        })
+    }
+
+    pub async fn ensure_manager_role(&self, spec: &Spec) -> Result<(), kit_system::OperatorError> {
+        let (spec, bytes) = (Arc::new(spec.clone()), Arc::default());
+        self.bootstrap.finish_claim(&Revision { spec, bytes }).await
+    }
+
+    /// Sets the first revision.
+    pub async fn prepare(&self, spec: Spec, bytes: Arc<[u8]>) {
+        let revision = Revision {
+            spec: Arc::new(spec),
+            bytes,
+        };
+        self.bootstrap
+            .prepare(&revision, &|_| ())
+            .await
+            .expect("prepared");
+    }
+}
+
 pub struct World {
-    pub provider: AwsProvider,
+    pub provider: Process,
     pub uid: ClusterUid,
     pub cluster: String,
     /// Authority for calls.
@@ -77,13 +122,13 @@ pub fn reference(address: &str) -> Value {
 pub const CALLER: &str = "a";
 
 /// Creates a provider without cached state, as in another process.
-pub fn provider_of(cluster: &str) -> AwsProvider {
+pub fn provider_of(cluster: &str) -> Process {
     provider_in("us-east-1", cluster)
 }
 
 /// Creates a provider for another region.
-pub fn provider_in(region: &str, cluster: &str) -> AwsProvider {
-    AwsProvider::of(
+pub fn provider_in(region: &str, cluster: &str) -> Process {
+    Process::of(
         cluster,
         &instance("aws.Provider", &[("region", region.into())]),
     )
@@ -249,6 +294,7 @@ pub fn spec(world: &World) -> Spec {
             nodes: BTreeMap::new(),
             window: None,
             readiness: None,
+            docker_version: None,
             service: None,
             autoscale: None,
         };
@@ -489,22 +535,17 @@ impl World {
         self.call_through(&self.provider, action).await
     }
 
-    pub async fn call_through(&self, provider: &AwsProvider, action: Action) -> Outcome {
+    pub async fn call_through(&self, provider: &Process, action: Action) -> Outcome {
         self.call_by(self.by, provider, action).await
     }
 
     /// Sends a call under the lease of `epoch`. Its operations have the epoch as their generation.
-    pub async fn call_in(&self, epoch: Epoch, provider: &AwsProvider, action: Action) -> Outcome {
+    pub async fn call_in(&self, epoch: Epoch, provider: &Process, action: Action) -> Outcome {
         self.call_by(Authority::Lease(epoch), provider, action)
             .await
     }
 
-    async fn call_by(
-        &self,
-        authority: Authority,
-        provider: &AwsProvider,
-        action: Action,
-    ) -> Outcome {
+    async fn call_by(&self, authority: Authority, provider: &Process, action: Action) -> Outcome {
         let call = Call {
             id: CallId(1),
             address: CALLER.into(),
@@ -542,6 +583,7 @@ impl World {
             spot: false,
             maintenance: None,
             restores: false,
+            docker_version: None,
             health: false,
             join: None,
         };

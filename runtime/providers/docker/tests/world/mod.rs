@@ -215,6 +215,7 @@ impl World {
             spot: false,
             maintenance: None,
             restores: false,
+            docker_version: None,
             health: false,
             join: None,
         };

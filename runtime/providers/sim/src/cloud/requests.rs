@@ -98,6 +98,7 @@ impl SimCloud {
                 token,
             ),
             Action::CreateMachine(request) => self.create_machine(uid, request),
+            Action::ReserveMachine(request) => self.reserve_machine(request),
             Action::StartMachine { machine } => {
                 let (key, state) = self.machine_for(uid, machine)?;
                 match state {
@@ -324,14 +325,18 @@ impl SimCloud {
         Ok(())
     }
 
-    fn check_capacity(&self) -> Result<(), CallError> {
-        if self.faults.no_capacity || self.live_machines >= self.settings.capacity {
+    pub(super) fn check_capacity(&self) -> Result<(), CallError> {
+        if self.faults.no_capacity {
             let why = "insufficient capacity for this machine type";
             return Err(refusal(
                 ErrorClass::Capacity,
                 "InsufficientInstanceCapacity",
                 why,
             ));
+        }
+        if self.live_machines >= self.settings.capacity {
+            let why = "the account has reached its quota of machines";
+            return Err(refusal(ErrorClass::Quota, "InstanceLimitExceeded", why));
         }
         Ok(())
     }
@@ -401,7 +406,7 @@ impl SimCloud {
         }
         let why = format!("subnet {net} of {network} has no free IP address");
         Err(refusal(
-            ErrorClass::Capacity,
+            ErrorClass::Quota,
             "InsufficientFreeAddressesInSubnet",
             why,
         ))

@@ -4,8 +4,8 @@
 //! puts it into use. This follows `kit_provider::CloudProvider`, which sends them to real clouds.
 
 use kit_model::{
-    Action, Address, CallError, ClusterUid, ErrorClass, Generation, MachineId, Outcome, Timestamp,
-    Token, UnfinishedMachine,
+    Action, Address, CallError, ClusterUid, ErrorClass, Generation, MachineId, MachineRequest,
+    Outcome, Timestamp, Token, UnfinishedMachine,
 };
 use serde::{Deserialize, Serialize};
 
@@ -92,6 +92,17 @@ impl SimCloud {
             CallStep::Finish(key) => self.finish(uid, action, *key, now),
         };
         Some(result.map_or_else(Outcome::Refused, |()| Outcome::Done))
+    }
+
+    /// Creates the stopped successor of a member. Its start needs capacity again, as on Incus.
+    pub(super) fn reserve_machine(&mut self, request: &MachineRequest) -> Result<(), CallError> {
+        self.check_capacity()?;
+        let wanted = Unfinished {
+            address: request.address.clone(),
+            token: request.token.clone(),
+            is_machine: true,
+        };
+        self.create_unfinished(wanted, self.now)
     }
 
     fn create_unfinished(&mut self, wanted: Unfinished, now: Timestamp) -> Result<(), CallError> {

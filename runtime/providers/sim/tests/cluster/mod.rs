@@ -201,6 +201,7 @@ impl TestCluster {
             spot: false,
             maintenance: None,
             restores: false,
+            docker_version: None,
             health: false,
             join: None,
         };

@@ -177,7 +177,8 @@ def default_subnet(request):
 
 
 def check_zone(account, request, zone):
-    if zone in account.closed_zones:
+    # Capacity is per type and zone. Source: "Troubleshoot instance launch issues" in the EC2 User Guide; added in December 2026.
+    if account.sold_out & {zone, request.params.get("InstanceType")}:
         raise ApiError(
             "InsufficientInstanceCapacity",
             "We currently do not have sufficient capacity in the Availability Zone you requested (%s)." % zone,

@@ -42,6 +42,9 @@ class Server(Resource):
         self.machine = self.owner.machine
 
     def check_available(self):
+        # Source: issue 1991 of kube-hetzner, read in December 2026. Volumes can still be created there.
+        if self.location["name"] in self.project.closed_locations:
+            raise ApiError("resource_unavailable", "server location disabled")
         offer = next((offer for offer in self.type["locations"] if offer["name"] == self.location["name"]), None)
         if not offer or offer["deprecation"]:
             raise invalid("server_type", "unsupported location for server type")

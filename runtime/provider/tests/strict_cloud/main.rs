@@ -2,6 +2,8 @@
 //! allows. It restricts labels as Kubernetes does, has unique names and no tokens, forgets deleted
 //! machines, accepts an IP address or a volume twice, and refuses creations that took effect.
 
+mod faults;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,7 +20,7 @@ use kit_model::{
 use kit_provider::labels::Labels;
 use kit_provider::{
     Cloud, CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume,
-    Launch, NewObject, NewVolume, Object, Power,
+    Launch, NewObject, NewVolume, Object, Power, Scope,
 };
 use parking_lot::Mutex;
 
@@ -28,8 +30,21 @@ const MAX_LABEL_LENGTH: usize = 36;
 /// Objects of one kind, by name.
 type Table<T> = Mutex<BTreeMap<String, T>>;
 
+/// Clones are clients of the same cloud.
+#[derive(Default, Clone)]
+struct StrictCloud(Arc<State>);
+
+impl std::ops::Deref for StrictCloud {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.0
+    }
+}
+
 #[derive(Default)]
-struct StrictCloud {
+struct State {
+    network: faults::Network,
     claims: Table<Labels>,
     resources: Table<CloudResource>,
     volumes: Table<CloudVolume>,
@@ -75,12 +90,17 @@ impl StrictCloud {
     async fn change_machine(
         &self,
         machine: &CloudMachine,
-        change: impl FnOnce(&mut CloudMachine),
+        change: impl FnOnce(&mut CloudMachine) + Send + 'static,
     ) -> CloudResult {
-        tokio::task::yield_now().await;
-        let mut machines = self.machines.lock();
-        let current = machines.values_mut().find(|it| it.id == machine.id);
-        current.map(change).ok_or_else(|| not_found(&machine.name))
+        let machine = machine.clone();
+        self.send(move |state| {
+            let mut machines = state.machines.lock();
+            let current = machines
+                .values_mut()
+                .find(|current| current.id == machine.id);
+            current.map(change).ok_or_else(|| not_found(&machine.name))
+        })
+        .await
     }
 }
 
@@ -96,14 +116,12 @@ impl Cloud for StrictCloud {
         late_refusal()
     }
 
-    async fn machines(&self) -> CloudResult<Vec<CloudMachine>> {
-        tokio::task::yield_now().await;
-        list(&self.machines)
+    async fn machines(&self, _scope: Scope<'_>) -> CloudResult<Vec<CloudMachine>> {
+        self.send(|state| list(&state.machines)).await
     }
 
     async fn volumes(&self, _uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
-        tokio::task::yield_now().await;
-        list(&self.volumes)
+        self.send(|state| list(&state.volumes)).await
     }
 
     async fn resources(&self, _uid: &ClusterUid) -> CloudResult<Vec<CloudResource>> {
@@ -117,13 +135,14 @@ impl Cloud for StrictCloud {
             labels: new.labels.clone(),
             load_balancer: None,
             subnet: "10.0.0.0/24".parse().ok(),
+            is_ready: true,
         };
         create(&self.resources, &new.name, &new.labels, resource)?;
         late_refusal()
     }
 
     async fn create_volume(&self, volume: &NewVolume<'_>) -> CloudResult {
-        let NewObject { name, labels, .. } = &volume.object;
+        let NewObject { name, labels, .. } = volume.object.clone();
         let volume = CloudVolume {
             id: name.as_str().into(),
             labels: labels.clone(),
@@ -131,20 +150,25 @@ impl Cloud for StrictCloud {
             zone: None,
             created: None,
             snapshots: Vec::new(),
+            state: None,
         };
-        create(&self.volumes, name, labels, volume)
+        self.send(move |state| create(&state.volumes, &name, &labels, volume))
+            .await
     }
 
     async fn set_flag(&self, volume: &CloudVolume, flag: &str, is_set: bool) -> CloudResult {
-        let name = volume.id.as_str();
-        let mut volumes = self.volumes.lock();
-        let volume = volumes.get_mut(name).ok_or_else(|| not_found(name))?;
-        volume.labels.insert(flag.to_owned(), is_set.to_string());
-        Ok(())
+        let (name, flag) = (volume.id.to_string(), flag.to_owned());
+        self.send(move |state| {
+            let mut volumes = state.volumes.lock();
+            let volume = volumes.get_mut(&name).ok_or_else(|| not_found(&name))?;
+            volume.labels.insert(flag, is_set.to_string());
+            Ok(())
+        })
+        .await
     }
 
     async fn create_machine(&self, launch: &Launch<'_>) -> CloudResult {
-        let NewObject { name, labels, .. } = &launch.object;
+        let NewObject { name, labels, .. } = launch.object.clone();
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let machine = CloudMachine {
             id: id.to_string().as_str().into(),
@@ -159,21 +183,24 @@ impl Cloud for StrictCloud {
             public_ip: None,
             type_name: None,
             created: None,
+            end: None,
         };
-        create(&self.machines, name, labels, machine)?;
+        self.send(move |state| create(&state.machines, &name, &labels, machine))
+            .await?;
         late_refusal()
     }
 
     async fn prepare_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult {
-        let prepare = |machine: &mut CloudMachine| {
-            machine.ips = vec![launch.ip];
-            machine.volumes = Vec::from_iter(launch.volume.map(|volume| volume.id.clone()));
+        let (ip, volume) = (launch.ip, launch.volume.map(|volume| volume.id.clone()));
+        let prepare = move |machine: &mut CloudMachine| {
+            machine.ips = vec![ip];
+            machine.volumes = Vec::from_iter(volume);
         };
         self.change_machine(machine, prepare).await
     }
 
     async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult {
-        let switch = |machine: &mut CloudMachine| {
+        let switch = move |machine: &mut CloudMachine| {
             machine.has_run |= power == Power::Start;
             machine.state = match power {
                 Power::Start | Power::Reboot => MachineState::Running,
@@ -191,16 +218,20 @@ impl Cloud for StrictCloud {
             Object::Resource(resource) => remove(&self.resources, &resource.id),
             Object::Volume(volume) => remove(&self.volumes, volume.id.as_str()),
             Object::Machine(machine) => {
-                let mut machines = self.machines.lock();
-                let current = machines.get(&machine.name);
-                match current.filter(|it| it.id == machine.id).map(|it| it.state) {
-                    None => return Err(not_found(&machine.name)),
-                    Some(MachineState::Running) => {
-                        return Err(CloudError::not_yet("Running", "the server runs"));
-                    }
-                    Some(_) => machines.remove(&machine.name),
-                };
-                Ok(())
+                let machine = machine.clone();
+                self.send(move |state| {
+                    let mut machines = state.machines.lock();
+                    let current = machines.get(&machine.name);
+                    match current.filter(|it| it.id == machine.id).map(|it| it.state) {
+                        None => return Err(not_found(&machine.name)),
+                        Some(MachineState::Running) => {
+                            return Err(CloudError::not_yet("Running", "the server runs"));
+                        }
+                        Some(_) => machines.remove(&machine.name),
+                    };
+                    Ok(())
+                })
+                .await
             }
         }
     }
@@ -219,7 +250,11 @@ fn instance(kind: &str, properties: Properties) -> Arc<Instance> {
 
 impl World {
     async fn new() -> Self {
-        let world = Self(CloudProvider::for_operator("test", StrictCloud::default()).provider);
+        Self::on(StrictCloud::default()).await
+    }
+
+    async fn on(cloud: StrictCloud) -> Self {
+        let world = Self(CloudProvider::for_operator("test", cloud).provider);
         world
             .create_resource("net".into(), world.resource().1)
             .await;

@@ -1,0 +1,68 @@
+//! Installation of Docker, by one rule on all machines with systemd: after `setup`, Kit installs
+//! what is missing.
+
+use std::process::{Command, Stdio};
+
+use kit_system::file_lock::FileLock;
+use kit_system::process::output_of;
+use kit_system::{OperatorError, ResultExt as _, codes};
+
+use super::{Installation, Machine, setup};
+
+const SCRIPT: &str = include_str!("install_docker.sh");
+
+impl Machine<'_> {
+    /// Installs Docker and its client, unless the machine has them in the version of the file. On a
+    /// host, Docker then starts with the host.
+    pub(super) async fn provide_engine(&mut self) -> Result<(), OperatorError> {
+        const CODE: &str = codes::ENGINE_NOT_STARTED;
+        let installation = Installation { paths: self.paths };
+        let has_engine = installation.finds_engine().await.with_code(CODE)?;
+        let version = self.document.docker_version.clone().unwrap_or_default();
+        let may_install_engine = !has_engine || !version.is_empty();
+        if may_install_engine {
+            self.prepare_for_package().await?;
+        }
+        let lock = FileLock::take(&self.paths.file(setup::LOCK), setup::LOCK_TIMEOUT).await;
+        let _lock = lock.context(CODE, "cannot check if the setup script runs")?;
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", SCRIPT, "sh", &has_engine.to_string(), &version])
+            .envs(setup::environment());
+        match output_of(shell, Stdio::null()).await {
+            Ok(packages) if packages.is_empty() => {}
+            Ok(packages) => {
+                let packages = String::from_utf8_lossy(&packages);
+                self.steps.did(
+                    "boot-engine",
+                    format!("installed Docker: {}", packages.trim()),
+                );
+                // The package has started it, perhaps without the labels.
+                self.stop_engine().await?;
+            }
+            Err(why) if may_install_engine => {
+                return Err(why).context(CODE, "cannot install Docker");
+            }
+            // The node works without it.
+            Err(why) => self.steps.warn(
+                "boot-engine",
+                format!("cannot install Docker's client: {why}"),
+            ),
+        }
+        if self.is_host() {
+            installation.enable_engine().await.with_code(CODE)?;
+        }
+        Ok(())
+    }
+
+    /// Docker's package starts it at once, so the volume and the labels must be ready.
+    pub(super) async fn prepare_for_package(&mut self) -> Result<(), OperatorError> {
+        self.move_containerd().await;
+        if !self.is_host() {
+            self.paths.engine_config().add_labels(&self.document)?;
+        }
+        self.services
+            .let_engine_start()
+            .with_code(codes::ENGINE_NOT_STARTED)
+    }
+}

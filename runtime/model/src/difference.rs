@@ -1,0 +1,54 @@
+//! Drift of settings that only operators may change, such as firewall rules.
+
+use std::collections::BTreeSet;
+
+use derive_more::Display;
+
+use crate::Address;
+
+/// One setting of a resource or a machine. Equal settings have equal texts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display)]
+pub enum Setting {
+    /// A firewall rule for incoming packets. `ports` is like `22/tcp`, `80-90/udp` or `icmp`.
+    #[display("the rule {ports} from {from}")]
+    Rule { ports: String, from: String },
+    /// A noun phrase, such as `the type lb11`.
+    Other(String),
+}
+
+/// A setting that only the provider has, or only the file.
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("{} {setting}", if *is_missing { "add" } else { "remove" })]
+pub struct Difference {
+    /// The resource, member or slot.
+    pub address: Address,
+    pub setting: Setting,
+    /// True if only the file has it.
+    pub is_missing: bool,
+}
+
+impl Difference {
+    /// Compares the settings in the file with those at the provider.
+    pub fn between(
+        address: &Address,
+        wanted: impl IntoIterator<Item = Setting>,
+        actual: impl IntoIterator<Item = Setting>,
+    ) -> Vec<Self> {
+        let (wanted, actual) = (BTreeSet::from_iter(wanted), BTreeSet::from_iter(actual));
+        let difference = |setting: &Setting| Self {
+            address: address.clone(),
+            setting: setting.clone(),
+            is_missing: wanted.contains(setting),
+        };
+        wanted
+            .symmetric_difference(&actual)
+            .map(difference)
+            .collect()
+    }
+
+    /// True if its correction opens port 22 for more addresses.
+    #[must_use]
+    pub fn opens_ssh(&self) -> bool {
+        self.is_missing && matches!(&self.setting, Setting::Rule { ports, .. } if ports == "22/tcp")
+    }
+}

@@ -1,0 +1,502 @@
+//! An AWS account as a [`Cloud`] with [`Tokens`].
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use kit_graph::{Instance, Properties, Secrets};
+use kit_model::{
+    Address, Authority, ClusterClaim, ClusterUid, Console, Difference, MachineId, MachineRequest,
+    OwnershipTags, Permissions, ProviderError, SecretStore, Snapshot, Snapshots, Spec, StepLog,
+    Timestamp, UnmanagedResource, VolumeId,
+};
+use kit_provider::labels::{self, LabelChanges, Labels};
+use kit_provider::user_data::UserData;
+use kit_provider::{
+    Cloud, CloudError, CloudMachine, CloudResource, CloudResult, CloudVolume, NewObject, NewVolume,
+    Object, Power, Scope, Tokens,
+};
+use kit_system::OperatorError;
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use crate::connection::Connection;
+use crate::listing::volume_of;
+use crate::machines::{InstanceLaunch, MAX_USER_DATA_BYTES};
+use crate::policy::{boundary_of, types_in};
+use crate::references::text;
+use crate::requests::done;
+use crate::resources::ResourceCreation;
+use crate::{account, cluster_claim, errors, tags, volumes};
+
+/// The provider type of this crate.
+pub const PROVIDER: &str = "aws.Provider";
+
+/// Time for which the cluster's claim is cached. It never changes while the cluster exists, and IAM
+/// allows an account only a few calls a second.
+const CLAIM_CACHE_TIME: Duration = Duration::from_secs(60);
+
+/// The AWS account of one cluster, in one region. Clones share their state.
+#[derive(Debug, Clone)]
+pub struct Account {
+    cluster: String,
+    region: String,
+    /// The permissions boundary of the managers' role.
+    boundary: Option<String>,
+    connection: Arc<OnceCell<Connection>>,
+    /// The last claim that IAM returned, and when.
+    cluster_claim: Arc<Mutex<Option<(String, ClusterClaim, Instant)>>>,
+    /// Instance types of the first revision. The zone of a new subnet must offer them.
+    instance_types: Arc<Mutex<BTreeSet<String>>>,
+    pub(crate) is_on_manager: bool,
+}
+
+/// Reason why a provider's block does not describe an AWS account.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidProvider {
+    /// It has this other type.
+    #[error("expected provider {PROVIDER}, found {0}")]
+    OtherKind(String),
+    /// Its `region` is absent or empty.
+    #[error("the provider has no region")]
+    NoRegion,
+}
+
+impl Account {
+    /// Creates the provider of `cluster` from its description in the file. Credentials and endpoint
+    /// come from the same sources as those of the AWS CLI. Sends nothing.
+    ///
+    /// # Errors
+    /// If a field of the provider is wrong.
+    pub fn of(cluster: &str, provider: &Instance) -> Result<Self, InvalidProvider> {
+        if provider.kind != PROVIDER {
+            return Err(InvalidProvider::OtherKind(provider.kind.clone()));
+        }
+        let region = text(&provider.properties, "region").filter(|region| !region.is_empty());
+        Ok(Self {
+            cluster: cluster.to_owned(),
+            region: region.ok_or(InvalidProvider::NoRegion)?.to_owned(),
+            boundary: boundary_of(&provider.properties).map(str::to_owned),
+            connection: Arc::default(),
+            cluster_claim: Arc::default(),
+            instance_types: Arc::default(),
+            is_on_manager: false,
+        })
+    }
+
+    fn remember(&self, cluster: &str, cluster_claim: Option<&ClusterClaim>) {
+        let known = cluster_claim
+            .map(|cluster_claim| (cluster.to_owned(), cluster_claim.clone(), Instant::now()));
+        *self.cluster_claim.lock() = known;
+    }
+
+    fn remembered(&self, cluster: &str) -> Option<ClusterClaim> {
+        let known = self.cluster_claim.lock();
+        let (_, cluster_claim, _) = known
+            .as_ref()
+            .filter(|(of, _, at)| of == cluster && at.elapsed() < CLAIM_CACHE_TIME)?;
+        Some(cluster_claim.clone())
+    }
+
+    pub(crate) async fn connection(&self) -> &Connection {
+        self.connection
+            .get_or_init(|| Connection::to(&self.region))
+            .await
+    }
+
+    async fn apply_resource(
+        &self,
+        new: &NewObject,
+        resource: &Instance,
+        changes: bool,
+    ) -> CloudResult {
+        let OwnershipTags {
+            uid,
+            address,
+            content,
+            token,
+            ..
+        } = &new.ownership;
+        let instance_types = &self.instance_types.lock().clone();
+        let creation = ResourceCreation {
+            connection: self.connection().await,
+            cluster: &self.cluster,
+            uid,
+            address,
+            kind: &resource.kind,
+            fields: &resource.properties,
+            content,
+            token,
+            instance_types,
+        };
+        creation.run(changes).await
+    }
+}
+
+/// Returns the ownership of a listed object of the cluster.
+fn owner_of(labels: &Labels) -> CloudResult<OwnershipTags> {
+    let owner = labels
+        .get(labels::UID)
+        .and_then(|uid| labels::ownership(labels, &ClusterUid::new(uid)));
+    owner.ok_or_else(|| CloudError::invalid("it has no ownership tags"))
+}
+
+#[async_trait]
+impl Cloud for Account {
+    async fn claim(&self, cluster: &str) -> CloudResult<Option<Labels>> {
+        let mut claim = self.remembered(cluster);
+        if claim.is_none() {
+            claim = self.connection().await.cluster_claim(cluster).await?;
+            self.remember(cluster, claim.as_ref());
+        }
+        Ok(claim.map(|claim| labels::of_claim(cluster, &claim.uid)))
+    }
+
+    async fn create_claim(&self, cluster: &str, labels: &Labels) -> CloudResult {
+        let uid = ClusterUid::new(&labels[labels::UID]);
+        let claim = self
+            .connection()
+            .await
+            .claim_cluster(cluster, &uid, self.boundary.as_deref())
+            .await?;
+        // IAM may not show a new role for some seconds.
+        self.remember(cluster, Some(&claim));
+        Ok(())
+    }
+
+    async fn finish_claim(
+        &self,
+        spec: &Spec,
+        secrets: Option<Secrets>,
+    ) -> Result<(), ProviderError> {
+        let connection = self.connection().await;
+        connection.ensure_manager_role(spec).await?;
+        match secrets {
+            Some(secrets) => connection.put_secrets(&self.cluster, &secrets).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn machines(&self, scope: Scope<'_>) -> CloudResult<Vec<CloudMachine>> {
+        Ok(self.connection().await.machines(scope).await?)
+    }
+
+    async fn volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
+        let volumes = self.connection().await.volumes(uid).await?;
+        Ok(volumes.iter().filter_map(volume_of).collect())
+    }
+
+    async fn resources(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudResource>> {
+        Ok(self.connection().await.described_resources(uid).await?)
+    }
+
+    async fn create_resource(&self, new: &NewObject, resource: &Instance) -> CloudResult {
+        self.apply_resource(new, resource, false).await
+    }
+
+    async fn change_resource(
+        &self,
+        _existing: &CloudResource,
+        new: &NewObject,
+        resource: &Instance,
+    ) -> CloudResult {
+        self.apply_resource(new, resource, true).await
+    }
+
+    async fn create_volume(&self, volume: &NewVolume<'_>) -> CloudResult {
+        let OwnershipTags {
+            uid,
+            address,
+            token,
+            ..
+        } = &volume.object.ownership;
+        let connection = self.connection().await;
+        let subnets = connection
+            .subnets_for(&self.cluster, uid, &volume.machine.properties, volume.ip)
+            .await?;
+        let tags = tags::from_labels(&self.cluster, address, &volume.object.labels);
+        connection
+            .create_volume(
+                volumes::zone_of(address, &subnets),
+                volume.fields,
+                volume.snapshot,
+                token,
+                tags,
+            )
+            .await
+    }
+
+    /// Managers may set these tags, but may not delete any.
+    async fn set_flag(&self, volume: &CloudVolume, flag: &str, is_set: bool) -> CloudResult {
+        let tag = tags::tag(&tags::key_of(flag), is_set.to_string());
+        self.connection()
+            .await
+            .add_tag(volume.id.as_str(), tag)
+            .await
+    }
+
+    async fn attach_volume(&self, machine: &CloudMachine, volume: &CloudVolume) -> CloudResult {
+        let address = owner_of(&volume.labels)?.address;
+        self.connection()
+            .await
+            .attach(&address, &volume.id, &machine.id)
+            .await
+    }
+
+    async fn change_volume(&self, volume: &CloudVolume, fields: &Properties) -> CloudResult {
+        self.connection()
+            .await
+            .change_volume(&volume.id, fields)
+            .await
+    }
+
+    async fn change_machine(
+        &self,
+        machine: &CloudMachine,
+        fields: &Properties,
+        labels: &LabelChanges,
+    ) -> CloudResult {
+        let uid = owner_of(&machine.labels)?.uid;
+        self.connection()
+            .await
+            .change_instance(&uid, &machine.id, fields, labels)
+            .await
+    }
+
+    async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult {
+        let connection = self.connection().await;
+        match power {
+            Power::Start => {
+                done(
+                    connection
+                        .writer
+                        .start_instances()
+                        .instance_ids(&machine.name)
+                        .send(),
+                )
+                .await
+            }
+            Power::Reboot => connection.reboot(&machine.id).await,
+            Power::ShutDown | Power::Off => Err(CloudError::invalid(
+                "EC2 shuts an instance down when it is terminated",
+            )),
+        }
+    }
+
+    async fn delete(&self, object: Object<'_>) -> CloudResult {
+        let connection = self.connection().await;
+        let ec2 = &connection.writer;
+        match object {
+            // A batch would fail for all machines of a zone if one has termination protection.
+            Object::Machine(machine) => {
+                done(ec2.terminate_instances().instance_ids(&machine.name).send()).await
+            }
+            Object::Volume(volume) => {
+                done(ec2.delete_volume().volume_id(volume.id.as_str()).send()).await
+            }
+            Object::Resource(resource) => {
+                let owner = owner_of(&resource.labels)?;
+                Ok(connection.remove(&owner.uid, &owner.address).await?)
+            }
+            Object::Claim(cluster, uid) => {
+                self.remember(cluster, None);
+                // They exist only if the Swarm was never initialized. The operator of a cluster
+                // without secrets has no right to delete them.
+                let _ = connection.forget_secrets(cluster).await;
+                Ok(connection.release_cluster(cluster, uid).await?)
+            }
+        }
+    }
+
+    async fn set_targets(
+        &self,
+        load_balancer: &CloudResource,
+        machines: &[MachineId],
+        is_target: bool,
+    ) -> CloudResult {
+        self.connection()
+            .await
+            .set_targets(&load_balancer.id, machines, is_target)
+            .await
+    }
+
+    async fn differences(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+        machines: &[(Address, CloudMachine)],
+    ) -> CloudResult<Vec<Difference>> {
+        self.connection()
+            .await
+            .differences(uid, spec, machines)
+            .await
+    }
+
+    async fn check_spec(
+        &self,
+        spec: &Spec,
+        new: &[MachineRequest],
+    ) -> CloudResult<Option<(Address, String)>> {
+        let connection = self.connection().await;
+        let checks = async {
+            connection.check_offers(new).await?;
+            connection.check_zones(spec, new).await?;
+            connection.check_key_pairs(new).await?;
+            if new.is_empty() {
+                return Ok(());
+            }
+            connection.check_programs(spec).await?;
+            connection.beyond_quota(spec).await.map_or(Ok(()), Err)
+        };
+        Ok(checks.await.err())
+    }
+
+    async fn warnings(&self, spec: &Spec, is_new: bool) -> Vec<String> {
+        let (connection, mut warnings) = (self.connection().await, Vec::new());
+        if is_new {
+            warnings.extend(connection.permission_warning(spec).await);
+            warnings.extend(account::firewall_warning(spec));
+            if let Some(seed) = spec.seed() {
+                warnings.extend(connection.program_warning(seed).await);
+            }
+        } else if let Some(claim) = self
+            .remembered(&spec.cluster)
+            .filter(|_| !self.is_on_manager)
+            && let Ok(Some(_)) = connection.completed_policy(spec, &claim.uid).await
+        {
+            let role = cluster_claim::name(&spec.cluster);
+            warnings.push(format!("IAM role {role} lacks permissions for this revision, and `kitc apply` tries to add them; `kitc aws iam FILE --of managers` prints them"));
+        }
+        warnings
+    }
+
+    async fn prepare(&self, spec: &Spec, _step: StepLog<'_>) -> Result<(), OperatorError> {
+        *self.instance_types.lock() = types_in(spec);
+        Ok(())
+    }
+
+    fn max_user_data_bytes(&self) -> Option<usize> {
+        Some(MAX_USER_DATA_BYTES)
+    }
+
+    fn remedy(&self, code: &str) -> Option<&'static str> {
+        errors::remedy(code)
+    }
+
+    fn tokens(&self) -> Option<&dyn Tokens> {
+        Some(self)
+    }
+
+    fn console(&self) -> Option<&dyn Console> {
+        Some(self)
+    }
+
+    fn permissions(&self) -> Option<&dyn Permissions> {
+        Some(self)
+    }
+
+    fn secret_store(&self) -> Option<&dyn SecretStore> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Tokens for Account {
+    async fn run_machine(
+        &self,
+        uid: &ClusterUid,
+        request: &MachineRequest,
+        authority: Authority,
+        user_data: UserData<'_>,
+    ) -> CloudResult {
+        let release = self.release_for(&request.machine).await;
+        let user_data = UserData {
+            program: user_data.program.or(release.as_ref()),
+            ..user_data
+        };
+        let launch = InstanceLaunch {
+            connection: self.connection().await,
+            cluster: &self.cluster,
+            uid,
+            request,
+            authority,
+            user_data,
+        };
+        launch.run().await
+    }
+
+    async fn force_detach(&self, volume: &VolumeId, machine: &MachineId) -> CloudResult {
+        self.connection().await.force_detach(volume, machine).await
+    }
+
+    async fn renew_snapshots(
+        &self,
+        owner: &OwnershipTags,
+        volume: &VolumeId,
+        since: Timestamp,
+        keep: usize,
+    ) -> CloudResult {
+        self.connection()
+            .await
+            .take_snapshot(
+                (&self.cluster, &owner.uid),
+                &owner.address,
+                volume,
+                since,
+                keep,
+            )
+            .await
+    }
+
+    async fn unmanaged(
+        &self,
+        uid: &ClusterUid,
+        ips: &[IpAddr],
+        machines: &[CloudMachine],
+        resources: &[&CloudResource],
+    ) -> CloudResult<Vec<UnmanagedResource>> {
+        Ok(self
+            .connection()
+            .await
+            .unmanaged(uid, ips, machines, resources)
+            .await?)
+    }
+}
+
+#[async_trait]
+impl Console for Account {
+    async fn output(&self, machine: &MachineId) -> Result<String, ProviderError> {
+        Ok(self.connection().await.console_output(machine).await?)
+    }
+}
+
+#[async_trait]
+impl Snapshots for Account {
+    async fn snapshots_of(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<Snapshot>, ProviderError> {
+        Ok(self.connection().await.snapshots(uid, address).await?)
+    }
+}
+
+#[async_trait]
+impl Permissions for Account {
+    async fn update_permissions(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
+        self.connection().await.update_iam_policy(spec).await
+    }
+}
+
+#[async_trait]
+impl SecretStore for Account {
+    async fn secrets(&self, _uid: &ClusterUid) -> Result<Option<Secrets>, ProviderError> {
+        self.connection().await.secrets(&self.cluster).await
+    }
+
+    async fn forget_secrets(&self, _uid: &ClusterUid) -> Result<(), ProviderError> {
+        self.connection().await.forget_secrets(&self.cluster).await
+    }
+}

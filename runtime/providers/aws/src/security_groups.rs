@@ -1,0 +1,225 @@
+//! Rules of security groups for incoming packets.
+
+use aws_sdk_ec2::types::{IpPermission, IpRange, Ipv6Range, PrefixListId, UserIdGroupPair};
+use kit_graph::{Properties, Value};
+use kit_model::{Difference, ResourceSpec, Setting};
+use kit_provider::CloudResult;
+
+use crate::connection::Connection;
+use crate::errors::not_sent;
+use crate::references::list;
+use crate::requests::{done, send_request};
+
+/// Returns the ports that the file opens.
+fn ports(id: &str, fields: &Properties) -> Vec<IngressRule> {
+    let field = |name: &str| list(fields.get(name));
+    let mut ports = Vec::new();
+    for rule in field("allow") {
+        let from = rule.get("from").and_then(Value::as_str).unwrap_or_default();
+        ports.push(IngressRule::of(rule, Source::Addresses(from.to_owned())));
+    }
+    for rule in field("inside") {
+        ports.push(IngressRule::of(rule, Source::Group(id.to_owned())));
+    }
+    for from in field("from").iter().filter_map(Value::as_str) {
+        for listener in field("listeners") {
+            ports.push(IngressRule::of(
+                listener,
+                Source::Addresses(from.to_owned()),
+            ));
+        }
+    }
+    ports
+}
+
+impl Connection {
+    pub(crate) async fn open_ports(&self, id: &str, fields: &Properties) -> CloudResult {
+        let ec2 = &self.writer;
+        let rules: Vec<IpPermission> = ports(id, fields)
+            .iter()
+            .map(IngressRule::permission)
+            .collect();
+        if rules.is_empty() {
+            return Ok(());
+        }
+        let request = ec2.authorize_security_group_ingress().group_id(id);
+        let all = request.clone().set_ip_permissions(Some(rules.clone()));
+        match send_request(all.send()).await? {
+            // If one rule exists already, EC2 refuses all of them.
+            Err(failure) if failure.is_already_so() => {
+                for rule in rules {
+                    done(request.clone().ip_permissions(rule).send()).await?;
+                }
+                Ok(())
+            }
+            answer => Ok(answer.map(drop)?),
+        }
+    }
+
+    /// Closes all ports that the file does not open.
+    pub(crate) async fn close_ports(&self, id: &str, fields: &Properties) -> CloudResult {
+        let open = self.open_rules(id).await?.into_iter();
+        let wanted = ports(id, fields);
+        let extra: Vec<IpPermission> = open
+            .filter(|port| !wanted.contains(port))
+            .map(|port| port.permission())
+            .collect();
+        if extra.is_empty() {
+            return Ok(());
+        }
+        let ec2 = &self.writer;
+        done(
+            ec2.revoke_security_group_ingress()
+                .group_id(id)
+                .set_ip_permissions(Some(extra))
+                .send(),
+        )
+        .await
+    }
+
+    /// Compares the rules of a group with the file.
+    pub(crate) async fn compare_ports(
+        &self,
+        id: &str,
+        resource: &ResourceSpec,
+    ) -> CloudResult<Vec<Difference>> {
+        let [wanted, actual] = [
+            ports(id, &resource.instance.properties),
+            self.open_rules(id).await?,
+        ]
+        .map(|rules| rules.into_iter().map(IngressRule::into_setting));
+        Ok(Difference::between(&resource.address, wanted, actual))
+    }
+
+    async fn open_rules(&self, id: &str) -> CloudResult<Vec<IngressRule>> {
+        let answer = self
+            .reader
+            .describe_security_groups()
+            .group_ids(id)
+            .send()
+            .await
+            .map_err(not_sent)?;
+        let rules = answer
+            .security_groups()
+            .iter()
+            .flat_map(|group| group.ip_permissions());
+        Ok(rules.flat_map(IngressRule::all_of).collect())
+    }
+}
+
+/// Origin of allowed connections.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Source {
+    /// A range of addresses.
+    Addresses(String),
+    /// The machines of a security group.
+    Group(String),
+    /// A managed list of ranges.
+    PrefixList(String),
+}
+
+/// An open port of a security group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct IngressRule {
+    protocol: String,
+    /// First and last port, or type and code of ICMP. None for protocols without ports.
+    ports: Option<(i32, i32)>,
+    from: Source,
+}
+
+/// Number of the protocol ESP.
+pub(crate) const ESP: &str = "50";
+
+impl IngressRule {
+    fn of(rule: &Value, from: Source) -> Self {
+        let protocol = match rule
+            .get("protocol")
+            .and_then(Value::as_str)
+            .unwrap_or("tcp")
+        {
+            "esp" => ESP,
+            other => other,
+        };
+        let port = match rule.get("port") {
+            Some(Value::Int(port)) if protocol != ESP => i32::try_from(*port).ok(),
+            _ => None,
+        };
+        Self {
+            protocol: protocol.to_owned(),
+            ports: port.map(|port| (port, port)),
+            from,
+        }
+    }
+
+    /// Returns the openings of a rule, as EC2 shows it: one for each source.
+    fn all_of(rule: &IpPermission) -> Vec<Self> {
+        let protocol = rule.ip_protocol().unwrap_or_default();
+        let has_ports = ["tcp", "udp", "icmp", "icmpv6"].contains(&protocol);
+        let ports = rule.from_port().zip(rule.to_port()).filter(|_| has_ports);
+        let ipv6 = rule
+            .ipv6_ranges()
+            .iter()
+            .filter_map(|range| range.cidr_ipv6());
+        let addresses = rule
+            .ip_ranges()
+            .iter()
+            .filter_map(|range| range.cidr_ip())
+            .chain(ipv6)
+            .map(str::to_owned);
+        let groups = rule
+            .user_id_group_pairs()
+            .iter()
+            .filter_map(|pair| pair.group_id())
+            .map(str::to_owned);
+        let sources = addresses
+            .map(Source::Addresses)
+            .chain(groups.map(Source::Group))
+            .chain(
+                rule.prefix_list_ids()
+                    .iter()
+                    .filter_map(|list| list.prefix_list_id.clone())
+                    .map(Source::PrefixList),
+            );
+        sources
+            .map(|from| Self {
+                protocol: protocol.to_owned(),
+                ports,
+                from,
+            })
+            .collect()
+    }
+
+    fn into_setting(self) -> Setting {
+        let (Source::Addresses(from) | Source::Group(from) | Source::PrefixList(from)) = self.from;
+        let ports = match (self.protocol.as_str(), self.ports) {
+            ("-1", _) => "all".to_owned(),
+            (ESP, _) => "esp".to_owned(),
+            (protocol, None | Some((-1, _))) => protocol.to_owned(),
+            (protocol, Some((first, last))) if first >= last => format!("{first}/{protocol}"),
+            (protocol, Some((first, last))) => format!("{first}-{last}/{protocol}"),
+        };
+        Setting::Rule { ports, from }
+    }
+
+    fn permission(&self) -> IpPermission {
+        // EC2 ignores the ports of other protocols.
+        let (first, last) = self.ports.unwrap_or_default();
+        let rule = IpPermission::builder()
+            .ip_protocol(&self.protocol)
+            .from_port(first)
+            .to_port(last);
+        match &self.from {
+            Source::Addresses(range) if range.contains(':') => {
+                rule.ipv6_ranges(Ipv6Range::builder().cidr_ipv6(range).build())
+            }
+            Source::Addresses(range) => rule.ip_ranges(IpRange::builder().cidr_ip(range).build()),
+            Source::PrefixList(id) => {
+                rule.prefix_list_ids(PrefixListId::builder().prefix_list_id(id).build())
+            }
+            Source::Group(id) => {
+                rule.user_id_group_pairs(UserIdGroupPair::builder().group_id(id).build())
+            }
+        }
+        .build()
+    }
+}

@@ -1,0 +1,68 @@
+//! `kitc apply` from an address that only the new file allows.
+
+use std::time::Duration;
+
+use kit_operator::Route;
+use kit_provider::Revision;
+
+use super::Apply;
+use crate::cluster::committed::CompiledForCluster;
+use crate::output::confirm::confirm;
+use crate::output::progress::{ProgressDisplay, write_line};
+use crate::{Console, Failure};
+
+/// Number of logins after the change, and their interval. A cloud applies rules within seconds.
+const LOGINS: (u32, Duration) = (5, Duration::from_secs(2));
+
+impl Apply {
+    /// Changes the firewalls through the provider's API, if no manager answers and the file opens port
+    /// 22 for new addresses. Returns true if it has.
+    pub(super) async fn open_firewalls(
+        &mut self,
+        compiled: &CompiledForCluster,
+        console: &mut Console,
+    ) -> Result<bool, Failure> {
+        // Without a manager, Kit cannot check `--expect`, or that a watched file is up to date.
+        if self.expect.is_some() || self.watch {
+            return Ok(false);
+        }
+        let operator = self.cluster_args.find_operator(&compiled.graph).await?;
+        let Some(operator) = operator.filter(|operator| operator.route() == Route::ProviderOnly)
+        else {
+            return Ok(false);
+        };
+        if !operator.is_formed().await? {
+            return Ok(false);
+        }
+        let spec = Revision::of(&compiled.graph)?.spec;
+        let differences = operator.closed_firewalls(&spec).await;
+        if differences.is_empty() {
+            return Ok(false);
+        }
+        write_line(
+            "No manager answers, and the file opens port 22 for new addresses. The rest of the plan follows this change:",
+        );
+        for difference in &differences {
+            write_line(&format!(
+                "  ~ {}: {difference}",
+                difference.address.current(&spec.moves)
+            ));
+        }
+        if self.consent.dry_run {
+            return Ok(false);
+        }
+        confirm(console, "Change the firewall now?", self.consent.yes)?;
+        ProgressDisplay::of(&spec.moves, async |progress| {
+            operator.open_firewalls(&spec, &differences, progress).await
+        })
+        .await?;
+        for _ in 0..LOGINS.0 {
+            if let Ok(Some(_)) = operator.connect().await {
+                break;
+            }
+            tokio::time::sleep(LOGINS.1).await;
+        }
+        self.cluster_args = self.cluster_args.reopened();
+        Ok(true)
+    }
+}
