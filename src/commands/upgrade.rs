@@ -7,9 +7,10 @@ use std::path::PathBuf;
 use clap::Args;
 use itertools::Itertools as _;
 use kit_model::{Address, Role};
-use kit_operator::{Operator, Report};
+use kit_operator::{Operator, Report, Route};
 use kit_system::codes;
 use kit_system::machine_program::{Architecture, MachineProgram};
+use kit_system::process::RootCommand;
 use semver::Version;
 
 use crate::cluster::AnyCluster;
@@ -56,10 +57,14 @@ impl Upgrade {
                 Failure::new(codes::NOT_UPGRADED, why).with_help("`kitc status` shows the reason")
             );
         }
+        if let Some(why) = why_no_upgrade(operator.route()) {
+            return Err(not_upgraded(managers[0], why));
+        }
         if !self.allow_downgrade {
             for member in members(&report, false) {
                 // A kitc that does not run has no version, and the upgrade repairs it.
-                let output = operator.connection.run_kitc(member, &["--version"]).await;
+                let version = RootCommand::kitc(&["--version"]);
+                let output = operator.connection.run(member, version).await;
                 check_version(
                     member,
                     &String::from_utf8_lossy(&output.unwrap_or_default()),
@@ -83,8 +88,7 @@ impl Upgrade {
         confirm::confirm(console, "Continue?", self.yes)?;
         for installation in installations {
             let (member, sha256) = (installation.member, installation.program.sha256());
-            let connection = &operator.connection;
-            let install = connection.install_kitc(member, &installation.path, sha256);
+            let install = operator.install_kitc(member, &installation.path, sha256);
             let installed = interrupt::or_fail(install).await?;
             installed.map_err(|why| not_upgraded(member, why))?;
             writeln!(console.out(), "{member}: upgraded")?;
@@ -121,8 +125,9 @@ async fn prepare<'a>(
 ) -> Result<(Vec<Installation<'a>>, Option<Failure>), Failure> {
     let (mut installations, mut unreachable) = (Vec::new(), None);
     for &member in members {
-        let architecture = match operator.connection.architecture(member).await {
-            Ok(architecture) => architecture,
+        let output = operator.connection.run(member, RootCommand::architecture());
+        let architecture = match output.await {
+            Ok(output) => Architecture::from_output(&output),
             Err(why) => {
                 unreachable.get_or_insert(not_upgraded(member, why));
                 continue;
@@ -141,6 +146,17 @@ async fn prepare<'a>(
         Some(failure) if installations.is_empty() => Err(failure),
         _ => Ok((installations, unreachable)),
     }
+}
+
+const fn why_no_upgrade(route: Route) -> Option<&'static str> {
+    Some(match route {
+        Route::ThroughManager | Route::Direct => return None,
+        Route::Simulated => {
+            "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
+        }
+        Route::OnManager => "a manager cannot reach the others: run this on your own computer",
+        Route::ProviderOnly => "this computer cannot log in to a manager; `kitc status` shows why",
+    })
 }
 
 fn not_upgraded(member: &Address, why: impl Display) -> Failure {

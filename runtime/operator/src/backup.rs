@@ -8,7 +8,6 @@ mod snapshots;
 use std::time::Duration;
 
 use kit_model::Timestamp;
-use kit_provider::AccessError;
 use kit_swarm::{Backup, BackupOrigin};
 use kit_system::{OperatorError, ResultExt as _, codes, file_name};
 use tokio::task::spawn_blocking;
@@ -55,7 +54,6 @@ impl Operator {
         };
         let archive = within(TRANSFER_TIMEOUT, self.connection.backup_archive(&member))
             .await
-            .map_err(AccessError::of_kitc)
             .context(
                 codes::BACKUP_FAILED,
                 format!("{member} cannot take a backup"),

@@ -1,7 +1,6 @@
 //! An operator's connection to one cluster: its provider, and the route to its Swarm.
 
 pub(crate) mod clusters;
-pub(crate) mod commands;
 pub(crate) mod credentials;
 pub(crate) mod logins;
 pub(crate) mod manager;
@@ -10,6 +9,7 @@ pub(crate) mod remote_files;
 mod search;
 pub(crate) mod simulated;
 mod swarm_secrets;
+mod transport;
 mod unavailable;
 
 use std::collections::BTreeMap;
@@ -21,12 +21,14 @@ use kit_controller::{Context, StateDirectory};
 use kit_model::{Address, MachineId, Now, Policy, Provider};
 use kit_provider::{AccessError, Bootstrap, MachineAccess, Registry, Revision, Shell};
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::ssh::{SshLogin, SshTunnel};
+use kit_system::ssh::SshLogin;
 use kit_system::{OperatorError, ResultExt as _, codes};
 use parking_lot::Mutex;
 
+use self::logins::Logins;
 use self::manager::Manager;
 use self::simulated::SimulatedCloud;
+use self::transport::RemoteManager;
 use crate::Result;
 
 /// The way from this process to the Swarm of a cluster.
@@ -60,10 +62,11 @@ impl Route {
 enum Endpoints {
     Simulated(Box<SimulatedCloud>),
     OnManager(Manager),
-    ThroughManager(Manager, Box<SshTunnel>),
+    ThroughManager(Box<RemoteManager>),
     Direct(Arc<dyn MachineAccess>),
     ProviderOnly {
         providers: &'static Registry,
+        logins: Logins,
         /// Why the last attempt to connect failed, for each manager.
         errors: Mutex<BTreeMap<Address, String>>,
     },
@@ -130,12 +133,7 @@ impl Connection {
     pub fn manager(&self) -> Option<&Address> {
         match &self.endpoints {
             Endpoints::OnManager(manager) => Some(&manager.member),
-            Endpoints::ThroughManager(manager, tunnel) => Some(
-                tunnel
-                    .fallback_manager()
-                    .and_then(|ip| manager.peers.get(&ip))
-                    .unwrap_or(&manager.member),
-            ),
+            Endpoints::ThroughManager(remote) => Some(remote.current()),
             _ => None,
         }
     }
@@ -183,7 +181,7 @@ impl Connection {
     pub(crate) fn clock_now(&self) -> Now {
         let ahead_ms = match &self.endpoints {
             Endpoints::Simulated(cloud) => return cloud.file.now(),
-            Endpoints::ThroughManager(_, tunnel) => tunnel.ahead_ms(),
+            Endpoints::ThroughManager(remote) => remote.tunnel.ahead_ms(),
             Endpoints::Direct(machines) => machines.clock_ahead_ms(),
             Endpoints::OnManager(_) | Endpoints::ProviderOnly { .. } => 0,
         };
@@ -238,7 +236,7 @@ impl Connection {
     #[must_use]
     pub fn found_login(&self) -> Option<SshLogin> {
         match &self.endpoints {
-            Endpoints::ThroughManager(_, tunnel) => tunnel.found_login(),
+            Endpoints::ThroughManager(remote) => remote.tunnel.found_login(),
             _ => None,
         }
     }
@@ -260,26 +258,6 @@ impl Connection {
         match &self.endpoints {
             Endpoints::Direct(machines) => machines.shells().await,
             _ => Ok(BTreeMap::new()),
-        }
-    }
-
-    /// Reads the file `name` of `member`'s controller on another machine. None if it does not
-    /// exist, or this route does not lead there.
-    pub(crate) async fn remote_file(
-        &self,
-        member: &Address,
-        name: &str,
-    ) -> Result<Option<Vec<u8>>, AccessError> {
-        let path = kit_system::machine::controller_file_path(member, name);
-        match &self.endpoints {
-            Endpoints::Direct(machines) => machines.controller_file(member, name).await,
-            Endpoints::ThroughManager(_, tunnel) if self.manager() == Some(member) => {
-                Ok(tunnel.file(&path).await?)
-            }
-            Endpoints::ThroughManager(manager, tunnel) if let Some(ip) = manager.ip_of(member) => {
-                Ok(Some(tunnel.file_on(ip, &path).await?))
-            }
-            _ => Ok(None),
         }
     }
 

@@ -34,7 +34,9 @@ pub use credentials::Credentials;
 pub use definition::{ProviderDefinition, invalid_settings};
 pub use fields::{Bytes, machines_of, parse_fields};
 pub use first_manager::FirstManager;
-pub use operator::{AccessError, Bootstrap, KitcError, MachineAccess, OperatorProvider, Shell};
+pub use operator::{
+    AccessError, Bootstrap, KitcError, MachineAccess, OperatorProvider, Shell, Transport,
+};
 pub use registry::Registry;
 pub use revision::{Revision, damaged};
 pub use ssh_rules::{lockout_warning, ssh_rules};

@@ -1,18 +1,18 @@
 //! Parts of a provider that only an operator's computer needs.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_graph::{SecretText, Secrets};
 use kit_model::{
-    Address, HostState, Inventory, MachineId, MachineRequest, Provider, ProviderError, Spec,
-    StepLog,
+    Address, Inventory, MachineId, MachineRequest, Provider, ProviderError, Spec, StepLog,
 };
 use kit_system::OperatorError;
-use kit_system::machine_program::{Architecture, ProgramError};
-use kit_system::process::ProcessError;
+use kit_system::machine::controller_file_path;
+use kit_system::machine_program::ProgramError;
+use kit_system::process::{ProcessError, RootCommand};
 use kit_system::ssh::{SshError, SshLogin};
 use serde::{Deserialize, Serialize};
 
@@ -116,6 +116,9 @@ pub enum AccessError {
     /// `kitc` has run on the machine, and has failed.
     #[error(transparent)]
     Kitc(KitcError),
+    /// The file at this path on the machine cannot be read.
+    #[error("cannot read {}: {}", .0.escape_debug(), .1)]
+    File(String, #[source] Box<Self>),
     /// Docker has answered that the Swarm has no leader.
     #[error("{0}")]
     NoLeader(String),
@@ -165,11 +168,34 @@ impl From<&str> for AccessError {
     }
 }
 
-/// Access to each machine of one cluster without a manager in between.
+/// Runs commands on the machines of one cluster.
 #[async_trait]
-pub trait MachineAccess: Send + Sync {
-    /// Returns whether the machine of `member` runs.
-    async fn state(&self, member: &Address) -> HostState;
+pub trait Transport: Send + Sync {
+    /// Runs a command on the machine of `member`, and returns its standard output. Without such a
+    /// machine, the error is [`AccessError::Unavailable`].
+    async fn run(&self, member: &Address, command: RootCommand<'_>)
+    -> Result<Vec<u8>, AccessError>;
+
+    /// Reads the file `name` of the member's controller. None if it or the machine does not exist.
+    async fn controller_file(
+        &self,
+        member: &Address,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, AccessError> {
+        let path = controller_file_path(member, name);
+        match self.run(member, RootCommand::read_file(&path)).await {
+            Ok(bytes) => Ok(Some(bytes).filter(|bytes| !bytes.is_empty())),
+            Err(AccessError::Unavailable(_)) => Ok(None),
+            Err(error) => Err(AccessError::File(path, Box::new(error))),
+        }
+    }
+}
+
+/// A provider's own transport, which also leads to the Docker Engine of each manager.
+#[async_trait]
+pub trait MachineAccess: Transport {
+    /// Checks that the machine of `member` runs.
+    async fn check_running(&self, member: &Address) -> Result<(), AccessError>;
 
     /// Returns a socket on this computer that leads to the Docker Engine of `member`.
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError>;
@@ -178,37 +204,6 @@ pub trait MachineAccess: Send + Sync {
     fn connect_time(&self) -> std::time::Duration {
         std::time::Duration::ZERO
     }
-
-    /// Reads the file `name` of the member's controller. None if it does not exist.
-    async fn controller_file(
-        &self,
-        member: &Address,
-        name: &str,
-    ) -> Result<Option<Vec<u8>>, AccessError>;
-
-    /// Runs `kitc` as root, and returns its standard output. The arguments need no quotes in a
-    /// shell.
-    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError>;
-
-    /// Like [`Self::run_kitc`], with a standard input. It and the output may be as large as a backup.
-    async fn pipe_kitc(
-        &self,
-        member: &Address,
-        arguments: &[&str],
-        input: &[u8],
-    ) -> Result<Vec<u8>, AccessError>;
-
-    /// Asks the machine of `member` for its architecture.
-    async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError>;
-
-    /// Installs the `kitc` at `program`, with this SHA-256, and waits until the member's controller
-    /// runs it.
-    async fn install_kitc(
-        &self,
-        member: &Address,
-        program: &Path,
-        sha256: &str,
-    ) -> Result<(), AccessError>;
 
     /// Returns the commands with which a person reaches each machine without SSH.
     async fn shells(&self) -> Result<BTreeMap<MachineId, Shell>, AccessError> {

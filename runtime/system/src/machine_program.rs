@@ -34,9 +34,6 @@ const FILE_PREFIX: &str = "kitc-linux-";
 pub struct Architecture(String);
 
 impl Architecture {
-    /// Command that prints the architecture of a machine.
-    pub const COMMAND: [&str; 2] = ["uname", "-m"];
-
     /// Returns the architecture with this name in Linux, Docker or EC2. A machine may have sent the
     /// name, so only a short word of it is kept.
     #[must_use]
@@ -49,7 +46,7 @@ impl Architecture {
         })
     }
 
-    /// Reads the output of [`Self::COMMAND`]. A login shell may print lines before it.
+    /// Reads the output of `uname -m`. A login shell may print lines before it.
     #[must_use]
     pub fn from_output(output: &[u8]) -> Self {
         let output = String::from_utf8_lossy(output);

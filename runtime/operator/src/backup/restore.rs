@@ -9,10 +9,10 @@ use kit_planner::{RESTORE_PAUSE, identify_nodes, machines_outside};
 use kit_provider::Revision;
 use kit_swarm::{Backup, BackupOrigin};
 use kit_system::machine::RESTORED_BACKUP;
+use kit_system::process::RootCommand;
 use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::TRANSFER_TIMEOUT;
-use crate::connection::commands::boot_arguments;
 use crate::driver::Driver;
 use crate::hosts::host_refused;
 use crate::operator::within;
@@ -326,8 +326,8 @@ impl RestoreRun<'_> {
         let (operator, member) = (self.driver.operator, self.member);
         let managers = Managers::new(operator, self.driver.spec, None);
         if let Some(archive) = &self.archive {
-            let arguments = boot_arguments("--restore");
-            let sent = operator.connection.pipe_kitc(member, &arguments, archive);
+            let restore = RootCommand::boot("--restore").with_input(archive);
+            let sent = operator.connection.run(member, restore);
             if let Err(error) = within(TRANSFER_TIMEOUT, sent).await {
                 if let Ok(Some(state)) = managers.read_state(member).await
                     && state.committed > Some(0)
@@ -338,8 +338,7 @@ impl RestoreRun<'_> {
                     return Err(OperatorError::new(codes::RESTORE_REFUSED, why)
                         .with_help("`kitc recover` without a backup continues"));
                 }
-                let why = error.of_kitc();
-                return Ok(Some(format!("{member} to accept the backup: {why}")));
+                return Ok(Some(format!("{member} to accept the backup: {error}")));
             }
             self.archive = None;
             self.driver

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::Endpoints;
+use super::logins::Logins;
 use super::simulated::CLOUD_FILE;
 use crate::{Connection, Result, SimulatedCloud, is_simulated};
 
@@ -152,16 +153,18 @@ impl Clusters<'_> {
     /// Connects to a cluster through a provider that is open already. Writes nothing.
     #[must_use]
     pub fn of_provider(&self, cluster: &str, provider: OperatorProvider) -> Connection {
+        let directory = self.directory_of(cluster);
         let endpoints = match provider.machines {
             Some(machines) => Endpoints::Direct(machines),
             None => Endpoints::ProviderOnly {
                 providers: self.providers,
+                logins: Logins::new(cluster, &provider.provider, &directory),
                 errors: Mutex::default(),
             },
         };
         Connection {
             cluster: cluster.to_owned(),
-            directory: self.directory_of(cluster),
+            directory,
             provider: provider.provider,
             bootstrap: Some(provider.bootstrap),
             endpoints,

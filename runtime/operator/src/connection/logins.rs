@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -20,6 +20,7 @@ use kit_system::ssh::{InvalidLogin, PinnedKey, SshLogin, SshSettings, working_lo
 use kit_system::{PathError, atomic_file, file_name, private_directory};
 use thiserror::Error;
 
+use super::search::NOT_CONNECTED;
 use crate::{Connection, Operator, Result};
 
 /// Directory of a cluster with a `known_hosts` file for each machine. It outlasts the console
@@ -56,16 +57,43 @@ pub(crate) struct ManagerLogin {
 
 /// Finds the logins to the machines of one cluster.
 pub(crate) struct Logins {
+    cluster: String,
     provider: Arc<dyn Provider>,
     directory: PathBuf,
 }
 
 impl Logins {
-    pub(crate) fn of(connection: &Connection) -> Self {
+    pub(super) fn new(cluster: &str, provider: &Arc<dyn Provider>, directory: &Path) -> Self {
         Self {
-            provider: Arc::clone(connection.provider()),
-            directory: connection.directory().join(HOST_KEYS),
+            cluster: cluster.to_owned(),
+            provider: Arc::clone(provider),
+            directory: directory.join(HOST_KEYS),
         }
+    }
+
+    /// Lists the cluster. The listing is empty if the cluster does not exist.
+    pub(super) async fn inventory(&self) -> Result<Inventory, ProviderError> {
+        match self.provider.cluster_claim(&self.cluster).await? {
+            Some(claim) => self.provider.list(&claim.uid, &[]).await,
+            None => Ok(Inventory::default()),
+        }
+    }
+
+    /// Returns the first login to a machine that works.
+    pub(crate) async fn working(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<SshLogin, AccessError> {
+        let logins = self.all(inventory, machine).await;
+        Ok(working_login(logins.map_err(AccessError::other)?).await?)
+    }
+
+    /// The same for the running machine of `member`, which need not be in the Swarm.
+    pub(super) async fn of_member(&self, member: &Address) -> Result<SshLogin, AccessError> {
+        let inventory = self.inventory().await?;
+        let machine = inventory.running_machine_of(member).ok_or(NOT_CONNECTED)?;
+        self.working(&inventory, machine).await
     }
 
     /// Returns the logins to a machine, the best first: its instance ID or private address if the
@@ -192,14 +220,8 @@ impl Logins {
 }
 
 impl Connection {
-    /// Returns the first login to a machine that works.
-    pub(crate) async fn working_login(
-        &self,
-        inventory: &Inventory,
-        machine: &Machine,
-    ) -> Result<SshLogin, AccessError> {
-        let logins = Logins::of(self).all(inventory, machine).await;
-        Ok(working_login(logins.map_err(AccessError::other)?).await?)
+    pub(crate) fn logins(&self) -> Logins {
+        Logins::new(&self.cluster, &self.provider, &self.directory)
     }
 }
 
@@ -207,7 +229,9 @@ impl Operator {
     /// Returns the login to a machine of a cloud, by the same kind of address as that of the
     /// manager in use. None if the provider does not show its host key.
     pub async fn login_to(&self, inventory: &Inventory, machine: &Machine) -> Option<SshLogin> {
-        let logins = Logins::of(&self.connection)
+        let logins = self
+            .connection
+            .logins()
             .all(inventory, machine)
             .await
             .ok()?;

@@ -9,20 +9,21 @@ use std::time::Duration;
 
 use kit_controller::{JoinService, ThisMachine};
 use kit_graph::Graph;
-use kit_model::{
-    Address, BootDocument, Condition, ProviderError, Spec, StateStore as _, StoreError,
-};
+use kit_model::{Address, BootDocument, Condition, Spec, StateStore as _, StoreError};
 use kit_provider::{Credentials, Registry, Revision, damaged};
 use kit_swarm::{Engine, EngineService, ManagerEngine};
 use kit_system::event_log::EventSink;
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
 use kit_system::{AnyError, OperatorError, ResultExt as _, codes, file_name};
+use parking_lot::Mutex;
 
 use super::Endpoints;
 use super::clusters::operator_provider;
 use super::credentials::{from_copy, from_swarm};
-use super::unavailable::UnavailableProvider;
+use super::logins::Logins;
+use super::transport::RemoteManager;
+use super::unavailable::unavailable;
 use crate::state::cache::{latest_state, open_cache};
 use crate::state::revisions::unreadable;
 use crate::{Connection, Result};
@@ -87,7 +88,9 @@ impl Connection {
                 let secrets = from_swarm(&manager.engine, &graph).await;
                 manager.credentials.set(secrets.unwrap_or_default());
                 (
-                    providers.for_manager(&graph.cluster, manager.credentials.clone()),
+                    providers
+                        .for_manager(&graph.cluster, manager.credentials.clone())
+                        .unwrap_or_else(unavailable),
                     directory.to_owned(),
                     Endpoints::OnManager(manager),
                 )
@@ -98,20 +101,21 @@ impl Connection {
                     .iter()
                     .filter(|(_, other)| **other != manager.member);
                 tunnel.add_managers(others.map(|(ip, _)| *ip).collect());
-                (
-                    operator_provider(providers, &graph).map(|opened| {
+                let provider =
+                    operator_provider(providers, &graph).map_or_else(unavailable, |opened| {
                         bootstrap = Some(opened.bootstrap);
                         opened.provider
-                    }),
-                    directory.join(file_name::of(&graph.cluster.name)),
-                    Endpoints::ThroughManager(manager, tunnel),
-                )
+                    });
+                let directory = directory.join(file_name::of(&graph.cluster.name));
+                let remote = Box::new(RemoteManager {
+                    manager,
+                    tunnel: *tunnel,
+                    logins: Logins::new(&graph.cluster.name, &provider, &directory),
+                    working: Mutex::default(),
+                });
+                (provider, directory, Endpoints::ThroughManager(remote))
             }
         };
-        let provider = provider.unwrap_or_else(|error| {
-            let error = ProviderError::new(error.code, error.message).permanent();
-            Arc::new(UnavailableProvider(error))
-        });
         let connection = Self {
             cluster: graph.cluster.name,
             directory,
@@ -221,7 +225,7 @@ impl Connection {
             None => Ok(()),
             Some(wanted) => {
                 let at = match &self.endpoints {
-                    Endpoints::ThroughManager(_, tunnel) => tunnel.to(),
+                    Endpoints::ThroughManager(remote) => remote.tunnel.to(),
                     _ => "this machine",
                 };
                 let why = format!(

@@ -84,10 +84,11 @@ impl Connection {
         member: &Address,
     ) -> Result<Arc<ManagerEngine>, AccessError> {
         match &self.endpoints {
-            Endpoints::OnManager(manager) | Endpoints::ThroughManager(manager, _)
-                if self.manager() == Some(member) =>
-            {
+            Endpoints::OnManager(manager) if manager.member == *member => {
                 Ok(Arc::clone(&manager.engine))
+            }
+            Endpoints::ThroughManager(remote) if remote.current() == member => {
+                Ok(Arc::clone(&remote.manager.engine))
             }
             Endpoints::Direct(machines) => {
                 // The name may belong to a new cluster by now.
@@ -115,7 +116,7 @@ impl Connection {
     async fn check_running(&self, member: &Address) -> Result<(), AccessError> {
         let state = match &self.endpoints {
             Endpoints::Simulated(cloud) => cloud.context_of(member).host.state().await,
-            Endpoints::Direct(machines) => machines.state(member).await,
+            Endpoints::Direct(machines) => return machines.check_running(member).await,
             _ => return Ok(()),
         };
         match state {

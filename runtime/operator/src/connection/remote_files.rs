@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use super::Endpoints;
 use super::reach::candidates;
 use crate::state::cache::open_cache;
-use crate::{Operator, Result, Route};
+use crate::{Operator, Result};
 
 /// Returns the paths in a directory. Empty if it cannot be read.
 pub(crate) fn entries_of(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -29,12 +29,14 @@ pub(crate) fn entries_of(directory: &Path) -> impl Iterator<Item = PathBuf> + us
 impl Operator {
     /// Reads a file of the controller on `manager`. None if it is missing, and after an error.
     pub(crate) async fn controller_file(&self, manager: &Address, name: &str) -> Option<Vec<u8>> {
-        if matches!(self.route(), Route::OnManager | Route::Simulated) {
-            return fs::read(self.connection.member_directory(manager).join(name)).ok();
+        match self.connection.transport() {
+            Ok(transport) => self
+                .in_time(transport.controller_file(manager, name))
+                .await
+                .ok()?,
+            // The controller runs on this machine.
+            Err(_) => fs::read(self.connection.member_directory(manager).join(name)).ok(),
         }
-        self.in_time(self.connection.remote_file(manager, name))
-            .await
-            .ok()?
     }
 
     /// The same for a JSON file.
@@ -54,7 +56,7 @@ impl Operator {
         member: &Address,
         name: &str,
     ) -> Result<(), AccessError> {
-        let answer = self.in_time(self.connection.remote_file(member, name));
+        let answer = self.in_time(self.connection.transport()?.controller_file(member, name));
         if let Some(bytes) = answer.await? {
             let path = copies.join(member.as_str()).join(name);
             // A file that cannot be written is not shown.
@@ -74,8 +76,9 @@ impl Operator {
             None => candidates(None, self.try_list(None).await.as_ref()),
         };
         let mut directories = vec![String::new()];
-        if let Endpoints::ThroughManager(manager, _) = &self.connection.endpoints {
-            let others = manager
+        if let Endpoints::ThroughManager(remote) = &self.connection.endpoints {
+            let others = remote
+                .manager
                 .peers
                 .values()
                 .filter(|peer| !members.contains(peer));

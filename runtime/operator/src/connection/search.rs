@@ -4,28 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::TryFutureExt as _;
-use kit_model::{Inventory, Provider, ProviderError};
 use kit_system::ssh::{FindManagers, SshTunnel, first_success};
 use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::task::spawn_blocking;
 
 use super::Endpoints;
-use super::logins::{Logins, ManagerLogin};
+use super::logins::ManagerLogin;
 use crate::{Connection, EngineLocation, Result};
 
 /// Error of requests to a manager that [`Connection::find_manager`] did not try.
 pub(super) const NOT_CONNECTED: &str = "has no running machine that has joined the Swarm";
-
-/// Lists a cluster. The listing is empty if the cluster does not exist.
-pub(super) async fn inventory_of(
-    provider: &dyn Provider,
-    cluster: &str,
-) -> Result<Inventory, ProviderError> {
-    match provider.cluster_claim(cluster).await? {
-        Some(claim) => provider.list(&claim.uid, &[]).await,
-        None => Ok(Inventory::default()),
-    }
-}
 
 impl Connection {
     /// Finds a manager through the provider, and returns the connection through it. None if no
@@ -33,15 +21,14 @@ impl Connection {
     pub(crate) async fn find_manager(&self) -> Result<Option<Self>> {
         let Endpoints::ProviderOnly {
             providers,
+            logins,
             errors: last_errors,
         } = &self.endpoints
         else {
             return Ok(None);
         };
-        let inventory = inventory_of(&*self.provider, &self.cluster)
-            .await
-            .with_code(codes::PROVIDER_SILENT)?;
-        let (logins, mut errors) = Logins::of(self).of_managers(inventory).await;
+        let inventory = logins.inventory().await.with_code(codes::PROVIDER_SILENT)?;
+        let (logins, mut errors) = logins.of_managers(inventory).await;
         // The files of the new connection are in the same directory, so that the last committed
         // revision is known while no manager answers.
         let clusters = self.directory.parent().unwrap_or(Path::new(""));
@@ -78,11 +65,7 @@ impl Connection {
     /// Returns the search for managers that a tunnel runs on its own thread. After an error, the
     /// tunnel tries again.
     fn manager_finder(&self) -> FindManagers {
-        let (provider, logins, cluster) = (
-            Arc::clone(&self.provider),
-            Logins::of(self),
-            self.cluster.clone(),
-        );
+        let logins = self.logins();
         Arc::new(move || {
             let Ok(runtime) = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -91,7 +74,7 @@ impl Connection {
                 return Vec::new();
             };
             runtime.block_on(async {
-                let inventory = inventory_of(&*provider, &cluster).await.unwrap_or_default();
+                let inventory = logins.inventory().await.unwrap_or_default();
                 let (managers, _) = logins.of_managers(inventory).await;
                 managers
                     .into_iter()

@@ -3,6 +3,7 @@
 use kit_graph::ClusterKey;
 use kit_model::StoreError;
 use kit_swarm::ManagerEngine;
+use kit_system::process::RootCommand;
 use kit_system::{OperatorError, ResultExt as _, codes};
 
 use crate::{Operator, Result, Route};
@@ -19,7 +20,10 @@ impl Operator {
             return Ok(key.await?.flatten());
         }
         let manager = self.reach_for(None).await?.via;
-        let bytes = self.connection.ask_boot(&manager, "--key").await;
+        let bytes = self
+            .connection
+            .run(&manager, RootCommand::boot("--key"))
+            .await;
         let key =
             bytes.and_then(|bytes| Ok(bytes.try_into().map_err(|_| "its answer is no key")?));
         let key = key.map_err(|error| {

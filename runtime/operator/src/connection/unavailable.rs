@@ -1,17 +1,25 @@
 //! A provider that cannot be used on this machine.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_model::{
     Address, Call, ClusterClaim, ClusterUid, Inventory, Outcome, Provider, ProviderError,
 };
+use kit_system::OperatorError;
 
 use crate::Result;
 
 /// A provider that cannot be used on this machine. The cluster state and the revisions are still
 /// available.
-pub(super) struct UnavailableProvider(pub(super) ProviderError);
+struct UnavailableProvider(ProviderError);
+
+/// Returns a provider that answers each request with `error`.
+pub(super) fn unavailable(error: OperatorError) -> Arc<dyn Provider> {
+    let error = ProviderError::new(error.code, error.message).permanent();
+    Arc::new(UnavailableProvider(error))
+}
 
 #[async_trait]
 impl Provider for UnavailableProvider {

@@ -9,8 +9,9 @@ use kit_model::{Address, Inventory, Machine, MachineId, MachineState};
 use kit_provider::AccessError;
 use kit_provider::user_data::{WAITS_FOR_PROGRAM, WRITE_SECRETS};
 use kit_system::console::{BootState, ConsoleLog};
-use kit_system::machine_program::MachineProgram;
+use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::own_program::KITC;
+use kit_system::process::RootCommand;
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
 
@@ -174,15 +175,13 @@ impl Driver<'_> {
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<ConsoleLog, AccessError> {
-        let login = self
-            .operator
-            .connection
-            .working_login(inventory, machine)
-            .await?;
+        let logins = self.operator.connection.logins();
+        let login = logins.working(inventory, machine).await?;
         let script = format!(
             "[ -e /var/lib/kit/boot.json ] || exit 0; if {WAITS_FOR_PROGRAM}; then echo waits; else {KITC} boot --last-error; fi; true"
         );
-        let output = login.pipe_as_root("sh", script.as_bytes()).await?;
+        let shell = RootCommand::new(&["sh"]).with_input(script.as_bytes());
+        let output = login.run(shell).await?;
         let output = String::from_utf8_lossy(&output);
         // A login shell may print lines before it.
         let answer = output.lines().last().unwrap_or_default();
@@ -208,8 +207,8 @@ impl Driver<'_> {
                 .bootstrap()
                 .and_then(|it| it.first_secrets())
         {
-            let line = format!("sh -c '{WRITE_SECRETS}'");
-            login.pipe_as_root(&line, &secrets.to_json()).await?;
+            let write = RootCommand::script(WRITE_SECRETS, &[]);
+            login.run(write.with_input(&secrets.to_json())).await?;
             self.boots.with_secrets.insert(machine.id.clone());
         }
         Ok(ConsoleLog {
@@ -224,14 +223,14 @@ impl Driver<'_> {
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<(), AccessError> {
-        let login = self
-            .operator
-            .connection
-            .working_login(inventory, machine)
-            .await?;
-        let program = MachineProgram::find(&login.architecture().await?)?;
+        let logins = self.operator.connection.logins();
+        let login = logins.working(inventory, machine).await?;
+        let output = login.run(RootCommand::architecture()).await?;
+        let program = MachineProgram::find(&Architecture::from_output(&output))?;
         let path = program.path()?;
-        Ok(login.install_kitc(&path, program.sha256(), false).await?)
+        let install = RootCommand::install_kitc(&path, program.sha256(), false);
+        login.run(install).await?;
+        Ok(())
     }
 
     /// Sends the running managers what they wait for, if the provider runs commands on them.

@@ -6,11 +6,11 @@ use futures_util::future::join_all;
 use itertools::Itertools as _;
 use kit_model::{Address, Inventory, MachineState, ManagerState, Spec, Volume};
 use kit_provider::AccessError;
+use kit_system::process::RootCommand;
 use kit_system::ssh::SshTunnel;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use crate::connection::commands::boot_arguments;
 use crate::{Operator, Result, Route};
 
 /// Timeout for a manager to report a leader, with the login. Without one, Docker answers after 20
@@ -44,12 +44,12 @@ impl<'a> Managers<'a> {
         member: &Address,
         option: &str,
     ) -> Result<Vec<u8>, AccessError> {
-        let arguments = &boot_arguments(option);
-        match (self.tunnel, self.spec.ip_of(member)) {
-            (Some(tunnel), Some(ip)) => tunnel.run_kitc(ip, arguments).await.map_err(Into::into),
-            _ => self.operator.connection.run_kitc(member, arguments).await,
-        }
-        .map_err(AccessError::of_kitc)
+        let command = RootCommand::boot(option);
+        let Some((tunnel, ip)) = self.tunnel.zip(self.spec.ip_of(member)) else {
+            return self.operator.connection.run(member, command).await;
+        };
+        let output = tunnel.login().jump_to(ip).run(command).await;
+        output.map_err(|error| AccessError::from(error).of_kitc())
     }
 
     /// Like [`Self::run_boot`], for an option that answers with JSON.
@@ -105,10 +105,11 @@ impl<'a> Managers<'a> {
         if self.operator.route() != Route::ProviderOnly || self.tunnel.is_some() {
             return None;
         }
+        let logins = self.operator.connection.logins();
         let mut errors = Vec::new();
         for member in self.present(inventory) {
             for machine in inventory.live_machines_of(member) {
-                let login = self.operator.connection.working_login(inventory, machine);
+                let login = logins.working(inventory, machine);
                 errors.push(format!("{member}: {}", login.await.err()?));
             }
         }

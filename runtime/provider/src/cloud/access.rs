@@ -1,16 +1,13 @@
 //! An operator's access to machines, through the commands that a cloud runs on them.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kit_model::{Address, BootId, HostState, MachineId, MachineState, Provider as _};
-use kit_system::machine::controller_file_path;
-use kit_system::machine_program::Architecture;
-use kit_system::own_program::{INSTALL, KITC};
+use kit_model::{Address, MachineId, MachineState, Provider as _};
 use kit_system::private_directory;
-use kit_system::process::MAX_BACKUP_BYTES;
+use kit_system::process::{Input, RootCommand};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, DuplexStream};
@@ -19,14 +16,14 @@ use tokio::task::JoinSet;
 
 use super::engine_proxy::{self, Dialer};
 use super::{CloudError, CloudMachine, CloudProvider, CloudResult, Exec};
-use crate::{AccessError, MachineAccess, Shell};
+use crate::{AccessError, MachineAccess, Shell, Transport};
 
 /// Command that connects its standard input and output to the machine's Docker Engine.
 /// `docker -H ssh://…` runs it, too.
 const DIAL_ENGINE: [&str; 3] = ["docker", "system", "dial-stdio"];
 
 /// Maximum size of a command's output: twice that of a controller's event log.
-const MAX_OUTPUT_BYTES: usize = 4 << 20;
+const MAX_OUTPUT_BYTES: u64 = 4 << 20;
 
 /// The machines of one cluster.
 pub(super) struct CloudAccess {
@@ -56,16 +53,6 @@ impl CloudAccess {
             proxies: Mutex::default(),
         }
     }
-
-    async fn run(
-        &self,
-        member: &Address,
-        command: &[&str],
-        input: impl AsyncRead + Send + Unpin,
-    ) -> Result<Vec<u8>, AccessError> {
-        let machine = self.machines.running(member).await?;
-        Ok(self.machines.provider.run(&machine, command, input).await?)
-    }
 }
 
 impl CloudProvider {
@@ -79,24 +66,17 @@ impl CloudProvider {
     pub(super) async fn run(
         &self,
         machine: &CloudMachine,
-        command: &[&str],
-        input: impl AsyncRead + Send + Unpin,
-    ) -> CloudResult<Vec<u8>> {
-        self.run_within(MAX_OUTPUT_BYTES, machine, command, input)
-            .await
-    }
-
-    async fn run_within(
-        &self,
-        limit: usize,
-        machine: &CloudMachine,
-        command: &[&str],
-        mut input: impl AsyncRead + Send + Unpin,
-    ) -> CloudResult<Vec<u8>> {
+        command: RootCommand<'_>,
+    ) -> Result<Vec<u8>, AccessError> {
+        let mut input: Box<dyn AsyncRead + Send + Unpin> = match command.input {
+            Input::Bytes(bytes) => Box::new(bytes),
+            Input::File(path) => Box::new(tokio::fs::File::open(path).await?),
+        };
+        let limit = command.output_limit.unwrap_or(MAX_OUTPUT_BYTES) as usize;
         // A slice does not grow, so a machine cannot fill this computer's memory.
         let mut output = std::io::Cursor::new(vec![0; limit].into_boxed_slice());
         self.exec()?
-            .run(machine, command, &mut input, &mut output)
+            .run(machine, &command.arguments(), &mut input, &mut output)
             .await?;
         let length = usize::try_from(output.position()).unwrap_or_default();
         Ok(output.get_ref()[..length].to_vec())
@@ -172,12 +152,21 @@ impl Dialer for MemberEngine {
 }
 
 #[async_trait]
+impl Transport for CloudAccess {
+    async fn run(
+        &self,
+        member: &Address,
+        command: RootCommand<'_>,
+    ) -> Result<Vec<u8>, AccessError> {
+        let machine = self.machines.running(member).await?;
+        self.machines.provider.run(&machine, command).await
+    }
+}
+
+#[async_trait]
 impl MachineAccess for CloudAccess {
-    async fn state(&self, member: &Address) -> HostState {
-        match self.machines.running(member).await {
-            Ok(machine) => HostState::Running(BootId::from(machine.id.as_str())),
-            Err(error) => HostState::Down(error.to_string()),
-        }
+    async fn check_running(&self, member: &Address) -> Result<(), AccessError> {
+        self.machines.running(member).await.map(drop)
     }
 
     fn connect_time(&self) -> std::time::Duration {
@@ -203,60 +192,6 @@ impl MachineAccess for CloudAccess {
         task.spawn(engine_proxy::serve(engine, UnixListener::bind(&path)?));
         proxies.insert(member.clone(), (directory, task));
         Ok(path)
-    }
-
-    async fn controller_file(
-        &self,
-        member: &Address,
-        name: &str,
-    ) -> Result<Option<Vec<u8>>, AccessError> {
-        let Ok(machine) = self.machines.running(member).await else {
-            return Ok(None);
-        };
-        let path = controller_file_path(member, name);
-        let command = ["sh", "-c", "[ ! -e \"$1\" ] || cat \"$1\"", "sh", &path];
-        let bytes = self
-            .machines
-            .provider
-            .run(&machine, &command, tokio::io::empty())
-            .await?;
-        Ok(Some(bytes).filter(|bytes| !bytes.is_empty()))
-    }
-
-    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError> {
-        self.run(member, &[&[KITC], arguments].concat(), tokio::io::empty())
-            .await
-    }
-
-    async fn pipe_kitc(
-        &self,
-        member: &Address,
-        arguments: &[&str],
-        input: &[u8],
-    ) -> Result<Vec<u8>, AccessError> {
-        let machine = self.machines.running(member).await?;
-        let (limit, command) = (MAX_BACKUP_BYTES as usize, [&[KITC], arguments].concat());
-        let provider = &self.machines.provider;
-        Ok(provider
-            .run_within(limit, &machine, &command, input)
-            .await?)
-    }
-
-    async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError> {
-        let output = self.run(member, &Architecture::COMMAND, tokio::io::empty());
-        Ok(Architecture::from_output(&output.await?))
-    }
-
-    async fn install_kitc(
-        &self,
-        member: &Address,
-        program: &Path,
-        sha256: &str,
-    ) -> Result<(), AccessError> {
-        let input = tokio::fs::File::open(program).await?;
-        self.run(member, &["sh", "-c", INSTALL, "sh", KITC, sha256], input)
-            .await
-            .map(drop)
     }
 
     async fn shells(&self) -> Result<BTreeMap<MachineId, Shell>, AccessError> {

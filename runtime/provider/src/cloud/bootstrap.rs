@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use kit_graph::{SecretText, Secrets, Value};
 use kit_model::{Inventory, Machine, MachineRequest, MachineState, ProviderError, Spec, StepLog};
 use kit_system::machine_program::{Architecture, MachineProgram};
-use kit_system::own_program::{INSTALL, KITC};
+use kit_system::process::RootCommand;
 use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::provider::read;
@@ -64,33 +64,22 @@ impl CloudProvider {
             "[ -e /var/lib/kit/boot.json ] && echo begun && {WAITS_FOR_PROGRAM} && echo waits; true"
         );
         let state = self
-            .run(&listed, &["sh", "-c", &script], tokio::io::empty())
+            .run(&listed, RootCommand::new(&["sh", "-c", &script]))
             .await?;
         if state.is_empty() {
             return Ok(false);
         }
         if let Some(secrets) = secrets {
-            self.run(
-                &listed,
-                &["sh", "-c", WRITE_SECRETS],
-                secrets.to_json().as_slice(),
-            )
-            .await?;
+            let write = RootCommand::script(WRITE_SECRETS, &[]);
+            self.run(&listed, write.with_input(&secrets.to_json()))
+                .await?;
         }
         if state.ends_with(b"waits\n") {
-            let output = self.run(&listed, &Architecture::COMMAND, tokio::io::empty());
+            let output = self.run(&listed, RootCommand::architecture());
             let program = MachineProgram::find(&Architecture::from_output(&output.await?))?;
-            let command = [
-                "sh",
-                "-c",
-                INSTALL,
-                "sh",
-                KITC,
-                program.sha256(),
-                "no-controller",
-            ];
-            let file = tokio::fs::File::open(program.path()?).await?;
-            self.run(&listed, &command, file).await?;
+            let path = program.path()?;
+            let install = RootCommand::install_kitc(&path, program.sha256(), false);
+            self.run(&listed, install).await?;
             step(&format!("{}: sent kitc", machine.ownership.address));
         }
         Ok(true)

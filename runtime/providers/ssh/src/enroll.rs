@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use futures_util::future::{join_all, try_join_all};
 use kit_graph::{Secrets, Value};
 use kit_model::{Address, ClusterUid, Generation, HostProblem, Spec, StepLog, Token};
-use kit_system::process::is_plain;
+use kit_system::process::{RootCommand, is_plain};
 use kit_system::random::random_uid;
 
 use super::connection::{Route, Session};
@@ -364,7 +364,8 @@ impl SshProvider {
         let path = program.path()?;
         if facts.one("kitc") != program.sha256() {
             step(&format!("{address}: install kitc on {}", host.ip));
-            login.install_kitc(&path, program.sha256(), false).await?;
+            let install = RootCommand::install_kitc(&path, program.sha256(), false);
+            login.run(install).await?;
         }
         if let Some(machine) = host.removed_machine() {
             for change in [Change::Terminate(machine), Change::Leave] {

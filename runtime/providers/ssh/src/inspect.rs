@@ -1,14 +1,12 @@
 //! State of a host before Kit is installed on it. A shell script reads it, and changes nothing.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kit_model::{Availability, IpNet, NodeId, SwarmSettings};
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::process::ProcessError;
-use kit_system::ssh::SshLogin;
+use kit_system::ssh::{SshError, SshLogin};
 use kit_system::{OperatorError, codes};
 use serde_json::Value;
 use thiserror::Error;
@@ -30,10 +28,8 @@ const INSPECT_TIMEOUT: Duration = Duration::from_secs(180);
 /// Error of a shell script on a host.
 #[derive(Debug, Error)]
 pub(super) enum InspectError {
-    #[error("cannot write a temporary file: {0}")]
-    TemporaryFile(#[source] io::Error),
     #[error(transparent)]
-    Ssh(#[from] ProcessError),
+    Ssh(#[from] SshError),
     #[error("no answer within {} s", INSPECT_TIMEOUT.as_secs())]
     Timeout,
     #[error("its login does not run shell commands")]
@@ -42,14 +38,9 @@ pub(super) enum InspectError {
 
 /// Runs a shell script as root on a host, and returns its output.
 pub(super) async fn run_script(login: &SshLogin, script: &str) -> Result<String, InspectError> {
-    let write = || {
-        let mut file = tempfile::tempfile()?;
-        // The shell reads the whole script before a command can read standard input.
-        write!(file, "{{\n{script}\n}} </dev/null\n")?;
-        Ok(file)
-    };
-    let input = write().map_err(InspectError::TemporaryFile)?;
-    let output = login.run(RUN_SCRIPT, Some(&input)).await?;
+    // The shell reads the whole script before a command can read standard input.
+    let input = format!("{{\n{script}\n}} </dev/null\n");
+    let output = login.run_as_user(RUN_SCRIPT, input.as_bytes()).await?;
     Ok(String::from_utf8_lossy(&output).into_owned())
 }
 

@@ -7,15 +7,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_graph::{Cluster, Graph, Secrets};
-use kit_model::{Address, BootId, HostState, Provider, Spec, StepLog};
+use kit_model::{Address, Provider, Spec, StepLog};
 use kit_provider::{
     AccessError, Bootstrap, Credentials, MachineAccess, OperatorProvider, ProviderDefinition,
-    Revision,
+    Revision, Transport,
 };
 use kit_system::machine::BOOT_DOCUMENT;
-use kit_system::machine_program::Architecture;
-use kit_system::own_program::KITC;
-use kit_system::ssh::{AS_ROOT, SshError, SshLogin, SshTunnel};
+use kit_system::process::RootCommand;
+use kit_system::ssh::{SshLogin, SshTunnel};
 use kit_system::{OperatorError, atomic_file, codes};
 use parking_lot::Mutex;
 use serde::Deserialize as _;
@@ -199,15 +198,49 @@ impl SshMachines {
 }
 
 #[async_trait]
-impl MachineAccess for SshMachines {
-    async fn state(&self, member: &Address) -> HostState {
+impl Transport for SshMachines {
+    async fn run(
+        &self,
+        member: &Address,
+        command: RootCommand<'_>,
+    ) -> Result<Vec<u8>, AccessError> {
+        // An upgrade must also reach a host whose `kitc` is broken.
+        let ip = if command.runs_kitc() {
+            self.running_ip(member).await?
+        } else {
+            self.provider.ip_of(member)?
+        };
+        Ok(self.provider.login(ip)?.run(command).await?)
+    }
+
+    /// Uses the open session to the host, which saves a login for each file.
+    async fn controller_file(
+        &self,
+        member: &Address,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, AccessError> {
         if self.is_worker(member) {
-            return HostState::Down(NOT_A_MANAGER.to_owned());
+            return Ok(None);
         }
-        self.running_ip(member).await.map_or_else(
-            |error| HostState::Down(error.to_string()),
-            |_| HostState::Running(BootId::from("elsewhere")),
-        )
+        let connection = self.provider.connection(self.provider.ip_of(member)?)?;
+        let text: Option<String> = connection
+            .read(Request::ReadFile {
+                name: name.to_owned(),
+            })
+            .await
+            .map_err(HostError::Connection)?;
+        Ok(text.map(String::into_bytes))
+    }
+}
+
+#[async_trait]
+impl MachineAccess for SshMachines {
+    async fn check_running(&self, member: &Address) -> Result<(), AccessError> {
+        if self.is_worker(member) {
+            return Err(NOT_A_MANAGER.into());
+        }
+        self.running_ip(member).await?;
+        Ok(())
     }
 
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError> {
@@ -230,59 +263,6 @@ impl MachineAccess for SshMachines {
             .or_insert(tunnel)
             .socket()
             .to_owned())
-    }
-
-    async fn controller_file(
-        &self,
-        member: &Address,
-        name: &str,
-    ) -> Result<Option<Vec<u8>>, AccessError> {
-        if self.is_worker(member) {
-            return Ok(None);
-        }
-        let connection = self.provider.connection(self.provider.ip_of(member)?)?;
-        let text: Option<String> = connection
-            .read(Request::ReadFile {
-                name: name.to_owned(),
-            })
-            .await
-            .map_err(HostError::Connection)?;
-        Ok(text.map(String::into_bytes))
-    }
-
-    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError> {
-        let login = self.provider.login(self.running_ip(member).await?)?;
-        let line = format!("{AS_ROOT} {KITC} {}", arguments.join(" "));
-        Ok(login.run(&line, None).await.map_err(SshError::from)?)
-    }
-
-    async fn pipe_kitc(
-        &self,
-        member: &Address,
-        arguments: &[&str],
-        input: &[u8],
-    ) -> Result<Vec<u8>, AccessError> {
-        let login = self.provider.login(self.running_ip(member).await?)?;
-        let line = format!("{KITC} {}", arguments.join(" "));
-        Ok(login.pipe_as_root(&line, input).await?)
-    }
-
-    async fn architecture(&self, member: &Address) -> Result<Architecture, AccessError> {
-        let login = self.provider.login(self.provider.ip_of(member)?)?;
-        Ok(login.architecture().await?)
-    }
-
-    async fn install_kitc(
-        &self,
-        member: &Address,
-        program: &Path,
-        sha256: &str,
-    ) -> Result<(), AccessError> {
-        let ip = self.provider.ip_of(member)?;
-        let login = self.provider.login(ip)?;
-        Ok(login
-            .install_kitc(program, sha256, self.is_manager(ip))
-            .await?)
     }
 
     fn login(&self, member: &Address) -> Option<SshLogin> {

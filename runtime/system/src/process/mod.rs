@@ -1,12 +1,14 @@
 //! Child processes and their output.
 
 mod error_output;
+mod root_command;
 mod script;
 
 use std::io;
 use std::process::{Command, Stdio};
 
 pub use error_output::{ErrorOutput, LastLine};
+pub use root_command::{Input, RootCommand};
 pub use script::{Output, ProcessGroup, ScriptError, run_script, run_script_with_secrets};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -25,10 +27,6 @@ const JUMP_ERRORS: [&str; 5] = [
     "Host key verification failed",
     "timed out",
 ];
-
-/// Maximum size of a backup that is read from a manager, in bytes. Docker's Raft log grows in files
-/// of 64 MB.
-pub const MAX_BACKUP_BYTES: u64 = 1 << 30;
 
 /// Error of [`output_of`].
 #[derive(Debug, Error)]
@@ -50,10 +48,7 @@ pub async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, Proces
 }
 
 /// Returns a standard input with these bytes. They are never written to a disk.
-///
-/// # Errors
-/// If the pipe cannot be created.
-pub fn input_of(bytes: &[u8]) -> io::Result<Stdio> {
+pub(crate) fn input_of(bytes: &[u8]) -> io::Result<Stdio> {
     let (reader, mut writer) = io::pipe()?;
     let bytes = bytes.to_vec();
     // If the program ends early, its exit code has the reason.

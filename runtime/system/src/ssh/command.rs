@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::destination::Destination;
+use super::SshLogin;
 
 /// Connection timeout of ssh, in seconds.
 const CONNECT_S: u32 = 10;
@@ -60,13 +60,13 @@ pub(super) fn require_key(ssh: &mut Command, pinned: Option<&PinnedKey>) {
     }
 }
 
-/// Returns an ssh command that never asks a question, and shares no connection with others.
-pub(super) fn ssh_to(program: &OsStr, destination: &Destination) -> Command {
+/// Returns the ssh command of a tunnel. It never asks a question, and shares no connection.
+pub(super) fn ssh_to(program: &OsStr, login: &SshLogin) -> Command {
     let mut command = Command::new(program);
     command.args(NO_CREDENTIALS);
-    require_key(&mut command, destination.pinned.as_ref());
+    require_key(&mut command, login.pinned_key());
     batch_mode(&mut command);
-    if let Some(port) = destination.port {
+    if let Some(port) = login.port() {
         command.args(["-p", &port.to_string()]);
     }
     command

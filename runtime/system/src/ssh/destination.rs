@@ -1,8 +1,6 @@
 //! Addresses of the form `ssh://USER@HOST:PORT/SOCKET`.
 
-use std::net::IpAddr;
-
-use super::{PinnedKey, SshLogin};
+use super::SshLogin;
 use crate::process::is_plain;
 use crate::{OperatorError, codes};
 
@@ -12,33 +10,8 @@ pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 /// Destination of a tunnel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Destination {
-    /// Host for ssh, with the user.
-    pub(super) host: String,
-    pub(super) port: Option<u16>,
+    pub(super) login: SshLogin,
     pub(super) socket: String,
-    /// None leaves the check of the host key to the configuration of ssh.
-    pub(super) pinned: Option<PinnedKey>,
-}
-
-impl Destination {
-    pub(super) fn of(login: &SshLogin) -> Result<Self, OperatorError> {
-        Ok(Self {
-            pinned: login.pinned_key().cloned(),
-            ..destination(&login.url())?
-        })
-    }
-
-    /// Returns the same user, port and socket on another machine.
-    pub(super) fn at(&self, ip: IpAddr) -> Self {
-        let host = self
-            .host
-            .rsplit_once('@')
-            .map_or_else(|| ip.to_string(), |(user, _)| format!("{user}@{ip}"));
-        Self {
-            host,
-            ..self.clone()
-        }
-    }
 }
 
 pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
@@ -69,7 +42,9 @@ pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
         }
         None => (host, None),
     };
-    let (user, name) = split_user(host);
+    let (user, name) = host
+        .split_once('@')
+        .map_or((None, host), |(user, name)| (Some(user), name));
     let name = name
         .strip_prefix('[')
         .and_then(|name| name.strip_suffix(']'))
@@ -83,19 +58,8 @@ pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
             "the user, host or path is empty, or has unsupported characters",
         ));
     }
-    let host = user.map_or_else(|| name.to_owned(), |user| format!("{user}@{name}"));
-    Ok(Destination {
-        host,
-        port,
-        socket,
-        pinned: None,
-    })
-}
-
-/// Splits `USER@HOST`. The user is optional.
-pub(super) fn split_user(host: &str) -> (Option<&str>, &str) {
-    host.split_once('@')
-        .map_or((None, host), |(user, name)| (Some(user), name))
+    let login = SshLogin::direct(name, user, port)?;
+    Ok(Destination { login, socket })
 }
 
 #[cfg(test)]
@@ -104,13 +68,10 @@ mod tests {
     #[test]
     fn destination_is_parsed() {
         let is = |to: &str, host: &str, port: Option<u16>, socket: &str| {
-            let expected = Destination {
-                host: host.to_owned(),
-                port,
-                socket: socket.to_owned(),
-                pinned: None,
-            };
-            assert_eq!(destination(to).unwrap(), expected, "{to}");
+            let parsed = destination(to).unwrap();
+            assert_eq!(parsed.login.user_at_host(), host, "{to}");
+            assert_eq!(parsed.login.port(), port, "{to}");
+            assert_eq!(parsed.socket, socket, "{to}");
         };
         is(
             "ssh://admin@172.31.16.101",

@@ -1,9 +1,7 @@
 //! Logins to machines.
 
 use std::fs::File;
-use std::io::Seek as _;
-use std::net::{IpAddr, Ipv4Addr};
-use std::path::Path;
+use std::net::IpAddr;
 use std::process::{Command, Stdio};
 
 use kit_model::MemberSpec;
@@ -13,12 +11,10 @@ use thiserror::Error;
 use super::command::{
     AS_ROOT, NO_CREDENTIALS, NO_FORWARDINGS, PinnedKey, batch_mode, require_key, ssh_program,
 };
-use super::destination::{Destination, destination, split_user};
+use super::destination::destination;
 use super::{SshError, limited_login};
-use crate::machine_program::Architecture;
-use crate::own_program::{INSTALL, KITC};
 use crate::process::{
-    MAX_BACKUP_BYTES, ProcessError, input_of, is_plain, output_of, output_within,
+    Input, MAX_FILE_BYTES, ProcessError, RootCommand, input_of, is_plain, output_within,
 };
 use crate::{OperatorError, PathError, codes};
 
@@ -115,6 +111,19 @@ impl SshLogin {
         }
     }
 
+    /// Returns the same user and port on another machine.
+    pub(super) fn at(&self, ip: IpAddr) -> Self {
+        Self {
+            host: ip.to_string(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the same user and port on another machine, with this one as the jump host.
+    pub fn jump_to(&self, ip: IpAddr) -> Self {
+        self.at(ip).through(self)
+    }
+
     /// Returns the same login as another `user`, if that is set.
     ///
     /// # Errors
@@ -166,17 +175,12 @@ impl SshLogin {
         ip: IpAddr,
         user: Option<&str>,
     ) -> Result<Self, OperatorError> {
-        let mut login = Self::direct(&ip.to_string(), user, None)?;
-        let Some(via) = via else { return Ok(login) };
-        let Destination { host, port, .. } = destination(via)?;
-        let (user, name) = split_user(&host);
-        login.user = login.user.or(user.map(str::to_owned));
-        if is_via {
-            (login.host, login.port) = (name.to_owned(), port);
-        } else {
-            login.jump = via.split('/').nth(2).map(str::to_owned);
-        }
-        Ok(login)
+        let login = match via.map(Self::parse).transpose()? {
+            Some(via) if is_via => via,
+            Some(via) => Self::direct(&ip.to_string(), via.user(), None)?.through(&via),
+            None => Self::direct(&ip.to_string(), None, None)?,
+        };
+        Ok(login.with_user(user)?)
     }
 
     /// Returns the login to the host of a member at `ip`, from its fields in `std/ssh`.
@@ -195,7 +199,14 @@ impl SshLogin {
     /// # Errors
     /// If it is not such an address.
     pub fn parse(url: &str) -> Result<Self, OperatorError> {
-        Self::new(Some(url), true, Ipv4Addr::UNSPECIFIED.into(), None)
+        Ok(destination(url)?.login)
+    }
+
+    pub(super) fn user_at_host(&self) -> String {
+        match &self.user {
+            Some(user) => format!("{user}@{}", self.host),
+            None => self.host.clone(),
+        }
     }
 
     /// Returns it as `ssh://USER@HOST:PORT`.
@@ -253,55 +264,40 @@ impl SshLogin {
         ssh
     }
 
-    /// Runs a command as root, and returns its output or the last line of its error output.
-    pub async fn run_as_root(&self, line: &str, input: Stdio) -> Result<Vec<u8>, SshError> {
-        let mut ssh = self.batch_command(&[]);
-        ssh.arg(format!("{AS_ROOT} {line}"));
-        Ok(output_of(ssh, input).await?)
+    /// Runs a command, and returns its output or the last line of its error output. The whole
+    /// command counts as a login of [`limited_login`].
+    pub async fn run(&self, command: RootCommand<'_>) -> Result<Vec<u8>, SshError> {
+        let line = command.shell_line()?;
+        let limit = command.output_limit.unwrap_or(MAX_FILE_BYTES);
+        let compression = command.reads_file().then(|| "-C".to_owned());
+        self.output(compression.as_slice(), &line, command.input, limit)
+            .await
     }
 
-    /// Runs a command line with `input` from its start, and returns its output. The whole command
-    /// counts as a login of [`limited_login`].
-    pub async fn run(&self, line: &str, input: Option<&File>) -> Result<Vec<u8>, ProcessError> {
+    /// Like [`Self::run`], for a command line that runs as the user of the login.
+    pub async fn run_as_user(&self, line: &str, input: &[u8]) -> Result<Vec<u8>, SshError> {
+        self.output(&[], line, Input::Bytes(input), MAX_FILE_BYTES)
+            .await
+    }
+
+    async fn output(
+        &self,
+        options: &[String],
+        line: &str,
+        input: Input<'_>,
+        limit: u64,
+    ) -> Result<Vec<u8>, SshError> {
         limited_login(|| async {
             let input = match input {
-                Some(mut file) => file.rewind().and_then(|()| file.try_clone())?.into(),
-                None => Stdio::null(),
+                Input::Bytes([]) => Stdio::null(),
+                Input::Bytes(bytes) => input_of(bytes).map_err(ProcessError::Io)?,
+                Input::File(path) => File::open(path).map_err(PathError::at(path))?.into(),
             };
-            let mut ssh = self.batch_command(&[]);
+            let mut ssh = self.batch_command(options);
             ssh.arg(line);
-            output_of(ssh, input).await
+            Ok(output_within(limit, ssh, input).await?)
         })
         .await
-    }
-
-    /// Like [`Self::run_as_root`], with an input or an output as large as a backup.
-    pub async fn pipe_as_root(&self, line: &str, input: &[u8]) -> Result<Vec<u8>, SshError> {
-        let mut ssh = self.batch_command(&[]);
-        ssh.arg(format!("{AS_ROOT} {line}"));
-        let input = input_of(input).map_err(ProcessError::Io)?;
-        Ok(output_within(MAX_BACKUP_BYTES, ssh, input).await?)
-    }
-
-    /// Asks the machine for its architecture.
-    pub async fn architecture(&self) -> Result<Architecture, SshError> {
-        let output = self.run(&Architecture::COMMAND.join(" "), None).await?;
-        Ok(Architecture::from_output(&output))
-    }
-
-    /// Installs the `kitc` at `program`, with this SHA-256, on a machine. On a manager with a
-    /// controller, waits until that runs it. See [`INSTALL`].
-    pub async fn install_kitc(
-        &self,
-        program: &Path,
-        sha256: &str,
-        has_controller: bool,
-    ) -> Result<(), SshError> {
-        let file = File::open(program).map_err(PathError::at(program))?;
-        let waits = if has_controller { "" } else { "no-controller" };
-        let line = format!("{AS_ROOT} sh -c '{INSTALL}' sh {KITC} {sha256} {waits}");
-        self.run(&line, Some(&file)).await?;
-        Ok(())
     }
 }
 
@@ -341,6 +337,26 @@ mod tests {
     }
 
     #[test]
+    fn kitc_runs_on_other_managers_through_the_named_one() {
+        for (via, expected) in [
+            (
+                "ssh://admin@m1.example:2222",
+                "-l admin -p 2222 -J admin@m1.example:2222 -- 10.0.0.2",
+            ),
+            ("ssh://m1", "-o ClearAllForwardings=yes -J m1 -- 10.0.0.2"),
+        ] {
+            let login = SshLogin::parse(via).unwrap().jump_to([10, 0, 0, 2].into());
+            let ssh = Vec::from_iter(login.batch_command(&[]).get_args()).join(OsStr::new(" "));
+            assert!(ssh.to_string_lossy().ends_with(expected), "{ssh:?}");
+        }
+        let line = RootCommand::kitc(&["boot", "--state"]).shell_line();
+        assert_eq!(
+            line.unwrap(),
+            format!("{AS_ROOT} /usr/local/bin/kitc boot --state")
+        );
+    }
+
+    #[test]
     fn no_login_forwards_the_agent_of_the_operator() {
         let configuration =
             "ForwardAgent yes\nForwardX11 yes\nRemoteForward /tmp/far.sock /tmp/near.sock\n";
@@ -357,7 +373,7 @@ mod tests {
             );
             assert!(!settings.contains("far.sock"), "{settings}");
         }
-        let mut tunnel = ssh_to(OsStr::new("ssh"), &destination("ssh://m1").unwrap());
+        let mut tunnel = ssh_to(OsStr::new("ssh"), &login);
         assert!(settings_of(tunnel.arg("m1"), configuration).contains("\nforwardagent no\n"));
     }
 

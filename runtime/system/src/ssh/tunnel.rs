@@ -1,7 +1,6 @@
-//! SSH tunnel to a manager: forwards the unix socket of its Docker Engine with the `ssh` program,
-//! and reads the files of its controller. Docker's socket is never opened on TCP.
+//! SSH tunnel to a manager: forwards the unix socket of its Docker Engine with the `ssh` program.
+//! Docker's socket is never opened on TCP.
 
-use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::IpAddr;
@@ -15,20 +14,16 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 use thiserror::Error;
 
-use super::command::{AS_ROOT, NO_FORWARDINGS, ssh_program, ssh_to};
-use super::destination::{DEFAULT_SOCKET, Destination, destination, split_user};
+use super::SshLogin;
+use super::command::{ssh_program, ssh_to};
+use super::destination::{DEFAULT_SOCKET, Destination, destination};
 use super::login_limit::{RETRY_PAUSES, is_dropped};
 use super::socket_proxy::{PROXY_DIRECTORY, PROXY_OPEN};
-use super::{SshError, SshLogin, working_login};
 use crate::clock::{Clock as _, SystemClock};
-use crate::machine_program::Architecture;
-use crate::own_program::{INSTALL, KITC};
-use crate::process::{
-    MAX_BACKUP_BYTES, MAX_STDERR_BYTES, ProcessError, is_plain, last_error_line, output_of,
-    output_within,
-};
+use crate::own_program::KITC;
+use crate::process::{MAX_STDERR_BYTES, last_error_line};
 use crate::random::random_uid;
-use crate::{OperatorError, PathError, codes, private_directory};
+use crate::{OperatorError, codes, private_directory};
 
 /// Timeout for opening the tunnel: 10 s for the connection, and time for a slow login.
 const TIME_LIMIT: Duration = Duration::from_secs(45);
@@ -47,8 +42,7 @@ const OPEN: &str = "kit: open";
 #[derive(Debug)]
 pub struct SshTunnel {
     to: String,
-    program: OsString,
-    destination: Destination,
+    chosen: SshLogin,
     /// Difference between the clock of the manager and that of this machine, in milliseconds.
     ahead_ms: i64,
     socket: PathBuf,
@@ -69,9 +63,7 @@ struct Others {
     /// Replaces the chosen manager and `ips`, whose public addresses change with their machines.
     find: Option<FindManagers>,
     /// The one that is in use now. None for the chosen one.
-    current: Option<(IpAddr, Destination)>,
-    /// Logins of `find` that have worked.
-    working: BTreeMap<IpAddr, SshLogin>,
+    current: Option<(IpAddr, SshLogin)>,
 }
 
 impl std::fmt::Debug for Others {
@@ -132,12 +124,11 @@ impl SshTunnel {
     /// Opens a tunnel to a manager that was found through the provider. If it ends, `find` names
     /// the managers to continue with.
     pub fn open_found(login: &SshLogin, find: FindManagers) -> Result<Self, OperatorError> {
-        let tunnel = Self::open_at(
-            &ssh_program(),
-            &login.url(),
-            Destination::of(login)?,
-            TIME_LIMIT,
-        )?;
+        let destination = Destination {
+            login: login.clone(),
+            socket: DEFAULT_SOCKET.to_owned(),
+        };
+        let tunnel = Self::open_at(&ssh_program(), &login.url(), destination, TIME_LIMIT)?;
         tunnel.others.lock().find = Some(find);
         Ok(tunnel)
     }
@@ -153,14 +144,15 @@ impl SshTunnel {
         time_limit: Duration,
     ) -> Result<Self, OperatorError> {
         let port = destination
-            .port
+            .login
+            .port()
             .map(|port| format!("-p {port} "))
             .unwrap_or_default();
         let failed = |why: OpenError| {
             OperatorError::caused_by(codes::NOT_REACHABLE, format!("cannot connect to {to}"), why)
                 .with_help(format!(
                     "check that `ssh {port}{} docker info` works without a password",
-                    destination.host
+                    destination.login.user_at_host()
                 ))
         };
         let directory =
@@ -186,21 +178,24 @@ impl SshTunnel {
             let others = Arc::clone(&others);
             move || {
                 let find = others.lock().find.clone();
-                let managers: Vec<Option<(IpAddr, Destination)>> = match find {
-                    Some(find) => find()
-                        .iter()
-                        .filter_map(|(ip, login)| Some(Some((*ip, Destination::of(login).ok()?))))
-                        .collect(),
+                let managers: Vec<Option<(IpAddr, SshLogin)>> = match find {
+                    Some(find) => find().into_iter().map(Some).collect(),
                     None => {
                         let ips = others.lock().ips.clone();
                         std::iter::once(None)
-                            .chain(ips.into_iter().map(|ip| Some((ip, destination.at(ip)))))
+                            .chain(
+                                ips.into_iter()
+                                    .map(|ip| Some((ip, destination.login.at(ip)))),
+                            )
                             .collect()
                     }
                 };
                 managers.into_iter().find_map(|manager| {
-                    let to = manager.as_ref().map_or(&destination, |(_, to)| to);
-                    let (line, _) = SshProcess::open(&program, to, &socket, time_limit).ok()?;
+                    let mut to = destination.clone();
+                    if let Some((_, login)) = &manager {
+                        to.login = login.clone();
+                    }
+                    let (line, _) = SshProcess::open(&program, &to, &socket, time_limit).ok()?;
                     others.lock().current = manager;
                     Some(line)
                 })
@@ -210,8 +205,7 @@ impl SshTunnel {
         thread::spawn(move || keep_open(&process, again));
         Ok(Self {
             to: to.to_owned(),
-            program: program.to_owned(),
-            destination,
+            chosen: destination.login,
             ahead_ms: far_s.saturating_mul(1000).saturating_sub(here_ms),
             socket,
             others,
@@ -237,26 +231,17 @@ impl SshTunnel {
         self.others.lock().current.as_ref().map(|(ip, _)| *ip)
     }
 
-    fn end(&self) -> Destination {
-        self.others
-            .lock()
-            .current
-            .as_ref()
-            .map_or(&self.destination, |(_, to)| to)
-            .clone()
+    /// Returns the login to the manager that is in use now.
+    pub fn login(&self) -> SshLogin {
+        match &self.others.lock().current {
+            Some((_, login)) => login.clone(),
+            None => self.chosen.clone(),
+        }
     }
 
-    /// Returns the login to the manager that is in use now, if it was found through the provider.
+    /// Returns that login, if it was found through the provider.
     pub fn found_login(&self) -> Option<SshLogin> {
-        let Destination {
-            host, port, pinned, ..
-        } = self.end();
-        let (user, name) = split_user(&host);
-        Some(
-            SshLogin::direct(name, user, port)
-                .ok()?
-                .with_pinned_key(pinned?),
-        )
+        Some(self.login()).filter(|login| login.pinned_key().is_some())
     }
 
     /// Returns the socket on this machine that leads to the manager's Docker Engine.
@@ -271,153 +256,6 @@ impl SshTunnel {
     pub const fn ahead_ms(&self) -> i64 {
         self.ahead_ms
     }
-
-    /// Runs `kitc` with these arguments as root on the manager at `ip` and returns its output.
-    ///
-    /// # Errors
-    /// If ssh cannot connect, its user may not become root, or `kitc` fails; the error message of
-    /// that program.
-    pub async fn run_kitc(&self, ip: IpAddr, arguments: &[&str]) -> Result<Vec<u8>, SshError> {
-        self.run(
-            Some(ip),
-            &format!("{KITC} {}", arguments.join(" ")),
-            Stdio::null(),
-        )
-        .await
-    }
-
-    /// Runs `kitc` as root on the manager of this tunnel. Its output may be as large as a backup.
-    ///
-    /// # Errors
-    /// As [`Self::run_kitc`].
-    pub async fn pipe_kitc(&self, arguments: &[&str]) -> Result<Vec<u8>, SshError> {
-        let end = self.end();
-        let line = format!("{AS_ROOT} {KITC} {}", arguments.join(" "));
-        let mut ssh = ssh_to(&self.program, &end);
-        ssh.args(NO_FORWARDINGS).args(["--", &end.host, &line]);
-        Ok(output_within(MAX_BACKUP_BYTES, ssh, Stdio::null()).await?)
-    }
-
-    /// Asks the manager at `ip` for its architecture, or else the manager of this tunnel.
-    ///
-    /// # Errors
-    /// If ssh cannot connect, or its user may not become root.
-    pub async fn architecture(&self, ip: Option<IpAddr>) -> Result<Architecture, SshError> {
-        let command = Architecture::COMMAND.join(" ");
-        let output = self.run(ip, &command, Stdio::null()).await?;
-        Ok(Architecture::from_output(&output))
-    }
-
-    /// Installs the `kitc` at `program`, with this SHA-256, on the manager at `ip`, or else on the
-    /// manager of this tunnel. See [`INSTALL`].
-    ///
-    /// # Errors
-    /// If ssh cannot connect, its user may not become root, or the new version does not run; the
-    /// error message of that program.
-    pub async fn install_kitc(
-        &self,
-        ip: Option<IpAddr>,
-        program: &Path,
-        sha256: &str,
-    ) -> Result<(), SshError> {
-        let file = std::fs::File::open(program).map_err(PathError::at(program))?;
-        self.run(
-            ip,
-            &format!("sh -c '{INSTALL}' sh {KITC} {sha256}"),
-            file.into(),
-        )
-        .await
-        .map(|_| ())
-    }
-
-    /// Runs a command as root on the manager at `ip`, with a login of the provider.
-    async fn run_found(
-        &self,
-        find: FindManagers,
-        ip: IpAddr,
-        command: &str,
-        input: Stdio,
-    ) -> Result<Vec<u8>, SshError> {
-        // After an error, the next call searches again: the machine may have been replaced.
-        let known = self.others.lock().working.remove(&ip);
-        let login = match known {
-            Some(login) => login,
-            None => {
-                let managers = tokio::task::spawn_blocking(move || find()).await?;
-                working_login(
-                    managers
-                        .into_iter()
-                        .filter(|(at, _)| *at == ip)
-                        .map(|(_, login)| login)
-                        .collect(),
-                )
-                .await?
-            }
-        };
-        let output = login.run_as_root(command, input).await?;
-        self.others.lock().working.insert(ip, login);
-        Ok(output)
-    }
-
-    /// Runs a command as root on the manager at `ip`, or else on that of this tunnel. With `--via`,
-    /// the latter is the jump host.
-    async fn run(
-        &self,
-        ip: Option<IpAddr>,
-        command: &str,
-        input: Stdio,
-    ) -> Result<Vec<u8>, SshError> {
-        let find = self.others.lock().find.clone();
-        if let Some((find, ip)) = find.zip(ip) {
-            return self.run_found(find, ip, command, input).await;
-        }
-        let end = self.end();
-        let mut ssh = ssh_to(&self.program, &end);
-        let mut host = end.host.clone();
-        if let Some(ip) = ip {
-            let port = end.port.map(|port| format!(":{port}")).unwrap_or_default();
-            ssh.args(["-J", &format!("{}{port}", end.host)]);
-            host = end.at(ip).host;
-        }
-        Ok(remote_output(ssh, &host, &format!("{AS_ROOT} {command}"), input).await?)
-    }
-
-    /// Reads the file at `path` on the manager at `ip`.
-    pub async fn file_on(&self, ip: IpAddr, path: &str) -> Result<Vec<u8>, SshError> {
-        if !is_plain(path, "/") {
-            return Err(SshError::UnsupportedPath(path.to_owned()));
-        }
-        self.run(Some(ip), &format!("cat {path}"), Stdio::null())
-            .await
-    }
-
-    /// Reads the file at `path` on the manager. None if it does not exist or is empty.
-    ///
-    /// # Errors
-    /// If ssh cannot connect, or its user may not become root; the error message of that program.
-    pub async fn file(&self, path: &str) -> Result<Option<Vec<u8>>, SshError> {
-        if !is_plain(path, "/") {
-            return Err(SshError::UnsupportedPath(path.to_owned()));
-        }
-        let end = self.end();
-        let mut command = ssh_to(&self.program, &end);
-        command.arg("-C");
-        let read = format!("{AS_ROOT} sh -c 'test ! -e \"$1\" || exec cat \"$1\"' sh {path}");
-        let content = remote_output(command, &end.host, &read, Stdio::null()).await;
-        let content = content.map_err(|error| SshError::RemoteFile(path.to_owned(), error))?;
-        Ok(Some(content).filter(|content| !content.is_empty()))
-    }
-}
-
-/// Runs a program at `host` with `ssh` and returns its output, or the reason of its failure.
-async fn remote_output(
-    mut ssh: Command,
-    host: &str,
-    program: &str,
-    input: Stdio,
-) -> Result<Vec<u8>, ProcessError> {
-    ssh.args(NO_FORWARDINGS).args(["--", host, program]);
-    output_of(ssh, input).await
 }
 
 /// Returns the ssh command that forwards `socket` to Docker. If the user cannot open Docker's
@@ -428,7 +266,7 @@ fn tunnel_command(
     socket: &Path,
     to_proxy: &Path,
 ) -> Result<Command, OpenError> {
-    let mut command = ssh_to(program, to);
+    let mut command = ssh_to(program, &to.login);
     command.args(["-o", "ExitOnForwardFailure=yes"]);
     let (engine, mut line) = (&to.socket, String::new());
     if engine == DEFAULT_SOCKET {
@@ -437,7 +275,7 @@ fn tunnel_command(
         command.args(["-L", &forwarding]);
         line = format!("test -w {engine} || ");
         // A manager of a cloud that still boots is left for another one.
-        if to.pinned.is_some() {
+        if to.login.pinned_key().is_some() {
             line += &format!("test ! -S {engine} || ");
         }
         // Without sudo, or with an older kitc, the line continues.
@@ -446,12 +284,12 @@ fn tunnel_command(
     command.args(["-L", &format!("{}:{engine}", socket.display())]);
     // A session keeps the groups of its start, so one that begins while a machine boots could
     // never open the socket.
-    if to.pinned.is_some() {
+    if to.login.pinned_key().is_some() {
         line +=
             &format!("test -w {engine} || echo 'cannot open {engine}' >&2; test -w {engine} && ");
     }
     line += &format!("echo {OPEN:?} && date +%s && exec cat");
-    command.args(["--", &to.host, &line]);
+    command.args(["--", &to.login.user_at_host(), &line]);
     Ok(command)
 }
 
@@ -554,6 +392,8 @@ fn keep_open(line: &Weak<Mutex<SshProcess>>, again: impl Fn() -> Option<SshProce
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::process::{RootCommand, output_of};
+    use crate::ssh::SshError;
 
     /// Replacement for ssh that runs `script`, which knows both ends of the tunnel.
     fn fake_ssh(script: &str) -> tempfile::TempDir {
@@ -684,63 +524,25 @@ mod tests {
             tunnel.ahead_ms()
         );
         std::fs::write(far.path().join("events"), "a\nb").unwrap();
-        let path = |name: &str| far.path().join(name).display().to_string();
-        assert_eq!(
-            tunnel.file(&path("events")).await.unwrap(),
-            Some(b"a\nb".to_vec())
-        );
-        assert_eq!(tunnel.file(&path("nothing")).await.unwrap(), None);
-        assert!(
-            tunnel
-                .file("/tmp/$(id)")
-                .await
-                .unwrap_err()
-                .to_string()
-                .contains("unsupported characters")
-        );
+        let read = async |name: &str| {
+            let path = far.path().join(name).display().to_string();
+            let mut ssh = Command::new(far.path().join("ssh"));
+            ssh.args(tunnel.login().batch_command(&[]).get_args());
+            ssh.arg(RootCommand::read_file(&path).shell_line()?);
+            Ok::<_, SshError>(output_of(ssh, Stdio::null()).await?)
+        };
+        assert_eq!(read("events").await.unwrap(), b"a\nb");
+        assert_eq!(read("nothing").await.unwrap(), b"");
+        let refused = read("$(id)").await.unwrap_err().to_string();
+        assert!(refused.contains("unsupported characters"), "{refused}");
 
         program(
             &far,
             "sudo",
             "echo 'sudo: a password is required' >&2; exit 1",
         );
-        let refused = tunnel.file(&path("events")).await.unwrap_err().to_string();
+        let refused = read("events").await.unwrap_err().to_string();
         assert!(refused.contains("a password is required"), "{refused}");
-    }
-
-    #[tokio::test]
-    async fn kitc_runs_on_other_managers_through_the_named_one() {
-        let far = fake_ssh("[ -z \"$near\" ] && echo \"$all\" || exec sh -c \"$2\"");
-        let tunnel = |to| {
-            SshTunnel::open_by(
-                far.path().join("ssh").as_os_str(),
-                to,
-                Duration::from_secs(5),
-            )
-            .unwrap()
-        };
-        let run = async |to| {
-            String::from_utf8(
-                tunnel(to)
-                    .run_kitc([10, 0, 0, 2].into(), &["boot", "--state"])
-                    .await
-                    .unwrap(),
-            )
-            .unwrap()
-        };
-        let ran = run("ssh://admin@m1.example:2222").await;
-        assert!(ran.contains("-p 2222 -J admin@m1.example:2222 "), "{ran}");
-        assert!(ran.contains(" -- admin@10.0.0.2 sh -c"), "{ran}");
-        assert!(
-            ran.trim_end()
-                .ends_with("sh /usr/local/bin/kitc boot --state"),
-            "{ran}"
-        );
-        assert!(
-            run("ssh://m1")
-                .await
-                .contains("-J m1 -o ClearAllForwardings=yes -- 10.0.0.2 ")
-        );
     }
 
     #[test]
