@@ -288,7 +288,8 @@ fn bad_address(text: &str, address: &str) -> LiteralProblem {
         let problem = LiteralProblem::bad_number(format!("`{text}`: fractions are not supported"));
         return match whole_in_smaller_unit(parts[0], parts[1]) {
             Some(literal) => problem.instead(literal),
-            None => problem.help("use a whole number, or a percentage such as `25%`"),
+            None => problem
+                .help("use a whole number, a percentage such as `25%`, or quotes for a version"),
         };
     }
     if parts.len() == 1 && !address.contains(':') {

@@ -360,6 +360,7 @@ fn trace_has_each_request_and_no_account() {
     let trace = std::fs::read_to_string(account.directory.path().join("trace")).expect("a trace");
     let requests: Vec<serde_json::Value> = trace
         .lines()
+        .filter(|line| line.contains(r#""action""#))
         .map(|line| serde_json::from_str(line).expect("JSON"))
         .collect();
     assert_eq!(
@@ -435,18 +436,29 @@ print(*[word for machine in tagged(machines) for word in (machine['PrivateIpAddr
 
 /// Returns the output of a command for this file, which needs no endpoint.
 fn offline(arguments: &[&str], file: &str) -> serde_json::Value {
+    let output = run_offline(arguments, file);
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
+}
+
+fn run_offline(arguments: &[&str], file: &str) -> std::process::Output {
     let path = tempfile::NamedTempFile::with_suffix(".kit").expect("a file");
     std::fs::write(&path, file).expect("written");
     let mut kitc = Command::new(env!("CARGO_BIN_EXE_kitc"));
     kitc.args(arguments)
         .arg(path.path())
         .args(["--metadata", "tests/cli/aws-snapshot.json"]);
-    let output = kitc
-        .env("KIT_PARAM_SSH_KEY", "ops")
+    kitc.env("KIT_PARAM_SSH_KEY", "ops")
         .env("KIT_PARAM_ADMINS", "10.0.0.0/8")
         .output()
-        .expect("it runs");
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
+        .expect("it runs")
+}
+
+#[test]
+fn export_is_refused_if_the_first_manager_cannot_get_kitc() {
+    let output = run_offline(&["aws", "export"], EXAMPLE);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("cannot get kitc"), "{error}");
+    assert!(output.stdout.is_empty());
 }
 
 #[test]

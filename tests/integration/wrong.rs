@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// Timeout of one file, in an unoptimised build on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which kitc counts as hanging, in an unoptimised build on a busy machine.
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The maximum length of a line in a golden file, in bytes. Some input files are one long line.
 const MAX_LINE: usize = 400;

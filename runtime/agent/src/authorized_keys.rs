@@ -72,6 +72,11 @@ impl AuthorizedKeys {
         // On a host, two processes write the file. NFS cannot lock a directory.
         let lock = fs::File::open(directory)?;
         lock.lock().ok();
+        let former = fs::metadata(path).ok();
+        // A pipe would block.
+        if former.as_ref().is_some_and(|former| !former.is_file()) {
+            return Err(io::Error::other("it is not a regular file"));
+        }
         let before = if_exists(fs::read(path))?.unwrap_or_default();
         let after = with_keys(&before, comment, keys);
         if after == before {
@@ -79,7 +84,6 @@ impl AuthorizedKeys {
         }
         // The file gets its owner before its name: otherwise a crash could lock the operator out.
         let mut file = tempfile::NamedTempFile::new_in(directory)?;
-        let former = fs::metadata(path).ok();
         let (uid, gid) = former
             .as_ref()
             .map_or((uid, gid), |former| (former.uid(), former.gid()));

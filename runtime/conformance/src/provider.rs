@@ -522,6 +522,39 @@ pub async fn unfinished_machine_is_completed_or_discarded(world: &impl CloudWorl
         Vec::from_iter(seen.machines.iter().map(|it| &it.id)),
         [&completed]
     );
+    reserved_successor_gets_the_volume(world).await;
+}
+
+/// An update creates a member's next machine while the former one has its IP address and volume.
+async fn reserved_successor_gets_the_volume(world: &impl CloudWorld) {
+    let (volume, former) = attached(world, "c", 3).await;
+    let request = request_of(world, "c", 2, 3, true);
+    let holder = |seen: &Inventory| {
+        Some(
+            seen.volume_of(&volume.ownership.address)?
+                .holder()?
+                .machine
+                .clone(),
+        )
+    };
+
+    repeat(
+        world,
+        &request.address,
+        Action::ReserveMachine(Arc::new(request.clone())),
+    )
+    .await;
+    let seen = list(world).await;
+    assert_eq!(seen.machines_of(&request.address).count(), 1);
+    assert_eq!(holder(&seen).as_ref(), Some(&former));
+
+    terminated(world, &former).await;
+    repeat(world, &request.address, create(&request)).await;
+    until(world, "successor with the volume", |seen| {
+        let successor = live(seen, "c", MachineState::Running)?;
+        (holder(seen) == Some(successor.id) && seen.unfinished.is_empty()).then_some(())
+    })
+    .await;
 }
 
 /// Each reply is lost in turn, and exactly one of everything exists afterwards.

@@ -14,7 +14,7 @@ use crate::{
 
 /// Format that controllers of this version write. They also read that of the version before.
 /// A new field of the standard library raises it too, because older controllers would ignore it.
-pub const STATE_FORMAT: u32 = 14;
+pub const STATE_FORMAT: u32 = 15;
 
 /// First format whose controllers read encrypted configs.
 pub const SEALED_FORMAT: u32 = 14;

@@ -230,6 +230,12 @@ pub trait Cloud: Send + Sync {
         None
     }
 
+    /// True, the default, if a creation can fail for lack of capacity. An update then creates the
+    /// stopped successor of a member while the former machine exists.
+    fn can_lack_capacity(&self) -> bool {
+        true
+    }
+
     /// True if [`Self::prepare_machine`] writes all boot files and `kitc`. Otherwise the machine
     /// gets [`Launch::user_data`], and the rest from the managers or through [`Self::exec`].
     fn writes_boot_files(&self) -> bool {
@@ -298,6 +304,9 @@ pub trait Tokens: Snapshots {
         authority: Authority,
         user_data: UserData<'_>,
     ) -> CloudResult;
+
+    /// Shuts a machine down and deletes it, with one request and no listing.
+    async fn terminate(&self, machine: &MachineId) -> CloudResult;
 
     /// Detaches a volume, only if it is certain that the machine is terminated.
     async fn force_detach(&self, volume: &VolumeId, machine: &MachineId) -> CloudResult;

@@ -141,8 +141,7 @@ pub(crate) fn encode(labels: Labels, max_length: Option<usize>) -> Labels {
             continue;
         }
         for (index, part) in value.as_bytes().chunks(max_length / 2).enumerate() {
-            let digits = part.iter().map(|byte| format!("{byte:02x}"));
-            encoded.insert(format!("{name}.{index}"), digits.collect());
+            encoded.insert(format!("{name}.{index}"), hex::encode(part));
         }
     }
     encoded
@@ -164,9 +163,7 @@ pub(crate) fn decode(labels: &mut Labels) {
     for name in Vec::from_iter(names.map(str::to_owned)) {
         let parts = (0..).map_while(|index| labels.get(&format!("{name}.{index}")));
         let digits: String = parts.map(String::as_str).collect();
-        let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-        let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
-        if let Some(value) = bytes.and_then(|bytes| String::from_utf8(bytes).ok()) {
+        if let Ok(Ok(value)) = hex::decode(digits).map(String::from_utf8) {
             labels.insert(name, value);
         }
     }

@@ -17,7 +17,6 @@ mod cloud;
 mod credentials;
 mod definition;
 mod fields;
-mod first_manager;
 pub mod labels;
 mod operator;
 mod registry;
@@ -33,7 +32,6 @@ pub use cloud::{
 pub use credentials::Credentials;
 pub use definition::{ProviderDefinition, invalid_settings};
 pub use fields::{Bytes, machines_of, parse_fields};
-pub use first_manager::FirstManager;
 pub use operator::{
     AccessError, Bootstrap, KitcError, MachineAccess, OperatorProvider, Shell, Transport,
 };

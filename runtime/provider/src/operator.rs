@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_graph::{SecretText, Secrets};
-use kit_model::{
-    Address, Inventory, MachineId, MachineRequest, Provider, ProviderError, Spec, StepLog,
-};
+use kit_model::{Address, MachineId, MachineRequest, Provider, ProviderError, StepLog};
 use kit_system::OperatorError;
 use kit_system::machine::controller_file_path;
 use kit_system::machine_program::ProgramError;
@@ -44,7 +42,7 @@ pub trait Bootstrap: Send + Sync {
         Ok(())
     }
 
-    /// Returns those secrets, if the operator must send them to the first manager over SSH.
+    /// Returns those secrets, if the operator must send them to the first manager.
     fn first_secrets(&self) -> Option<Secrets> {
         None
     }
@@ -67,15 +65,10 @@ pub trait Bootstrap: Send + Sync {
         Ok(())
     }
 
-    /// Sends the running managers what their user data cannot contain: `kitc` if no other manager
-    /// serves it, and the secrets of a new cluster. Returns what a manager still waits for.
-    async fn supply_managers(
-        &self,
-        _spec: &Spec,
-        _inventory: &Inventory,
-        _step: StepLog<'_>,
-    ) -> Option<String> {
-        None
+    /// True if the operator must send managers `kitc` and the first secrets through the provider's
+    /// own [`Transport`].
+    fn is_supplied_through_api(&self) -> bool {
+        false
     }
 }
 

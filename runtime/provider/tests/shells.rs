@@ -606,7 +606,7 @@ fn download_of_a_release_uses_the_proxy_of_the_machine() {
         let address = proxy.url.split('/').nth(2).unwrap();
         fs::write(
             machine.path("environment"),
-            format!("http_proxy=\"http://{address}\"\n"),
+            format!(" # no_proxy=*\n  export http_proxy=\"http://{address}\""),
         )
         .unwrap();
         let data = UserData {

@@ -2,17 +2,33 @@
 
 use std::time::Duration;
 
+use kit_model::{Difference, Setting};
 use kit_operator::Route;
 use kit_provider::Revision;
+use serde_json::json;
 
 use super::Apply;
-use crate::cluster::committed::CompiledForCluster;
+use crate::cluster::committed::{CompiledForCluster, ParameterSource, ValueFrom};
 use crate::output::confirm::confirm;
 use crate::output::progress::{ProgressDisplay, write_line};
 use crate::{Console, Failure};
 
 /// Number of logins after the change, and their interval. A cloud applies rules within seconds.
 const LOGINS: (u32, Duration) = (5, Duration::from_secs(2));
+
+/// True if a change may come only from the default of a parameter that was committed with a value.
+fn may_undo_a_commit(difference: &Difference, parameters: &[ParameterSource]) -> bool {
+    let mut defaults = parameters
+        .iter()
+        .filter(|parameter| parameter.from == ValueFrom::Default);
+    match &difference.setting {
+        Setting::Rule { ports, from } if ports == "22/tcp" => {
+            difference.is_missing
+                && defaults.any(|parameter| json!(parameter.value).to_string().contains(from))
+        }
+        _ => defaults.next().is_some(),
+    }
+}
 
 impl Apply {
     /// Changes the firewalls through the provider's API, if no manager answers and the file opens port
@@ -37,6 +53,16 @@ impl Apply {
         let spec = Revision::of(&compiled.graph)?.spec;
         let differences = operator.closed_firewalls(&spec).await;
         if differences.is_empty() {
+            return Ok(false);
+        }
+        if compiled.committed_revision().is_none()
+            && let Some(difference) = differences
+                .iter()
+                .find(|difference| may_undo_a_commit(difference, &compiled.parameters))
+        {
+            write_line(&format!(
+                "No manager answers, so the committed parameters are unknown here, and Kit does not {difference}. Give the file's parameters with --set."
+            ));
             return Ok(false);
         }
         write_line(
@@ -64,5 +90,34 @@ impl Apply {
         }
         self.cluster_args = self.cluster_args.reopened();
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_of_a_parameter_changes_no_rule() {
+        let rule = |ports: &str, is_missing| Difference {
+            address: "net".into(),
+            setting: Setting::Rule {
+                ports: ports.into(),
+                from: "0.0.0.0/0".into(),
+            },
+            is_missing,
+        };
+        let admins = |from| {
+            [ParameterSource {
+                name: "admins".into(),
+                value: "0.0.0.0/0".into(),
+                from,
+            }]
+        };
+
+        for change in [rule("22/tcp", true), rule("443/tcp", false)] {
+            assert!(may_undo_a_commit(&change, &admins(ValueFrom::Default)));
+            assert!(!may_undo_a_commit(&change, &admins(ValueFrom::Given)));
+        }
     }
 }

@@ -83,7 +83,7 @@ impl Iam {
 async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
     use kit_provider::{Cloud as _, CloudProvider};
 
-    let account = kit_aws::Account::of(&spec.cluster, &spec.provider).map_err(cannot)?;
+    let account = kit_aws::Account::of(&spec.cluster, &spec.provider)?;
     let provider = CloudProvider::for_operator(&spec.cluster, account.clone()).provider;
     let uid = kit_system::random::random_uid().map_err(cannot)?;
     if provider

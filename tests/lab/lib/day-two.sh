@@ -8,6 +8,7 @@ plan() { kit plan "$file" "$@" >"$dir/plan.log" 2>&1; }
 # Applies the file, and fails if that has replaced a machine, or has left something to do.
 apply_in_place() { # WHAT [OPTION...]
   local before
+  # shellcheck disable=SC2034  # `passed` reads it
   before=$(running) begun=$(now_ms)
   apply "${@:2}"
   plan --exit-code || fail "$1: the next plan has changes: $(cat "$dir/plan.log")"
@@ -19,7 +20,7 @@ apply_in_place() { # WHAT [OPTION...]
 correct_drift() { # SETTING...
   local setting
   ! kit status >"$dir/drift.log" 2>&1 || fail "the status exits with 0"
-  plan
+  plan || fail "no plan: $(cat "$dir/plan.log")"
   for setting; do
     grep -F -- "$setting" "$dir/drift.log" || fail "the status hides $setting: $(cat "$dir/drift.log")"
     grep -qF -- "$setting" "$dir/plan.log" || fail "the plan hides $setting: $(cat "$dir/plan.log")"

@@ -98,7 +98,7 @@ impl Loader<'_> {
                 "a symbolic link leads to a name that begins with a dot"
             }
             Ok(_) if let Some(reason) = self.files.why_private(&target) => {
-                let help = "plans show such a file, and revisions store it; give a key to a `secret<string>` parameter instead";
+                let help = "plans show such a file, and revisions store it; give a private key to a `secret<string>` parameter instead, or name the file with its public key";
                 return Err(boxed(unreadable(call, reason).with_help(help)));
             }
             Ok(_) => {

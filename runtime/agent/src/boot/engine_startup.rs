@@ -521,16 +521,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn containerd_is_on_the_volume_before_the_setup_of_the_ec2_template() {
+    async fn containerd_is_on_the_volume_before_a_setup_that_installs_docker() {
         let directory = tempfile::tempdir().unwrap();
         let (paths, services) = (
             BootPaths::in_directory(directory.path()),
             WrittenDown::default(),
         );
-        let text = include_str!("../../../../examples/swarm-aws.kit")
-            .split(r#"""""#)
-            .nth(1)
-            .unwrap();
+        let text = "command -v dockerd || apt-get install -qy docker.io";
         let script = Value::Script(Box::new(Script {
             text: text.to_owned(),
             variables: Default::default(),

@@ -315,9 +315,7 @@ impl RestoreRun<'_> {
         if let Some(problem) = driver.watch_boots(&inventory).await? {
             return Ok(Some(problem));
         }
-        if let Some(problem) = driver.supply_managers(&inventory).await {
-            return Ok(Some(problem));
-        }
+
         self.start_swarm(&inventory).await
     }
 

@@ -1,5 +1,5 @@
 //! Boots of the managers that an operator creates in a cloud. No leader hears from these machines,
-//! so the operator reads their console output or asks them over SSH, and sends `kitc` to those that
+//! so the operator reads their console output or asks them, and sends `kitc` to those that
 //! cannot download it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,12 +12,13 @@ use kit_system::console::{BootState, ConsoleLog};
 use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::own_program::KITC;
 use kit_system::process::RootCommand;
+use kit_system::ssh::SshLogin;
 use kit_system::{OperatorError, codes};
 use tokio::time::Instant;
 
 use super::Driver;
 use super::launches::SeenTerminations;
-use crate::Result;
+use crate::{Connection, Result};
 
 /// Time for which a problem must last before the command ends. A machine repeats a failed boot
 /// after 15 s, so one failure of a package mirror ends nothing.
@@ -37,7 +38,7 @@ pub(crate) struct BootWatch {
     problem_since: BTreeMap<MachineId, Instant>,
     /// Machines that got `kitc`. Their console output may lag.
     supplied: BTreeSet<MachineId>,
-    /// First managers that got the secrets of the cluster over SSH.
+    /// First managers that got the secrets of the cluster.
     with_secrets: BTreeSet<MachineId>,
     /// Machines whose last login has failed.
     pub(crate) unreachable: BTreeSet<MachineId>,
@@ -48,7 +49,7 @@ pub(crate) struct BootWatch {
     terminations: SeenTerminations,
 }
 
-impl Driver<'_> {
+impl<'a> Driver<'a> {
     /// Reads the console output of the running managers, and sends `kitc` to those that wait for
     /// it. Returns the problem of one.
     ///
@@ -61,6 +62,13 @@ impl Driver<'_> {
         let machines = members.flat_map(|address| inventory.machines_of(address));
         let mut first_problem = None;
         for machine in machines.filter(|machine| machine.state == MachineState::Running) {
+            if self.supplies_through_api() {
+                if let Err(why) = self.supply(inventory, machine).await {
+                    let address = &machine.ownership.address;
+                    first_problem.get_or_insert(format!("the boot of {address}: {why}"));
+                }
+                continue;
+            }
             let Err(problem) = self.watch_boot(inventory, machine).await else {
                 continue;
             };
@@ -101,8 +109,7 @@ impl Driver<'_> {
                          that and run the same command again, or add `kitc = { url, sha256 }` to the machine",
                     )
                 })?;
-                self.progress
-                    .step(&format!("{address}: sent kitc over SSH"));
+
                 self.boots.supplied.insert(id.clone());
                 self.boots.problem_since.remove(id);
             }
@@ -149,7 +156,7 @@ impl Driver<'_> {
         if details.is_none_or(|details| details.login.is_none()) {
             return Ok(ConsoleLog::default());
         }
-        match self.read_boot_over_ssh(inventory, machine).await {
+        match self.ask_for_boot(inventory, machine).await {
             Ok(log) => {
                 if self.boots.unreachable.remove(id) {
                     self.boots.problem_since.remove(id);
@@ -170,18 +177,17 @@ impl Driver<'_> {
     }
 
     /// Asks a machine for the state of its boot, and sends the first manager its secrets.
-    async fn read_boot_over_ssh(
+    async fn ask_for_boot(
         &mut self,
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<ConsoleLog, AccessError> {
-        let logins = self.operator.connection.logins();
-        let login = logins.working(inventory, machine).await?;
+        let way = self.way_to(inventory, machine).await?;
         let script = format!(
             "[ -e /var/lib/kit/boot.json ] || exit 0; if {WAITS_FOR_PROGRAM}; then echo waits; else {KITC} boot --last-error; fi; true"
         );
         let shell = RootCommand::new(&["sh"]).with_input(script.as_bytes());
-        let output = login.run(shell).await?;
+        let output = way.run(shell).await?;
         let output = String::from_utf8_lossy(&output);
         // A login shell may print lines before it.
         let answer = output.lines().last().unwrap_or_default();
@@ -208,7 +214,7 @@ impl Driver<'_> {
                 .and_then(|it| it.first_secrets())
         {
             let write = RootCommand::script(WRITE_SECRETS, &[]);
-            login.run(write.with_input(&secrets.to_json())).await?;
+            way.run(write.with_input(&secrets.to_json())).await?;
             self.boots.with_secrets.insert(machine.id.clone());
         }
         Ok(ConsoleLog {
@@ -223,22 +229,66 @@ impl Driver<'_> {
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<(), AccessError> {
-        let logins = self.operator.connection.logins();
-        let login = logins.working(inventory, machine).await?;
-        let output = login.run(RootCommand::architecture()).await?;
+        let way = self.way_to(inventory, machine).await?;
+        let output = way.run(RootCommand::architecture()).await?;
         let program = MachineProgram::find(&Architecture::from_output(&output))?;
         let path = program.path()?;
         let install = RootCommand::install_kitc(&path, program.sha256(), false);
-        login.run(install).await?;
+        way.run(install).await?;
+        let address = &machine.ownership.address;
+        self.progress.step(&format!("{address}: sent kitc"));
         Ok(())
     }
 
-    /// Sends the running managers what they wait for, if the provider runs commands on them.
-    /// Returns what one of them still lacks.
-    pub(crate) async fn supply_managers(&mut self, inventory: &Inventory) -> Option<String> {
-        let bootstrap = self.operator.connection.bootstrap()?;
-        bootstrap
-            .supply_managers(self.spec, inventory, &|line| self.progress.step(line))
-            .await
+    /// Sends a machine what it waits for, through the cloud's API. Returns why that must be tried
+    /// again. The cluster's status shows the rest of such a boot.
+    async fn supply(
+        &mut self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<(), AccessError> {
+        if self.boots.supplied.contains(&machine.id) {
+            return Ok(());
+        }
+        match self.ask_for_boot(inventory, machine).await?.state {
+            BootState::Unknown => return Err("its user data has not started kitc yet".into()),
+            BootState::WaitingForProgram => self.send_program(inventory, machine).await?,
+            BootState::Booting | BootState::Booted | BootState::Failed => {}
+        }
+        self.boots.supplied.insert(machine.id.clone());
+        Ok(())
+    }
+
+    pub(crate) fn supplies_through_api(&self) -> bool {
+        let bootstrap = self.operator.connection.bootstrap();
+        bootstrap.is_some_and(|it| it.is_supplied_through_api())
+    }
+
+    async fn way_to(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<Way<'a>, AccessError> {
+        let connection = &self.operator.connection;
+        if self.supplies_through_api() {
+            return Ok(Way::Api(connection, machine.ownership.address.clone()));
+        }
+        let login = connection.logins().working(inventory, machine).await?;
+        Ok(Way::Login(Box::new(login)))
+    }
+}
+
+/// Access to a booting machine. A login is kept, because each search for one costs API requests.
+enum Way<'a> {
+    Api(&'a Connection, Address),
+    Login(Box<SshLogin>),
+}
+
+impl Way<'_> {
+    async fn run(&self, command: RootCommand<'_>) -> Result<Vec<u8>, AccessError> {
+        match self {
+            Self::Api(connection, member) => connection.run(member, command).await,
+            Self::Login(login) => Ok(login.run(command).await?),
+        }
     }
 }

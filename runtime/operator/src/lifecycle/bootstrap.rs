@@ -96,7 +96,9 @@ impl Operator {
                     } else if plan.steps.is_empty() {
                         if self.route() == Route::ProviderOnly {
                             boot_error = driver.watch_boots(&inventory).await?;
-                        } else if let Some(problem) = driver.supply_managers(&inventory).await {
+                        } else if driver.supplies_through_api()
+                            && let Some(problem) = driver.watch_boots(&inventory).await?
+                        {
                             boot_error = Some(problem);
                         } else if Instant::now() >= next_boot_check && !self.has_hosts() {
                             boot_error = self.first_manager_error(spec, &plan).await;

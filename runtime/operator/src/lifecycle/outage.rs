@@ -75,7 +75,6 @@ impl Operator {
                 waits_for = driver
                     .watch_boots(&inventory)
                     .await?
-                    .or(driver.supply_managers(&inventory).await)
                     .or(driver.first_condition(&plan))
                     .unwrap_or_else(|| format!("the new machine of {member}"));
             }

@@ -1,6 +1,7 @@
 //! Declared resources and volumes of a new revision. The operator creates and changes them before
 //! the commit, because the managers may not do that.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kit_model::{Action, Difference, ErrorClass, GroupSpec, ResourceSpec, Spec, VolumeSpec};
@@ -28,13 +29,23 @@ impl Operator {
     }
 
     /// Checks that a correction changes nothing but what its plan has shown.
-    async fn check_differences(&self, spec: &Spec, planned: &[Difference]) -> Result<()> {
-        if planned.is_empty() {
+    async fn check_differences(
+        &self,
+        committed: &Spec,
+        spec: &Spec,
+        planned: &[Difference],
+    ) -> Result<()> {
+        // A machine that gets one new setting gets all of them.
+        let machines = spec.groups.values().flat_map(GroupSpec::addresses);
+        let changed: BTreeSet<_> = machines
+            .filter(|address| kit_planner::has_new_settings(committed, spec, address))
+            .chain(planned.iter().map(|difference| difference.address.clone()))
+            .collect();
+        if changed.is_empty() {
             return Ok(());
         }
-        let is_new = |found: &Difference| {
-            !planned.contains(found) && planned.iter().any(|other| other.address == found.address)
-        };
+        let is_new =
+            |found: &Difference| !planned.contains(found) && changed.contains(&found.address);
         let Some(new) = self.differences(spec).await?.into_iter().find(is_new) else {
             return Ok(());
         };
@@ -126,7 +137,7 @@ impl Operator {
         if is_unchanged && !self.lacks_a_resource(new).await {
             return Ok(());
         }
-        self.check_differences(new, differences).await?;
+        self.check_differences(committed, new, differences).await?;
         let mut differences = differences.to_vec();
         let uid = self.existing_uid().await?;
         let mut driver = Driver::new(self, &uid, new, TIME_LIMIT, progress);

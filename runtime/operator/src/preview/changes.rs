@@ -289,6 +289,11 @@ impl Comparison<'_> {
             != group.service
         {
             "its service changed".into()
+        } else if before
+            .group_of(address)
+            .is_some_and(|before| before.docker_version != group.docker_version)
+        {
+            "docker_version changed".into()
         } else if old == new && before.content_of(address) != spec.content_of(address) {
             // The machine's hash includes the fingerprints of its secrets.
             "a secret changed".into()

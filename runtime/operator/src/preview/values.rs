@@ -34,6 +34,16 @@ pub fn changed_values(before: &Revision, after: &Revision) -> Vec<ChangedValue> 
         OriginKind::Param(name) => Some(name.clone()),
         _ => None,
     };
+    // Only an empty map is a leaf: with its first entry, it is not gone.
+    let is_shown_by_entries = |value: &ChangedValue| match (&value.before, &value.after) {
+        (Some(Value::Map(_)), None) | (None, Some(Value::Map(_))) => {
+            let prefix = format!("{}.", value.address);
+            old.keys()
+                .chain(new.keys())
+                .any(|other| other.starts_with(&prefix))
+        }
+        _ => false,
+    };
     let values = differences(&old, &new)
         .map(|(address, [was, is])| ChangedValue {
             address: address.clone(),
@@ -41,7 +51,7 @@ pub fn changed_values(before: &Revision, after: &Revision) -> Vec<ChangedValue> 
             after: is.map(|leaf| leaf.value.clone()),
             unset_parameter: parameter_of(was).filter(|_| parameter_of(is).is_none()),
         })
-        .filter(|value| value.before != value.after);
+        .filter(|value| value.before != value.after && !is_shown_by_entries(value));
     let secrets = differences(&before.fingerprints, &after.fingerprints).map(|(name, sides)| {
         let [before, after] = sides.map(|side| side.map(|_| Value::Secret(name.clone())));
         ChangedValue {

@@ -58,8 +58,7 @@ impl RecoveryRun<'_> {
                 // The other managers may be enough for a leader.
                 Err(error) if error.code == codes::NOT_FORMED => Some(error.in_one_line()),
                 problem => problem?,
-            }
-            .or(self.driver.supply_managers(&inventory).await);
+            };
             // Once enough managers run, they elect a leader, and its controller repairs the others.
             let electors = self.managers.electors(&inventory);
             let logins_are_due = first_check.is_some_and(|since| since.elapsed() >= LOGIN_TIMEOUT);

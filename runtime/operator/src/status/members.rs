@@ -126,7 +126,11 @@ impl MemberReport {
         let differs = self.drift.is_some();
         match (&condition.reason, self.state) {
             (Some(Condition::MemberPaused { .. }), _) => true,
-            (Some(Condition::OutsideWindow { .. }), _) if differs => true,
+            (Some(Condition::OutsideWindow { .. } | Condition::NoSuccessor { .. }), _)
+                if differs =>
+            {
+                true
+            }
             (Some(reason), _) if differs && waits_for_service(reason) => true,
             (_, MemberState::Unknown) => condition.action_required,
             (_, MemberState::Ready) => {

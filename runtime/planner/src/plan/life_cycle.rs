@@ -119,6 +119,13 @@ impl<'s> Planner<'s> {
         }
         match (open, is_ready) {
             (Some((Surge, operation)), _) => self.reserve_successor(member, operation, machine),
+            (Some((Drain, operation)), _)
+                if self.reservation_fits(member, operation, self.update_revision(member))
+                    == Some(false) =>
+            {
+                self.next_state.advance(&member.address, Some(Undo));
+                self.undo(member)
+            }
             (Some((Drain, _)), _) => self.update_machine(member, machine),
             // The revision has a removed manager again.
             (Some((Demote | Undo, _)), _) => self.undo(member),

@@ -262,6 +262,10 @@ impl<'a> StateUpdate<'a> {
     /// Moves the operation of `address` to a phase. A batch keeps its own.
     pub(crate) fn advance(&mut self, address: &Address, phase: Option<Phase>) {
         if let Some((operation, phase)) = self.state.operations.get_mut(address).zip(phase) {
+            if (operation.phase, phase) == (Phase::Surge, Phase::Drain) {
+                // A slow reservation must not use up the join ticket.
+                operation.begun_at = self.now;
+            }
             operation.phase = phase;
         }
     }

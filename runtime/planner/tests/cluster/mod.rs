@@ -42,6 +42,8 @@ pub struct TestCluster {
     /// Last answer of the hook of `workers`: its revision, the count that it saw, its value and its
     /// time in seconds.
     pub hook: Option<(RevisionId, u32, Result<String, String>, u64)>,
+    /// A member whose successor the provider has just refused.
+    pub sold_out: Option<Address>,
     /// Times of observations in seconds. The last one is that of the plan.
     pub observations: Vec<u64>,
     /// Result of all observations before the last one, if it differs.
@@ -293,6 +295,7 @@ impl TestCluster {
             policy: Policy::default(),
             findings: Vec::new(),
             hook: None,
+            sold_out: None,
             observations: vec![0, 900],
             earlier: None,
         }
@@ -975,6 +978,7 @@ impl TestCluster {
                 };
                 self.state.scaling.insert("workers".to_owned(), scaling);
             }
+            "sold-out" => self.sold_out = after("for").map(Address::from),
             "hook" => {
                 let count = after("saw").map_or(self.state.scaling["workers"].count, |it| {
                     it.parse().expect("a count")
@@ -1167,6 +1171,15 @@ impl TestCluster {
         if let Some((revision, count, value, seconds)) = self.hook.clone() {
             let value = value.map_err(Into::into);
             reconcile_state.record_hook_answer("workers", revision, count, value, at(seconds));
+        }
+        if let Some(content) = self
+            .sold_out
+            .as_ref()
+            .and_then(|address| spec.content_of(address))
+        {
+            let mut fields = serde_json::json!(reconcile_state);
+            fields["unavailable"][content.as_str()] = serde_json::json!([now.boot, "sold out"]);
+            reconcile_state = serde_json::from_value(fields).expect("its own fields");
         }
         (reconcile_state, inventory, now)
     }

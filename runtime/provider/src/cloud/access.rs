@@ -61,26 +61,6 @@ impl CloudProvider {
             .exec()
             .ok_or_else(|| CloudError::unsupported("commands on machines"))
     }
-
-    /// Runs a command as root, and returns its output.
-    pub(super) async fn run(
-        &self,
-        machine: &CloudMachine,
-        command: RootCommand<'_>,
-    ) -> Result<Vec<u8>, AccessError> {
-        let mut input: Box<dyn AsyncRead + Send + Unpin> = match command.input {
-            Input::Bytes(bytes) => Box::new(bytes),
-            Input::File(path) => Box::new(tokio::fs::File::open(path).await?),
-        };
-        let limit = command.output_limit.unwrap_or(MAX_OUTPUT_BYTES) as usize;
-        // A slice does not grow, so a machine cannot fill this computer's memory.
-        let mut output = std::io::Cursor::new(vec![0; limit].into_boxed_slice());
-        self.exec()?
-            .run(machine, &command.arguments(), &mut input, &mut output)
-            .await?;
-        let length = usize::try_from(output.position()).unwrap_or_default();
-        Ok(output.get_ref()[..length].to_vec())
-    }
 }
 
 impl Machines {
@@ -159,7 +139,20 @@ impl Transport for CloudAccess {
         command: RootCommand<'_>,
     ) -> Result<Vec<u8>, AccessError> {
         let machine = self.machines.running(member).await?;
-        self.machines.provider.run(&machine, command).await
+        let mut input: Box<dyn AsyncRead + Send + Unpin> = match command.input {
+            Input::Bytes(bytes) => Box::new(bytes),
+            Input::File(path) => Box::new(tokio::fs::File::open(path).await?),
+        };
+        let limit = command.output_limit.unwrap_or(MAX_OUTPUT_BYTES) as usize;
+        // A slice does not grow, so a machine cannot fill this computer's memory.
+        let mut output = std::io::Cursor::new(vec![0; limit].into_boxed_slice());
+        self.machines
+            .provider
+            .exec()?
+            .run(&machine, &command.arguments(), &mut input, &mut output)
+            .await?;
+        let length = usize::try_from(output.position()).unwrap_or_default();
+        Ok(output.get_ref()[..length].to_vec())
     }
 }
 

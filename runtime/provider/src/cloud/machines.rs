@@ -97,10 +97,7 @@ impl CloudProvider {
             Err(_) => resolved_setup(request, &self.resources(uid).await?)?,
             Ok(setup) => setup,
         };
-        let (program, revision) = (
-            program_of(request)?,
-            self.first_manager.revision_for(&request.boot),
-        );
+        let (program, revision) = (program_of(request)?, self.revision_for(&request.boot));
         let user_data = UserData {
             boot: &request.boot,
             program: program.as_ref(),
@@ -151,8 +148,17 @@ impl CloudProvider {
                 Some(_) => return Ok(()),
                 None => {}
             }
-            if let Some(error) = error.take().filter(|_| own.is_none()) {
-                return Err(error);
+            match (error.take(), own) {
+                (Some(error), None) => return Err(error),
+                // What a failed creation has left must not count as a successor.
+                (Some(CloudError::Refused(error)), Some(own))
+                    if goal == Goal::Reserved
+                        && matches!(error.class, ErrorClass::Fatal | ErrorClass::Capacity) =>
+                {
+                    self.delete(Object::Machine(own)).await?;
+                    return Err(CloudError::Refused(error));
+                }
+                _ => {}
             }
             let ip = match request.ip.or_else(|| own?.requested_ip()) {
                 Some(ip) => ip,
@@ -247,12 +253,11 @@ impl CloudProvider {
             ip,
             volume: creation.volume.as_ref(),
             setup: creation.setup.as_ref(),
-            revision: self.first_manager.revision_for(&boot),
-            secrets: self.first_manager.secrets().filter(|_| boot.seed),
+            revision: self.revision_for(&boot),
+            secrets: self.secrets().filter(|_| boot.seed),
             program_urls: self.program_urls(&boot, Some(ip)),
             program: creation.program.as_ref(),
             host_key: None,
-
             boot,
         }
     }

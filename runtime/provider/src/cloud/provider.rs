@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use kit_graph::Instance;
+use kit_graph::{Instance, Secrets};
 use kit_model::{
     Action, Address, Admission, Call, ClusterClaim, ClusterUid, Console, Difference, Generation,
-    Inventory, MachineId, MachineRequest, MachineState, Outcome, OwnershipTags, Permissions,
-    Provider, ProviderError, SecretStore, Snapshots, Spec, TRACE_TARGET, VolumeId,
+    Inventory, MachineRequest, MachineState, Outcome, OwnershipTags, Permissions, Provider,
+    ProviderError, SecretStore, Snapshots, Spec, TRACE_TARGET, VolumeId,
 };
 use parking_lot::Mutex;
 
@@ -21,7 +21,7 @@ use super::machines::Goal;
 use super::termination::Shutdowns;
 use super::{Cloud, CloudError, CloudMachine, CloudResult, NewObject, Object, Power, Scope};
 use crate::labels::{self, Labels};
-use crate::{FirstManager, OperatorProvider};
+use crate::{OperatorProvider, Revision};
 
 /// Time limit of one request. It ends before that of the controller, which knows no reason.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
@@ -32,11 +32,12 @@ pub struct CloudProvider {
     pub(super) cloud: Box<dyn Cloud>,
     /// True if the managers run the same `kitc` as this process.
     pub(super) is_on_manager: bool,
-    pub(super) first_manager: FirstManager,
+    /// The revision that the first manager writes into the Swarm.
+    pub(super) first_revision: Mutex<Option<Revision>>,
+    /// All secrets of a new cluster. None if it has none.
+    pub(super) secrets: Mutex<Option<Secrets>>,
     pub(super) reserved_ips: ReservedIps,
     pub(super) shutdowns: Mutex<Shutdowns>,
-    /// Machines that need nothing more from this operator.
-    pub(super) supplied: Mutex<BTreeSet<MachineId>>,
 }
 
 impl CloudProvider {
@@ -63,10 +64,10 @@ impl CloudProvider {
         Self {
             cloud,
             is_on_manager,
-            first_manager: FirstManager::default(),
+            first_revision: Mutex::default(),
+            secrets: Mutex::default(),
             reserved_ips: ReservedIps::default(),
             shutdowns: Mutex::default(),
-            supplied: Mutex::default(),
         }
     }
 
@@ -112,11 +113,15 @@ impl CloudProvider {
             Action::CreateMachine(request) => {
                 self.create_machine(uid, request, Goal::Running).await
             }
+            Action::ReserveMachine(_) if !self.cloud.can_lack_capacity() => Ok(()),
             Action::ReserveMachine(request) => {
                 self.create_machine(uid, request, Goal::Reserved).await
             }
             Action::StartMachine { machine } => self.power(uid, machine, Power::Start).await,
             Action::RebootMachine { machine } => self.power(uid, machine, Power::Reboot).await,
+            Action::TerminateMachine { machine } if let Some(cloud) = self.cloud.tokens() => {
+                change("terminate", cloud.terminate(machine)).await
+            }
             Action::TerminateMachine { machine } => {
                 return self.terminate(uid, machine).await;
             }
@@ -232,8 +237,8 @@ async fn traced<T>(name: &str, request: impl Future<Output = CloudResult<T>>) ->
             );
             Err(CloudError::Unknown(why.into()))
         });
-    let error = result.as_ref().err().map(ToString::to_string);
-    tracing::trace!(target: TRACE_TARGET, request = name, duration = ?started.elapsed(), error);
+    // Users share traces, and an error's message may name their account.
+    tracing::trace!(target: TRACE_TARGET, request = name, duration = ?started.elapsed(), failed = result.is_err());
     result
 }
 

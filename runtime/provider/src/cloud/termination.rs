@@ -66,12 +66,6 @@ impl CloudProvider {
         let Some(machine) = self.machine(uid, id).await? else {
             return Ok(Outcome::Done);
         };
-        if self.has_tokens() {
-            return self
-                .delete(Object::Machine(&machine))
-                .await
-                .map(|()| Outcome::Done);
-        }
         if machine.state == MachineState::ShuttingDown {
             let why = format!("{} {id} is still shutting down", machine.noun);
             return Err(CloudError::not_yet("MachineState", why));

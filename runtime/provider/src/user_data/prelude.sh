@@ -83,9 +83,9 @@ kit_within() {
   shift
   (
     # Only a download from outside the cluster uses the proxy in this file.
-    [ ! -r "$kit_proxy" ] || while IFS='=' read -r kit_name kit_value; do
+    [ ! -r "$kit_proxy" ] || while IFS='=' read -r kit_name kit_value || [ -n "$kit_name" ]; do
       kit_value=${kit_value#[\"\']}
-      case ${kit_name#export } in [!#]*_proxy | [!#]*_PROXY) export "${kit_name#export }=${kit_value%[\"\']}" ;; esac
+      case $kit_name in *[!A-Za-z_\ ]*) ;; *_proxy | *_PROXY) export "${kit_name##* }=${kit_value%[\"\']}" ;; esac
     done <"$kit_proxy"
     ulimit -f "$KIT_FETCH_BLOCKS"
     exec "$@"

@@ -16,7 +16,7 @@ use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::user_data::UserData;
 use kit_provider::{
     Cloud, CloudError, CloudMachine, CloudResource, CloudResult, CloudVolume, NewObject, NewVolume,
-    Object, Power, Scope, Tokens,
+    Object, Power, Scope, Tokens, invalid_settings,
 };
 use kit_system::OperatorError;
 use parking_lot::Mutex;
@@ -53,31 +53,18 @@ pub struct Account {
     pub(crate) is_on_manager: bool,
 }
 
-/// Reason why a provider's block does not describe an AWS account.
-#[derive(Debug, thiserror::Error)]
-pub enum InvalidProvider {
-    /// It has this other type.
-    #[error("expected provider {PROVIDER}, found {0}")]
-    OtherKind(String),
-    /// Its `region` is absent or empty.
-    #[error("the provider has no region")]
-    NoRegion,
-}
-
 impl Account {
     /// Creates the provider of `cluster` from its description in the file. Credentials and endpoint
     /// come from the same sources as those of the AWS CLI. Sends nothing.
     ///
     /// # Errors
     /// If a field of the provider is wrong.
-    pub fn of(cluster: &str, provider: &Instance) -> Result<Self, InvalidProvider> {
-        if provider.kind != PROVIDER {
-            return Err(InvalidProvider::OtherKind(provider.kind.clone()));
-        }
+    pub fn of(cluster: &str, provider: &Instance) -> Result<Self, OperatorError> {
         let region = text(&provider.properties, "region").filter(|region| !region.is_empty());
+        let region = region.ok_or_else(|| invalid_settings(PROVIDER, "it has no region"))?;
         Ok(Self {
             cluster: cluster.to_owned(),
-            region: region.ok_or(InvalidProvider::NoRegion)?.to_owned(),
+            region: region.to_owned(),
             boundary: boundary_of(&provider.properties).map(str::to_owned),
             connection: Arc::default(),
             cluster_claim: Arc::default(),
@@ -279,22 +266,23 @@ impl Cloud for Account {
                 .await
             }
             Power::Reboot => connection.reboot(&machine.id).await,
-            Power::ShutDown | Power::Off => Err(CloudError::invalid(
-                "EC2 shuts an instance down when it is terminated",
-            )),
+            Power::ShutDown | Power::Off => Err(CloudError::invalid("Kit stops no instance")),
         }
     }
 
     async fn delete(&self, object: Object<'_>) -> CloudResult {
         let connection = self.connection().await;
-        let ec2 = &connection.writer;
         match object {
-            // A batch would fail for all machines of a zone if one has termination protection.
-            Object::Machine(machine) => {
-                done(ec2.terminate_instances().instance_ids(&machine.name).send()).await
-            }
+            Object::Machine(machine) => self.terminate(&machine.id).await,
             Object::Volume(volume) => {
-                done(ec2.delete_volume().volume_id(volume.id.as_str()).send()).await
+                done(
+                    connection
+                        .writer
+                        .delete_volume()
+                        .volume_id(volume.id.as_str())
+                        .send(),
+                )
+                .await
             }
             Object::Resource(resource) => {
                 let owner = owner_of(&resource.labels)?;
@@ -425,6 +413,12 @@ impl Tokens for Account {
             user_data,
         };
         launch.run().await
+    }
+
+    /// A batch would fail for all machines of a zone if one has termination protection.
+    async fn terminate(&self, machine: &MachineId) -> CloudResult {
+        let request = self.connection().await.writer.terminate_instances();
+        done(request.instance_ids(machine.as_str()).send()).await
     }
 
     async fn force_detach(&self, volume: &VolumeId, machine: &MachineId) -> CloudResult {

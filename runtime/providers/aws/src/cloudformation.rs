@@ -35,7 +35,7 @@ const END: &str = "KIT\tPARAMETERS";
 /// ready, and gives up with the condition. The signature of the URL needs an empty content type.
 const SIGNAL: [&str; 2] = [
     r#"[ -e "$KIT_DIR/signalled" ] || for kit_n in $(seq 720); do sleep 5
-[ "$(docker node ls -f role=manager | grep -c ' Ready ')" -ge COUNT ] &&
+[ "$(docker node ls | grep -cE ' Ready .*(Leader|Reachable)')" -ge COUNT ] &&
 curl -fm 30 -X PUT -H Content-Type: -d '{"Status":"SUCCESS","UniqueId":"kit","Reason":"formed","Data":"formed"}' '"#,
     r#"' && touch "$KIT_DIR/signalled" && break
 done >/dev/null 2>&1 </dev/null &
@@ -206,7 +206,9 @@ impl Stack<'_> {
         let (prelude, document) = before
             .rsplit_once("kit_file ")
             .ok_or(TemplateError::TooLarge)?;
-        let signal = SIGNAL[0].replace("COUNT", &self.spec.managers().len().to_string());
+        // Once all managers are ready, Kit may replace the first one.
+        let quorum = self.spec.managers().len() / 2 + 1;
+        let signal = SIGNAL[0].replace("COUNT", &quorum.to_string());
         let mut parts = vec![
             format!("{prelude}{signal}").into(),
             json!({ "Ref": "FormedHandle" }),

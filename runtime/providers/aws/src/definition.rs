@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use kit_graph::{Cluster, Instance};
+use kit_graph::Cluster;
 use kit_model::Provider;
 use kit_provider::user_data::Program;
-use kit_provider::{
-    CloudProvider, Credentials, OperatorProvider, ProviderDefinition, invalid_settings,
-};
+use kit_provider::{CloudProvider, Credentials, OperatorProvider, ProviderDefinition};
 use kit_system::OperatorError;
 use kit_system::machine_program::{self, MachineProgram};
 
-use crate::cloud::{Account, PROVIDER};
+use crate::cloud::Account;
 use crate::instance::rebalance_recommendation;
 use crate::metadata::AwsSource;
 use crate::programs::downloadable;
@@ -35,15 +33,11 @@ pub fn release() -> Option<Program> {
     downloadable(&program.ok()?)
 }
 
-fn open(cluster: &str, provider: &Instance) -> Result<Account, OperatorError> {
-    Account::of(cluster, provider).map_err(|why| invalid_settings(PROVIDER, why))
-}
-
 fn for_manager(
     cluster: &Cluster,
     _credentials: Credentials,
 ) -> Result<Arc<dyn Provider>, OperatorError> {
-    let mut account = open(&cluster.name, &cluster.provider)?;
+    let mut account = Account::of(&cluster.name, &cluster.provider)?;
     account.is_on_manager = true;
     Ok(CloudProvider::for_manager(account))
 }
@@ -52,6 +46,6 @@ fn for_operator(
     cluster: &str,
     settings: &serde_json::Value,
 ) -> Result<OperatorProvider, OperatorError> {
-    let account = open(cluster, &ProviderDefinition::instance(settings)?)?;
+    let account = Account::of(cluster, &ProviderDefinition::instance(settings)?)?;
     Ok(CloudProvider::for_operator(cluster, account))
 }

@@ -44,7 +44,7 @@ mod tags;
 mod trace;
 mod volumes;
 
-pub use cloud::{Account, InvalidProvider, PROVIDER};
+pub use cloud::{Account, PROVIDER};
 pub use cloudformation::{Stack, TemplateError};
 pub use definition::{DEFINITION, release};
 pub use errors::{ErrorMeaning, known_codes, meaning_of};

@@ -1,4 +1,4 @@
-//! IAM policies: what the managers of a cluster, its operator, its administrator and an importer
+//! IAM policies: what the managers of a cluster, its operator and its administrator
 //! may do. Each allows the calls that Kit makes, on resources with the cluster's tag, and nothing
 //! else. Only the operator may delete a volume.
 //!

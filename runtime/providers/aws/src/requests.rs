@@ -69,11 +69,6 @@ pub(crate) fn guarded(http: SharedHttpClient) -> SharedHttpClient {
 #[derive(Debug)]
 struct GuardedConnector(SharedHttpConnector);
 
-/// Error of a request that the guard did not admit.
-#[derive(Debug, thiserror::Error)]
-#[error("the request was not admitted")]
-struct NotAdmitted;
-
 impl HttpConnector for GuardedConnector {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
         if request.body().bytes().is_some_and(only_reads) {
@@ -90,7 +85,7 @@ impl HttpConnector for GuardedConnector {
             if ADMISSION.try_with(admit) == Ok(true) {
                 connector.call(request).await
             } else {
-                Err(ConnectorError::user(NotAdmitted.into()))
+                Err(ConnectorError::user("the request was not admitted".into()))
             }
         })
     }

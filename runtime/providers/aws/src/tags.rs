@@ -227,6 +227,10 @@ impl ResourceTag {
 mod tests {
     use super::*;
 
+    fn ownership(tags: &[Tag], uid: &ClusterUid) -> Option<OwnershipTags> {
+        labels::ownership(&to_labels(tags), uid)
+    }
+
     #[test]
     fn marks_are_read_as_they_were_written() {
         let ownership_written = OwnershipTags {

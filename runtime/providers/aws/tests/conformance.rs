@@ -15,7 +15,7 @@ use world::World;
 #[async_trait]
 impl CloudWorld for World {
     fn provider(&self) -> &dyn Provider {
-        &self.provider
+        &*self.provider
     }
 
     fn cluster(&self) -> String {

@@ -1,5 +1,5 @@
 //! Checks that each IAM policy allows exactly the API calls that Kit makes. The tests make all
-//! calls of managers, operators and importers. The endpoint evaluates the policy for each call,
+//! calls of managers and operators. The endpoint evaluates the policy for each call,
 //! with its resources and conditions.
 
 mod world;
@@ -11,8 +11,7 @@ use kit_aws::{AwsSource, of_administrator, of_managers, of_operator};
 use kit_graph::{Cluster, FORMAT_VERSION, Graph, Instance, Resource};
 use kit_model::{
     Action, Address, Authority, Console as _, MachineId, MachineState, MetadataQuery,
-    MetadataSource as _, Outcome, Provider as _, Snapshots as _, Timestamp, Volume, VolumeId,
-    VolumeState,
+    MetadataSource as _, Outcome, Snapshots as _, Timestamp, Volume, VolumeId, VolumeState,
 };
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -111,6 +110,13 @@ async fn done(world: &World, action: Action) {
     assert_eq!(world.call(action).await, Outcome::Done, "{verb}");
 }
 
+fn create_again(mut action: Action) -> Action {
+    if let Action::CreateResource { changes, .. } = &mut action {
+        *changes = true;
+    }
+    action
+}
+
 /// Creates a member's machine and volume, and terminates the machine.
 async fn life_of_a_member(world: &World, address: &str) -> VolumeId {
     let at = Address::from(address);
@@ -141,6 +147,8 @@ async fn life_of_a_member(world: &World, address: &str) -> VolumeId {
             .map(|_| ())
     })
     .await;
+    by_hand(&format!("ec2.stop_instances(InstanceIds=['{machine}'])"));
+    in_state(world, &at, MachineState::Stopped).await;
     done(
         world,
         Action::StartMachine {
@@ -281,17 +289,18 @@ async fn managers_policy_matches_calls() {
         (asked_for(), denied()),
         (allowed(&of_managers(&spec)), vec![])
     );
-    let others =
-        by_hand("print(ec2.create_volume(Size=1, AvailabilityZone='us-east-1a')['VolumeId'])")
-            .remove(0);
-    let refusal = world
-        .call(Action::RetireVolume {
-            volume: others.as_str().into(),
-        })
-        .await;
+    // Kit itself sends no such request.
+    let key = std::env::var("AWS_ACCESS_KEY_ID").expect("the lab's key");
+    by_hand(&format!(
+        "import contextlib
+volume = ec2.create_volume(Size=1, AvailabilityZone='us-east-1a')['VolumeId']
+manager = boto3.client('ec2', aws_access_key_id='{key}', aws_secret_access_key='any')
+with contextlib.suppress(manager.exceptions.ClientError):
+    manager.create_tags(Resources=[volume], Tags=[dict(Key='kit:retired', Value='true')])"
+    ));
     assert!(
         denied().concat().contains("ec2:CreateTags on resource"),
-        "a volume of others: {refusal:?}"
+        "a volume of others"
     );
     drop(limit);
     world
@@ -396,6 +405,16 @@ async fn operator_policy_matches_calls() {
     for (address, described) in &resources {
         done(&world, create(&world.uid, address, Arc::clone(described))).await;
     }
+    // The correction of an interface's security groups.
+    done(
+        &world,
+        create_again(create(
+            &world.uid,
+            &"entry".into(),
+            world.interface(2, &elastic_ip),
+        )),
+    )
+    .await;
     let (address, firewall) = resources
         .iter()
         .find(|(_, made)| made.kind == "aws.SecurityGroup")

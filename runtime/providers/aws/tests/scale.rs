@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kit_model::{Action, ClusterUid, Inventory, Machine, Outcome, Provider as _};
+use kit_model::{Action, ClusterUid, Inventory, Machine, Outcome};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Mutex;
 use world::{World, lab};

@@ -94,17 +94,6 @@ impl DockerCloud {
     pub(crate) async fn create_container(&self, launch: &Launch<'_>) -> CloudResult {
         let engine = &self.engine;
         let fields: Fields = parse_fields(launch.fields)?;
-        if let Some(name) = fields
-            .labels
-            .keys()
-            .find(|it| it.starts_with(labels::PREFIX))
-        {
-            let why = format!(
-                "label \"{name}\": labels that begin with \"{}\" are reserved for Kit",
-                labels::PREFIX
-            );
-            return Err(CloudError::fatal("InvalidMachine", why));
-        }
         let Some(boot_method) = engine.boot_method(&fields.image).await? else {
             let why = format!(
                 "Docker has no image {0}; run `docker pull {0}`, or build it",

@@ -137,6 +137,11 @@ impl Cloud for DockerCloud {
         Some(&self.engine)
     }
 
+    /// A stopped container reserves nothing, and the former one has the member's name.
+    fn can_lack_capacity(&self) -> bool {
+        false
+    }
+
     fn writes_boot_files(&self) -> bool {
         true
     }

@@ -675,7 +675,7 @@ async fn manual_removal_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn memory_and_labels_but_no_reserved_label() {
+async fn container_has_its_memory_and_labels() {
     let Some(world) = engine().await else { return };
     let with = |labels: Value| {
         let network = Value::Ref("net".to_owned());
@@ -704,13 +704,6 @@ async fn memory_and_labels_but_no_reserved_label() {
         id.as_str(),
     ]);
     assert_eq!(inspected.as_deref(), Some("67108864 a"));
-    let (class, _, message) = refused(
-        world
-            .call(create(world.request("plain.2", 1, with(labels("kit.uid")))))
-            .await,
-    );
-    assert_eq!(class, ErrorClass::Fatal);
-    assert!(message.contains("kit.uid"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -225,14 +225,9 @@ fn refusal(status: u16, message: String) -> CloudError {
         {
             (ErrorClass::NotYet, "Busy")
         }
-        _ if has(&[
-            "no space left",
-            "maximum",
-            "offline",
-            "cannot allocate memory",
-        ]) =>
-        {
-            (ErrorClass::Quota, "NoCapacity")
+        _ if has(&["maximum"]) => (ErrorClass::Quota, "Limit"),
+        _ if has(&["no space left", "offline", "cannot allocate memory"]) => {
+            (ErrorClass::Capacity, "NoCapacity")
         }
         _ => (ErrorClass::Fatal, "Incus"),
     };

@@ -95,7 +95,12 @@ impl Identity {
         let mut pem = secret.as_ref().map(|it| it.expose().as_bytes().to_vec());
         match &self.route {
             Route::Manager(_) => builder = builder.no_proxy(),
-            Route::Local(socket) => builder = builder.unix_socket(socket.as_path()),
+            // With a pool of connections, the socket of Incus 6.0.4 has stopped answering at times.
+            Route::Local(socket) => {
+                builder = builder
+                    .unix_socket(socket.as_path())
+                    .pool_max_idle_per_host(0)
+            }
             Route::Remote { directory, .. } => {
                 let read = |name| {
                     let path = directory.join(name);

@@ -234,7 +234,7 @@ fn machines_never_get_ip_addresses_of_members() {
 }
 
 #[test]
-fn capacity_and_rate_limit_have_their_own_classes() {
+fn quota_and_rate_limit_have_their_own_classes() {
     let mut cluster = TestCluster::new(SimSettings {
         capacity: 1,
         ..exact()
@@ -248,7 +248,7 @@ fn capacity_and_rate_limit_have_their_own_classes() {
         cluster
             .refused("", Action::CreateMachine(other.clone().into()))
             .class,
-        ErrorClass::Capacity
+        ErrorClass::Quota
     );
     cluster.inject(CloudFault::Throttle(Duration::from_secs(1)));
     assert_eq!(

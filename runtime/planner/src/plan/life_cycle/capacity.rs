@@ -60,6 +60,29 @@ impl<'s> Planner<'s> {
         }
     }
 
+    /// Returns whether the successor that `operation` has reserved is still the machine that the
+    /// revision `wanted` would create. None for an operation that reserves none.
+    pub(crate) fn reservation_fits(
+        &self,
+        member: &MemberContext<'s>,
+        operation: &Operation,
+        wanted: &RevisionId,
+    ) -> Option<bool> {
+        let (input, address) = (self.input, &member.address);
+        let machine_in = |revision| {
+            let spec = input.specs.get(revision)?;
+            let ip = spec.members.get(address)?.ip;
+            Some((
+                spec.content_of(address),
+                spec.machine_of(address),
+                ip,
+                spec.managers(),
+            ))
+        };
+        let reserves = operation.kind == OperationKind::Update && input.inventory.creates_in_steps;
+        reserves.then_some(machine_in(&operation.revision)? == machine_in(wanted)?)
+    }
+
     /// Restarts a creation whose type is sold out: with the type of the last good revision instead
     /// of the committed one, or the other way round. That stops the update, because each further
     /// attempt would cost a healthy machine.

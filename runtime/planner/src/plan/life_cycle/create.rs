@@ -76,6 +76,7 @@ impl<'s> Planner<'s> {
                 .and_then(|spec| spec.content_of(address))
         };
         let is_right = *wanted == operation.revision
+            || self.reservation_fits(member, operation, wanted) == Some(true)
             || (input.state.wave_of(address).is_some()
                 && content(wanted) == content(&operation.revision));
         if operation.kind == OperationKind::Remove

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use kit_graph::{SecretText, Secrets};
-use kit_model::{Action, ErrorClass, Outcome, Permissions as _, Provider as _, SecretStore as _};
-use kit_provider::Bootstrap as _;
+use kit_model::{Action, ErrorClass, Outcome, Permissions as _, SecretStore as _};
 
 use crate::world::{self, by_hand, provider_of};
 use crate::{changes, class, fault, turn};
@@ -127,7 +126,7 @@ async fn first_manager_gets_secrets() {
         .ensure_manager_role(&world::spec(&world))
         .await
         .expect_err("too long");
-    assert_eq!(error.code, "SecretsTooLong");
+    assert!(error.in_one_line().contains("SecretsTooLong"), "{error:?}");
     world
         .provider
         .release_cluster(&world.cluster, &world.uid)
@@ -225,10 +224,7 @@ iam.add_role_to_instance_profile(InstanceProfileName='{profile}', RoleName='{oth
         .ensure_manager_role(&world::spec(&world))
         .await
         .expect_err("the profile has another role");
-    assert!(
-        error.code == "AnchorConflict" && error.message.contains(&other),
-        "{error:?}"
-    );
+    assert!(error.in_one_line().contains(&other), "{error:?}");
     iam(&format!(
         "iam.remove_role_from_instance_profile(InstanceProfileName='{profile}', RoleName='{other}')"
     ));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kit_model::{Action, Address, ErrorClass, MachineId, MachineState, Outcome, Provider as _};
+use kit_model::{Action, Address, ErrorClass, MachineId, MachineState, Outcome};
 
 use crate::world::{World, by_hand, create, elastic_ip_by_hand, reference, until};
 use crate::{changes, class, fault, in_state, turn};

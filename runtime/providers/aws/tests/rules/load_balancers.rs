@@ -1,6 +1,6 @@
 //! Network Load Balancers.
 
-use kit_model::{Action, LoadBalancer, Outcome, Provider as _, TargetState};
+use kit_model::{Action, LoadBalancer, Outcome, TargetState};
 
 use crate::world::{World, by_hand, change, create, until};
 use crate::{class, fault, running, turn};

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use kit_graph::{Script, Value};
 use kit_model::{Action, Epoch, ErrorClass, MachineId, MachineState, Outcome};
-use kit_provider::Bootstrap as _;
 
 use crate::world::{World, by_hand, lab, provider_of, until};
 use crate::{attached, changes, class, fault, in_state, running, turn, volume};
@@ -352,6 +351,7 @@ async fn size_check_is_exact_enough() {
     let most = lengths.partition_point(|length| {
         world
             .provider
+            .bootstrap
             .check_size(&request, &noise[..*length])
             .is_ok()
     }) - 1;

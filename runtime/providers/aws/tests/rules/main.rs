@@ -14,8 +14,7 @@ use std::sync::Arc;
 
 use kit_aws::{ErrorMeaning, known_codes};
 use kit_model::{
-    Action, ErrorClass, Inventory, Machine, MachineId, MachineState, Outcome, Provider as _,
-    Volume, VolumeState,
+    Action, ErrorClass, Inventory, Machine, MachineId, MachineState, Outcome, Volume, VolumeState,
 };
 use tokio::sync::{Mutex, MutexGuard};
 use world::{World, by_hand, create, lab, provider_of, until, world as cluster};

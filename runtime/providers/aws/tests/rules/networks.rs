@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use kit_aws::AwsSource;
 use kit_graph::{Instance, Value};
-use kit_model::{
-    Action, Address, ErrorClass, MetadataQuery, MetadataSource as _, Outcome, Provider as _,
-};
+use kit_model::{Action, Address, ErrorClass, MetadataQuery, MetadataSource as _, Outcome};
 
 use crate::world::{World, by_hand, change, create, instance, reference, spec};
 use crate::{changes, class, fault, running, turn};
@@ -404,7 +402,7 @@ async fn worker_skips_a_zone_without_its_type() {
         .await;
     assert_eq!(
         class(&first).0,
-        ErrorClass::Quota,
+        ErrorClass::Capacity,
         "the other zone may get capacity again"
     );
     assert_eq!(world.call(second()).await, Outcome::Done);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_graph::Value;
-use kit_model::{Action, ErrorClass, Outcome, Provider as _, Snapshots as _, Timestamp};
+use kit_model::{Action, ErrorClass, Outcome, Snapshots as _, Timestamp};
 
 use crate::world::{CALLER, by_hand, until};
 use crate::{attached, changes, class, fault, running, turn, volume};
@@ -143,7 +143,7 @@ async fn volume_keeps_its_last_snapshots() {
         return;
     };
     let address = CALLER.into();
-    let volume = volume(&world, "a.m1").await;
+    let volume = volume(&world, CALLER).await;
     let take = |since: Timestamp| Action::TakeSnapshot {
         volume: volume.id.clone(),
         since,
@@ -193,7 +193,7 @@ async fn snapshots_of_other_tools_are_kept() {
     let Some((world, _turn)) = turn().await else {
         return;
     };
-    let volume = volume(&world, "a.m1").await;
+    let volume = volume(&world, CALLER).await;
     let taken = by_hand(&format!(
         "tags = ec2.describe_volumes(VolumeIds=['{0}'])['Volumes'][0]['Tags']
 tags = [dict(t, Value='{CALLER}') if t['Key'] == 'kit:address' else t for t in tags]
@@ -226,7 +226,7 @@ async fn volume_is_created_from_a_snapshot() {
     let Some((world, _turn)) = turn().await else {
         return;
     };
-    let volume = volume(&world, "a.m1").await;
+    let volume = volume(&world, CALLER).await;
     let take = Action::TakeSnapshot {
         volume: volume.id,
         since: Timestamp::ZERO,

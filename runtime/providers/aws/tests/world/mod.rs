@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use kit_aws::{Account, InvalidProvider};
+use kit_aws::Account;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Amount, Authority, BootDocument, BootInstant, Call, CallId, ClusterUid,
     ContentHash, Epoch, Generation, GroupSpec, Inventory, MachineRequest, MemberSpec, Outcome,
-    Provider as _, ResourceSpec, Role, Spec, Token,
+    Provider, ResourceSpec, Role, Spec, Token,
 };
 use kit_provider::{Bootstrap, CloudProvider, Revision};
 
@@ -51,7 +51,7 @@ impl std::ops::Deref for Process {
 }
 
 impl Process {
-    pub fn of(cluster: &str, fields: &Instance) -> Result<Self, InvalidProvider> {
+    pub fn of(cluster: &str, fields: &Instance) -> Result<Self, kit_system::OperatorError> {
         let account = Account::of(cluster, fields)?;
         let operator = CloudProvider::for_operator(cluster, account.clone());
         Ok(Self {
