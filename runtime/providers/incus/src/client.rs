@@ -289,7 +289,7 @@ mod tests {
                 "Instance is busy running a stop operation",
                 ErrorClass::NotYet,
             ),
-            ("write: no space left on device", ErrorClass::Quota),
+            ("write: no space left on device", ErrorClass::Capacity),
             ("Instance is protected", ErrorClass::Fatal),
         ];
         for (message, class) in classes {
