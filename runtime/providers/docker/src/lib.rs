@@ -6,11 +6,11 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() {
-//! use kit_provider::Cloud as _;
+//! use kit_provider::{Cloud as _, Scope};
 //!
 //! let cloud = kit_docker::DockerCloud::at("/no/docker.sock".into());
 //! // A listing that fails is never an empty one.
-//! assert!(cloud.machines().await.is_err());
+//! assert!(cloud.machines(Scope::All).await.is_err());
 //! # }
 //! ```
 
