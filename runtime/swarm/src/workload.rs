@@ -200,7 +200,12 @@ fn service_of(
                 .filter(|max| *max > 0)
         },
         pin: pin.map(|record| record.pin),
-        has_virtual_ip: endpoint.virtual_ips.is_some_and(|all| !all.is_empty()),
+        // In the network `host`, Docker lists one without an address.
+        has_virtual_ip: endpoint
+            .virtual_ips
+            .iter()
+            .flatten()
+            .any(|ip| ip.addr.is_some()),
         ports: endpoint
             .ports
             .into_iter()
@@ -478,6 +483,18 @@ mod tests {
 
     fn service(mode: &Value, template: &Value) -> Value {
         json!({ "ID": "s", "Spec": { "Name": "web", "Mode": mode, "TaskTemplate": template } })
+    }
+
+    #[tokio::test]
+    async fn virtual_ip_needs_an_address() {
+        for (ip, expected) in [
+            (json!({ "NetworkID": "host" }), false),
+            (json!({ "Addr": "10.0.0.5/24" }), true),
+        ] {
+            let mut web = replicated(&json!({}));
+            web["Endpoint"] = json!({ "VirtualIPs": [ip] });
+            assert_eq!(read(web, &[]).await.has_virtual_ip, expected);
+        }
     }
 
     fn replicated(template: &Value) -> Value {
