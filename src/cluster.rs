@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
 use kit_model::{Address, RevisionId};
-use kit_operator::{Clusters, Connection, Operator, SimulatedCloud, is_simulated, key_of};
+use kit_operator::{Clusters, Operator, SimulatedCloud, is_simulated, key_of};
 use kit_provider::Revision;
 use kit_system::OperatorError;
 use kit_system::codes::NO_CLUSTER;
@@ -105,9 +105,8 @@ impl ClusterArgs {
         Ok(operator)
     }
 
-    /// Returns the operator of `connection`, through a manager if it needs one.
-    async fn operator_of(&self, connection: Connection) -> Operator {
-        let operator = Operator::new(connection);
+    /// Returns `operator`, through a manager if it needs one.
+    async fn operator_of(&self, operator: Operator) -> Operator {
         if self.is_provider_only {
             operator
         } else {
@@ -115,11 +114,11 @@ impl ClusterArgs {
         }
     }
 
-    async fn if_exists(&self, connection: Option<Connection>) -> Result<Option<Operator>, Failure> {
-        let Some(connection) = connection else {
+    async fn if_exists(&self, operator: Option<Operator>) -> Result<Option<Operator>, Failure> {
+        let Some(operator) = operator else {
             return Ok(None);
         };
-        Ok(Some(self.operator_of(connection).await))
+        Ok(Some(self.operator_of(operator).await))
     }
 
     /// Returns the operator that works through a manager of the cluster, whether that is chosen or
@@ -128,7 +127,7 @@ impl ClusterArgs {
         Ok(self
             .at(cluster)
             .await?
-            .filter(|operator| operator.connection.manager().is_some() || self.via.is_some()))
+            .filter(|operator| operator.manager().is_some() || self.via.is_some()))
     }
 
     /// Adds the fingerprints of the secrets to the graph, so that a changed secret creates a new
@@ -195,9 +194,9 @@ impl ClusterArgs {
     async fn stored_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
         let key = key_of(&graph.cluster.name, self.state_directory())?;
         if key.is_none()
-            && let Some(connection) = self.clusters().of_graph(graph)?
+            && let Some(operator) = self.clusters().of_graph(graph)?
         {
-            return Ok(Operator::new(connection).swarm_key().await?);
+            return Ok(operator.swarm_key().await?);
         }
         Ok(key)
     }
@@ -207,7 +206,7 @@ impl ClusterArgs {
     pub(crate) async fn share_key(&self, operator: &Operator) -> Result<(), OperatorError> {
         match key_of(operator.cluster(), self.state_directory())? {
             Some(key)
-                if operator.connection.manager().is_none()
+                if operator.manager().is_none()
                     || operator.is_swarm_key_sealed().await?.is_none() =>
             {
                 operator.store_swarm_key(&key).await
@@ -415,7 +414,7 @@ impl ClusterArgs {
             return Ok(Ok(operator));
         }
         match self.clusters().find(name) {
-            Ok(connection) => Ok(Ok(self.operator_of(connection).await)),
+            Ok(operator) => Ok(Ok(self.operator_of(operator).await)),
             Err(error) if error.code == NO_CLUSTER => Ok(self.manager().await?.ok_or(error)),
             Err(error) => Err(error.into()),
         }
@@ -664,14 +663,4 @@ pub(crate) async fn first_address(
 ) -> Address {
     console.moves = operator.moves().await;
     Address::new(console.moves.first(argument))
-}
-
-/// Adds a hint if `argument`, which should be an address, looks like a file.
-pub(crate) fn instead_of_file(failure: Failure, argument: Option<&str>) -> Failure {
-    match argument {
-        Some(argument) if argument.ends_with(".kit") => {
-            failure.with_help("if this is meant as the cluster's file: there is no such file")
-        }
-        _ => failure,
-    }
 }

@@ -263,7 +263,11 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<CommandLine, clap::E
     if let Some(position) = position_of_file(&arguments) {
         arguments.insert(position, "--file".into());
     }
-    CommandLine::from_arg_matches(&definition().try_get_matches_from(arguments)?)
+    let matches = definition().try_get_matches_from(arguments)?;
+    if let Some(("simulate", matches)) = matches.subcommand() {
+        commands::simulate::check_options(matches)?;
+    }
+    CommandLine::from_arg_matches(&matches)
 }
 
 #[cfg(test)]

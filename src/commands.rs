@@ -7,7 +7,6 @@ pub(crate) mod backup;
 pub(crate) mod boot;
 pub(crate) mod check;
 pub(crate) mod compile;
-pub(crate) mod conformance;
 pub(crate) mod destroy;
 pub(crate) mod diff;
 pub(crate) mod docker;
@@ -81,9 +80,6 @@ pub(crate) fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit,
         Command::Compile(command) => return command.0.run(console),
         Command::Diff(command) => return command.0.run(console),
         Command::Simulate(command) => return command.0.run(console),
-        Command::Test(command) if command.0.conformance => {
-            Box::pin(command.0.run_conformance(console))
-        }
         Command::Test(command) => return command.0.run(console),
         Command::Explain(command) => return command.0.run(console),
         Command::Lsp(command) => return command.0.run(),

@@ -10,8 +10,8 @@ use crate::{Exit, codes};
 /// Condition for which a command stopped.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// An error with a code.
-    Coded(CodedFailure),
+    /// An error with a code that `kitc explain` describes, and the exit code of the process.
+    Coded(OperatorError, Exit),
     /// Errors that were already printed as diagnostics.
     Reported,
     /// Wrong usage, which was already printed.
@@ -20,62 +20,22 @@ pub(crate) enum Failure {
     OutputClosed,
 }
 
-/// An error with a code that `kitc explain` describes.
-#[derive(Debug)]
-pub(crate) struct CodedFailure {
-    /// Stable code.
-    pub(crate) code: Code,
-    /// The problem, with its values.
-    pub(crate) message: String,
-    /// Underlying errors, one per line.
-    pub(crate) causes: Vec<String>,
-    /// Suggested fix.
-    pub(crate) help: Option<String>,
-    /// Exit code of the process.
-    pub(crate) exit: Exit,
-}
-
-impl CodedFailure {
-    /// Creates an error with exit code 1.
-    pub(crate) fn new(code: impl Into<Code>, message: impl Display) -> Self {
-        Self {
-            code: code.into(),
-            message: message.to_string(),
-            causes: Vec::new(),
-            help: None,
-            exit: Exit::Problem,
-        }
-    }
-
-    /// Adds a suggested fix.
-    #[must_use]
-    pub(crate) fn with_help(self, text: impl Into<String>) -> Self {
-        Self {
-            help: Some(text.into()),
-            ..self
-        }
-    }
-}
-
 impl Failure {
     /// Creates an error with exit code 1.
     pub(crate) fn new(code: impl Into<Code>, message: impl Display) -> Self {
-        Self::Coded(CodedFailure::new(code, message))
+        OperatorError::new(code.into().as_str(), message).into()
     }
 
     /// Creates an error with exit code 2, for arguments that contradict each other.
     pub(crate) fn wrong_usage(code: Code, message: impl Display) -> Self {
-        Self::Coded(CodedFailure {
-            exit: Exit::WrongUsage,
-            ..CodedFailure::new(code, message)
-        })
+        Self::Coded(OperatorError::new(code.as_str(), message), Exit::WrongUsage)
     }
 
     /// Adds a suggested fix.
     #[must_use]
     pub(crate) fn with_help(self, text: impl Into<String>) -> Self {
         match self {
-            Self::Coded(failure) => Self::Coded(failure.with_help(text)),
+            Self::Coded(error, exit) => Self::Coded(error.with_help(text), exit),
             other => other,
         }
     }
@@ -84,7 +44,7 @@ impl Failure {
     #[must_use]
     pub(crate) fn with_help_for(self, code: &str, text: impl Into<String>) -> Self {
         match &self {
-            Self::Coded(failure) if failure.code.as_str() == code => self.with_help(text),
+            Self::Coded(error, _) if error.code == code => self.with_help(text),
             _ => self,
         }
     }
@@ -92,7 +52,7 @@ impl Failure {
     /// Returns the exit code of the process.
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Self::Coded(failure) => failure.exit,
+            Self::Coded(_, exit) => *exit,
             Self::Reported => Exit::Problem,
             Self::Usage => Exit::WrongUsage,
             Self::OutputClosed => Exit::Success,
@@ -115,10 +75,6 @@ impl From<std::io::Error> for Failure {
 
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Self {
-        Self::Coded(CodedFailure {
-            causes: error.causes,
-            help: error.help,
-            ..CodedFailure::new(error.code, error.message)
-        })
+        Self::Coded(error, Exit::Problem)
     }
 }

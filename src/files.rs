@@ -3,7 +3,9 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use kit_system::atomic_file;
 
 use crate::output::printable::printable;
 use crate::{Failure, codes};
@@ -22,6 +24,17 @@ pub(crate) fn quoted_path(path: &Path) -> String {
     shlex::try_quote(&display_path(path))
         .unwrap_or_default()
         .into_owned()
+}
+
+/// Returns `path` relative to `directory`. Both are relative to the same directory, or absolute.
+pub(crate) fn relative_path(directory: &Path, path: &Path) -> PathBuf {
+    let directory = directory.strip_prefix(".").unwrap_or(directory);
+    let mut ancestors = directory.ancestors().enumerate();
+    let relative = ancestors.find_map(|(depth, ancestor)| {
+        let below = path.strip_prefix(ancestor).ok()?;
+        Some(PathBuf::from("../".repeat(depth)).join(below))
+    });
+    relative.unwrap_or_else(|| path.to_owned())
 }
 
 /// Returns true if the path means standard input or output.
@@ -46,61 +59,28 @@ fn not_written(path: &Path, error: &io::Error) -> Failure {
     )
 }
 
-/// Creates a file atomically. Fails if it already exists.
+/// Creates a file, which is empty until it has all bytes. Fails if it already exists.
 pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    let write = || -> io::Result<()> {
-        let file = temporary_beside(path, bytes, None)?;
-        file.persist_noclobber(path).map_err(|error| error.error)?;
-        Ok(())
-    };
-    write().map_err(|error| match error.kind() {
+    let written = File::create_new(path).and_then(|_| {
+        atomic_file::replace(path, bytes).inspect_err(|_| drop(fs::remove_file(path)))
+    });
+    written.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => exists(path),
         _ => not_written(path, &error),
     })
 }
 
-/// Writes `bytes` to a temporary file in the directory of `target`.
-fn temporary_beside(
-    target: &Path,
-    bytes: &[u8],
-    permissions: Option<fs::Permissions>,
-) -> io::Result<tempfile::NamedTempFile> {
-    let directory = target
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    // Report a missing directory here; the error of `tempfile_in` would contain the name of the
-    // temporary file.
-    fs::metadata(directory)?;
-    let mut file = tempfile::Builder::new()
-        .prefix(".kitc-")
-        .suffix(".tmp")
-        .permissions(
-            permissions
-                .clone()
-                .unwrap_or(fs::Permissions::from_mode(0o666)),
-        )
-        .tempfile_in(directory)?;
-    file.write_all(bytes)?;
-    // The umask applies only to a new file.
-    if let Some(permissions) = permissions {
-        file.as_file().set_permissions(permissions)?;
-    }
-    file.as_file().sync_all()?;
-    Ok(file)
-}
-
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let (target, permissions) = match fs::metadata(path) {
-        Ok(old) if old.is_file() => (fs::canonicalize(path)?, Some(old.permissions())),
-        Ok(old) if old.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),
+    match fs::metadata(path) {
+        Ok(old) if old.is_file() => atomic_file::replace_config(&fs::canonicalize(path)?, bytes),
         // A terminal, a pipe or /dev/stdout cannot be replaced, only written to.
-        Ok(_) => return File::options().write(true).open(path)?.write_all(bytes),
-        Err(_) => (path.to_owned(), None),
-    };
-    let file = temporary_beside(&target, bytes, permissions)?;
-    file.persist(&target).map_err(|error| error.error)?;
-    Ok(())
+        Ok(_) => File::options().write(true).open(path)?.write_all(bytes),
+        Err(_) => {
+            // The error of the write would name a temporary file instead of a missing directory.
+            fs::metadata(path.with_file_name("."))?;
+            atomic_file::replace(path, bytes)
+        }
+    }
 }
 
 /// Returns the error for a file that already exists.

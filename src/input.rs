@@ -6,20 +6,17 @@ pub(crate) mod find_files;
 pub(crate) mod load;
 pub(crate) mod policies;
 
-use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_compiler::{Compiled, Inputs, MAX_LOOKUP_ROUNDS, Step};
+use kit_compiler::{Compiled, Inputs, Lookup, Sources, Step};
 use kit_graph::Graph;
 use kit_lang::SourceId;
-use kit_lang::ast::{AstNode as _, Decl};
 
-use self::load::{cluster_file, cluster_file_of, load, load_program};
-use crate::data_sources::{AnswerOrigin, DataSourceResolver, PLACEHOLDER};
-use crate::files::{display_path, is_stdio};
+use self::load::{cluster_file, cluster_file_of, load_program};
+use crate::data_sources::{Answers, DataSourceResolver};
 use crate::input::arguments::InputArgs;
 use crate::output::findings::Findings;
 use crate::output::printable::printable;
@@ -55,55 +52,19 @@ impl Input {
         Ok(self.built(&mut resolver, console)?.graph)
     }
 
-    /// Compiles the file without a network. Also returns the source of each data source's answer;
-    /// those that need a network get placeholders.
-    pub(crate) fn compile_offline(
-        &self,
-        console: &mut Console,
-    ) -> Result<(Compiled, BTreeMap<String, AnswerOrigin>), Failure> {
+    /// Compiles the file without a network. Data sources that need one get placeholders.
+    pub(crate) fn compile_offline(&self, console: &mut Console) -> Result<Compiled, Failure> {
         let mut resolver = DataSourceResolver::for_file(&self.file).offline();
         let built = self.built(&mut resolver, console)?;
-        let origins = resolver.into_origins();
-        let open = origins
-            .iter()
-            .filter(|(_, origins)| origins.by == PLACEHOLDER)
-            .map(|(key, _)| format!("meta.{key}"))
-            .join(", ");
-        if !open.is_empty() {
-            let keys = printable(&open);
+        if !resolver.placeholders.is_empty() {
+            let keys = resolver.placeholders.iter().join(", ");
             writeln!(
                 console.err(),
-                "no network is used: placeholder values for {keys}; --metadata SNAPSHOT.json gives the real ones"
+                "no network is used: placeholder values for {}; --metadata SNAPSHOT.json gives the real ones",
+                printable(&keys)
             )?;
         }
-        Ok((built, origins))
-    }
-
-    /// Returns the declaration of the parameter or `let` called `name`.
-    pub(crate) fn declaration(&self, name: &str) -> Option<Declared> {
-        if is_stdio(&self.file) {
-            return None;
-        }
-        let mut sources = kit_compiler::Sources::default();
-        let (root, _) = load(&cluster_file(&self.file), &mut sources);
-        let source = sources.get(root)?;
-        let parse = kit_lang::parse(&source.text);
-        let (span, is_param) = parse.file().declarations().find_map(|one| match one {
-            Decl::Param(param) if param.name()?.text() == name => Some((param.span(root), true)),
-            Decl::Let(value) if value.name()?.text() == name => Some((value.span(root), false)),
-            _ => None,
-        })?;
-        let text = source.text.get(span.bytes())?;
-        let (first, last) = (source.position(span.start), source.position(span.end));
-        Some(Declared {
-            name: name.to_owned(),
-            is_param,
-            file: source.name.clone(),
-            text: text.lines().next().unwrap_or_default().to_owned(),
-            line: first.line,
-            last_line: last.line,
-            column: first.column,
-        })
+        Ok(built)
     }
 
     /// Compiles the file. Prints all diagnostics.
@@ -124,7 +85,7 @@ impl Input {
         resolver: &mut DataSourceResolver,
     ) -> Option<Compiled> {
         let (root, mut inputs) = self.read(findings)?;
-        self.compile_with_lookups(root, &mut inputs, findings, resolver)
+        findings.compile(root, &mut inputs, |lookups| resolver.answer(lookups))
     }
 
     /// Reads the file and its inputs. None if either has errors.
@@ -145,60 +106,46 @@ impl Input {
         }
         Some((root, inputs))
     }
+}
 
-    pub(crate) fn compile_with_lookups(
-        &self,
+impl Findings {
+    /// Like [`compile_with_lookups`], and adds the diagnostics.
+    pub(crate) fn compile(
+        &mut self,
         root: SourceId,
         inputs: &mut Inputs,
-        findings: &mut Findings,
-        resolver: &mut DataSourceResolver,
+        answer: impl FnMut(&[Lookup]) -> Answers,
     ) -> Option<Compiled> {
-        // One more than the rounds: the last iteration ends with a graph or an error.
-        for _ in 0..=MAX_LOOKUP_ROUNDS {
-            match kit_compiler::compile(&mut findings.sources, root, inputs) {
-                Step::Done(mut compiled) => {
-                    findings.diagnostics.append(&mut compiled.warnings);
-                    if let Some(path) = self.input_args.snapshot() {
-                        let at = inputs.snapshot_asked_at().map(str::to_owned);
-                        resolver.answered_by(
-                            compiled.graph.lookups.keys(),
-                            &display_path(path),
-                            at,
-                        );
-                    }
-                    return Some(*compiled);
-                }
-                Step::Failed(found) => {
-                    findings.add(found);
-                    return None;
-                }
-                Step::Need(lookups) => match resolver.answer(&lookups) {
-                    Ok(answers) => inputs.answer(answers),
-                    Err(unanswered) => {
-                        findings.diagnostics.extend(unanswered);
-                        return None;
-                    }
-                },
+        match compile_with_lookups(&mut self.sources, root, inputs, answer) {
+            Ok(mut compiled) => {
+                self.diagnostics.append(&mut compiled.warnings);
+                Some(compiled)
+            }
+            Err(found) => {
+                self.add(found);
+                None
             }
         }
-        None
     }
 }
 
-/// Declaration of a parameter or a `let`.
-#[derive(Debug)]
-pub(crate) struct Declared {
-    pub(crate) name: String,
-    /// True for a parameter, false for a `let`.
-    pub(crate) is_param: bool,
-    /// Name of the file.
-    pub(crate) file: String,
-    /// Text of the first line.
-    pub(crate) text: String,
-    /// Number of the first line, from 1.
-    pub(crate) line: u32,
-    /// Number of the last line.
-    pub(crate) last_line: u32,
-    /// Column of the first character, from 1.
-    pub(crate) column: u32,
+/// Compiles the source `root`, and calls `answer` for each round of queries of data sources.
+pub(crate) fn compile_with_lookups(
+    sources: &mut Sources,
+    root: SourceId,
+    inputs: &mut Inputs,
+    mut answer: impl FnMut(&[Lookup]) -> Answers,
+) -> Result<Compiled, kit_compiler::Findings> {
+    let unanswered = |diagnostics| kit_compiler::Findings {
+        diagnostics,
+        omitted: 0,
+    };
+    // Terminates: the compiler limits the rounds.
+    loop {
+        match kit_compiler::compile(sources, root, inputs) {
+            Step::Done(compiled) => return Ok(*compiled),
+            Step::Failed(found) => return Err(found),
+            Step::Need(lookups) => inputs.answer(answer(&lookups).map_err(unanswered)?),
+        }
+    }
 }

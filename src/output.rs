@@ -1,5 +1,6 @@
-//! Everything that a command prints: text for people, and JSON and JUnit for programs.
+//! Everything that a command prints: text for people, and JSON for programs.
 
+pub(crate) mod color;
 pub(crate) mod confirm;
 pub(crate) mod console;
 pub(crate) mod diff;
@@ -8,7 +9,6 @@ pub(crate) mod findings;
 pub(crate) mod formats;
 pub(crate) mod github;
 pub(crate) mod json_diagnostics;
-pub(crate) mod junit;
 pub(crate) mod log;
 pub(crate) mod plan;
 pub(crate) mod printable;

@@ -17,7 +17,6 @@ mod routes;
 mod server;
 mod status_cache;
 
-use std::io::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -30,6 +29,7 @@ use server::{Scope, Server};
 
 use crate::Failure;
 use crate::input::arguments::Expected;
+use crate::output::progress::write_line;
 
 /// Options of the HTTP server.
 #[derive(Debug, Default, Args)]
@@ -69,22 +69,18 @@ pub(crate) fn serve(
     };
     let address = listener.address();
     if listener.is_remote() {
-        print_notice(&format!(
+        write_line(&format!(
             "warning: everyone who can reach {address} can read the state of {}: there is no authentication and no encryption",
             operator.cluster()
         ));
     }
     let server = Server::start(
-        (listener, Scope::All),
+        listener,
+        Scope::All,
         operator.clone(),
         Arc::clone(spec),
         members.to_vec(),
     )?;
-    print_notice(&format!("listening on http://{address}/"));
+    write_line(&format!("listening on http://{address}/"));
     Ok(Some(server))
-}
-
-fn print_notice(line: &str) {
-    // Ignore write errors on standard error.
-    let _ = writeln!(std::io::stderr(), "{line}");
 }

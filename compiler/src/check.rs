@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use indexmap::IndexMap;
-use kit_lang::{Diagnostic, SourceId, Span};
+use kit_lang::{Code, Diagnostic, SourceId, Span};
 
 pub(crate) use self::access::{attribute, attributes_of};
 use self::blocks::Owner;
@@ -34,26 +34,16 @@ pub(crate) use self::files::FileUse;
 pub(crate) use self::json::JSON;
 pub(crate) use self::literals::literal_hint;
 pub(crate) use self::methods::{method_names, method_of};
-pub(crate) use self::mismatch::literal_texts;
 pub(crate) use self::recorded_types::RecordedTypes;
-use crate::cycles::{self, Step};
-use crate::diagnostics;
 use crate::hir::{
-    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, FieldTy, Item, MemberDecl, MemberId, Program,
-    Target, TextSpan, Ty, UnaryOp,
+    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, FieldTy, Item, MAX_DEPENDENCY_DEPTH,
+    MemberDecl, MemberId, Program, Target, TextSpan, Ty, UnaryOp,
 };
 use crate::names::{FxIndexMap, Name, own};
 use crate::report::Report;
-use crate::types::widen;
 use crate::value::Value;
-
-/// The maximum length of a chain of definitions and their expressions. The checker and the
-/// evaluator are recursive.
-pub(crate) const MAX_DEPENDENCY_DEPTH: u32 = 250;
-
-fn too_deep(span: Span) -> Diagnostic {
-    diagnostics::dependencies_too_deep(span, MAX_DEPENDENCY_DEPTH)
-}
+use crate::walk::nested;
+use crate::{codes, cycles, diagnostics};
 
 /// Results of the checker that the evaluator needs.
 #[derive(Debug, Default)]
@@ -215,8 +205,7 @@ pub(crate) struct Checker<'a> {
     /// Constants that are only encoded as JSON. They are found at the first need.
     documents: Option<BTreeSet<DefRef>>,
     open_components: Vec<DefRef>,
-    /// Declared volumes of members, each with the module of its expression.
-    paired: Vec<(u16, ExprId, Span)>,
+
     /// The values of each data file, with their types.
     decoded_files: BTreeMap<SourceId, Vec<(Ty, Value)>>,
     depth: u32,
@@ -254,7 +243,7 @@ impl<'a> Checker<'a> {
             open_groups: Vec::new(),
             documents: None,
             open_components: Vec::new(),
-            paired: Vec::new(),
+
             decoded_files: BTreeMap::new(),
             depth: 0,
         }
@@ -324,7 +313,8 @@ impl<'a> Checker<'a> {
             State::New => {}
         }
         if self.depth >= MAX_DEPENDENCY_DEPTH {
-            self.report.push(|_| too_deep(self.program.def_span(def)));
+            self.report
+                .push(diagnostics::too_deep(self.program.def_span(def)));
             return Ty::Error;
         }
         self.states[def.module as usize][def.index as usize] = State::Open;
@@ -384,24 +374,14 @@ impl<'a> Checker<'a> {
         if is_reported {
             return Ty::Error;
         }
-        let mut steps: Vec<Step> = cycle
-            .iter()
-            .map(|(open, at)| Step {
-                name: program.path_of(*open),
-                used: *at,
-            })
-            .collect();
-        if let Some(first) = steps.first_mut() {
-            first.used = from;
-        }
-        let name = program.path_of(def);
-        self.report.push(|_| {
-            cycles::error(
-                &format!("`{name}` depends on itself"),
-                program.def_span(def),
-                &steps,
-            )
-        });
+        let steps = Vec::from_iter(
+            cycle
+                .iter()
+                .map(|(open, used)| (program.path_of(*open), *used)),
+        );
+        let message = format!("`{}` depends on itself", program.path_of(def));
+        self.report
+            .push(cycles::error(&message, &steps, from, program.def_span(def)));
         Ty::Error
     }
 
@@ -409,11 +389,24 @@ impl<'a> Checker<'a> {
         self.checked.errors[self.module as usize][expr.0 as usize] = true;
     }
 
-    /// Marks an expression as wrong, and reports the error at its place.
-    fn reject(&mut self, expr: ExprId, error: impl FnOnce(Span) -> Diagnostic) {
+    /// Marks an expression as wrong, reports the error at its place, and returns the error type.
+    fn reject(&mut self, expr: ExprId, error: impl FnOnce(Span) -> Diagnostic) -> Ty {
         self.mark_error(expr);
-        let span = self.expr_span(expr);
-        self.report.push(|_| error(span));
+        self.report.push(error(self.expr_span(expr)));
+        Ty::Error
+    }
+
+    /// Like [`Self::reject`], for an error without labels.
+    fn fail(
+        &mut self,
+        code: Code,
+        expr: ExprId,
+        message: impl Into<String>,
+        help: Option<&str>,
+    ) -> Ty {
+        self.reject(expr, |span| {
+            Diagnostic::error(code, span, message).maybe_help(help.map(str::to_owned))
+        })
     }
 
     /// Records that a value of type `found` must be converted to `ty`.
@@ -555,7 +548,7 @@ impl Checker<'_> {
             return Rc::default();
         };
         let mut info = GroupInfo::default();
-        let mut all: Option<MemberInfo> = None;
+
         for item in items {
             match item {
                 Item::Field {
@@ -575,7 +568,6 @@ impl Checker<'_> {
                 }
                 Item::Member(member) => {
                     let own = self.member_info(def.module, member);
-                    all = Some(all.map_or(own, |all| all.and(own)));
                     match member.id {
                         MemberId::Name(name) => {
                             let target = Target::Member { group: def, name };
@@ -586,15 +578,16 @@ impl Checker<'_> {
                         MemberId::Computed(_) => info.has_generated = true,
                     }
                 }
-                Item::For(_) | Item::If(_) => {
-                    info.has_generated = true;
-                    self.generated_members(def.module, item, &mut all);
-                }
+                Item::For(_) | Item::If(_) => info.has_generated = true,
                 Item::Error | Item::Entry { .. } | Item::Element(_) => info.has_errors = true,
                 Item::Require(_) => {}
             }
         }
-        info.own = all.unwrap_or_default();
+        let members = nested(items).into_iter().filter_map(|item| match item {
+            Item::Member(member) => Some(self.member_info(def.module, member)),
+            _ => None,
+        });
+        info.own = members.reduce(MemberInfo::and).unwrap_or_default();
         self.remember_group(def, info)
     }
 
@@ -645,9 +638,7 @@ impl Checker<'_> {
 
     fn member_info(&self, module: u16, member: &MemberDecl) -> MemberInfo {
         let sets = |wanted: Name| {
-            member.items.iter().any(|item| {
-                matches!(item, Item::Field { name, value, .. } if *name == wanted && !self.is_optional(module, *value))
-            })
+            Item::field(&member.items, wanted).is_some_and(|value| !self.is_optional(module, value))
         };
         MemberInfo {
             has_ip: sets(own::IP),
@@ -678,22 +669,6 @@ impl Checker<'_> {
             Expr::Match { arms, .. } => arms.iter().any(|arm| self.is_optional(module, arm.value)),
             _ => false,
         }
-    }
-
-    fn generated_members(&self, module: u16, item: &Item, all: &mut Option<MemberInfo>) {
-        let items = match item {
-            Item::Member(member) => {
-                let own = self.member_info(module, member);
-                *all = Some(all.map_or(own, |all| all.and(own)));
-                return;
-            }
-            Item::For(repeated) => &repeated.items,
-            Item::If(conditional) => &conditional.items,
-            _ => return,
-        };
-        items
-            .iter()
-            .for_each(|item| self.generated_members(module, item, all));
     }
 
     fn remember_group(&mut self, def: DefRef, info: GroupInfo) -> Rc<GroupInfo> {
@@ -735,20 +710,7 @@ impl Checker<'_> {
                     let ty = self.machine_type(def, *value);
                     let is_machine = matches!(program.strip(&ty), Ty::Config(of) if program.schema(*of).is_machine());
                     if !is_machine && !matches!(program.strip(&ty), Ty::Error) {
-                        let found = program.show(&widen(program.strip(&ty)));
-                        let quoted = self.quoted_name(*value);
-                        self.reject(*value, |span| {
-                            let error = diagnostics::mismatch(
-                                span,
-                                "machine",
-                                "a machine configuration",
-                                &found,
-                            );
-                            match quoted {
-                                Some(name) => diagnostics::quoted_name(error, name),
-                                None => error,
-                            }
-                        });
+                        self.unexpected(*value, "machine", "a machine configuration", &ty);
                     }
                 }
                 (own::COUNT, _) => self.count(*value),
@@ -789,17 +751,15 @@ impl Checker<'_> {
                     if let MemberId::Computed(id) = member.id {
                         checker.check(id, &Ty::Str, ValueContext::Unnamed);
                     }
-                    checker.paired_volume(&member.items);
+
                     match info.machine {
                         Some(machine) => {
                             let schema = checker.program.schema(machine);
                             checker.fields(&member.items, schema, Owner::Member { group, machine });
                         }
                         None => {
-                            for item in &member.items {
-                                if let Item::Field { value, .. } = item {
-                                    checker.infer(*value);
-                                }
+                            for (.., value) in member.items.iter().filter_map(Item::as_field) {
+                                checker.infer(value);
                             }
                         }
                     }
@@ -808,9 +768,13 @@ impl Checker<'_> {
                 Item::Field { name, span, value } => {
                     checker.infer(*value);
                     let (span, name) = (checker.span(*span), checker.program.names.text(*name));
+                    let message = format!(
+                        "the field `{name}` is not allowed in the `for` or `if` of a group"
+                    );
+                    let help = format!("use `{name} = if … then … else …`");
                     checker
                         .report
-                        .push(|_| diagnostics::conditional_field(span, name));
+                        .push(Diagnostic::error(codes::WRONG_PLACE, span, message).with_help(help));
                     true
                 }
                 Item::Require(_) => {
@@ -821,34 +785,11 @@ impl Checker<'_> {
             },
         );
     }
-
-    /// Reports a declared volume of two members.
-    fn paired_volume(&mut self, items: &[Item]) {
-        let program = self.program;
-        let volume = Item::field(items, own::VOLUME);
-        let Some(value) = volume.filter(|value| self.is_path(*value)) else {
-            return;
-        };
-        if !matches!(program.strip(&self.infer(value)), Ty::Ref(_)) {
-            return;
-        }
-        let span = self.expr_span(value);
-        let module = self.module;
-        let is_same = |(of, known, _): &&(u16, ExprId, Span)| {
-            *of == module && program.same_path(module, *known, value)
-        };
-        let Some(&(.., first)) = self.paired.iter().find(is_same) else {
-            self.paired.push((module, value, span));
-            return;
-        };
-        self.reject(value, |span| diagnostics::volume_twice(span, first));
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codes;
     use crate::compile::{Step, evaluate_and_lower, load};
     use crate::inputs::Inputs;
     use crate::sources::Sources;

@@ -5,7 +5,6 @@ use kit_lang::{Diagnostic, Severity, SourceId, Span};
 use crate::codes;
 use crate::compile::{Findings, Step, evaluate_and_lower, load_with};
 use crate::hir::{Program, TestDecl};
-use crate::input_values::hide_inputs;
 use crate::inputs::{Answer, Inputs, MAX_LOOKUP_ROUNDS};
 use crate::lookups::Lookup;
 use crate::report::Report;
@@ -54,7 +53,6 @@ pub fn run_tests<A: Into<Answer>>(
 ) -> TestRun {
     let mut report = Report::default();
     let (program, checked) = load_with(sources, root, inputs, &mut report);
-    hide_inputs(&program, sources, inputs);
     let findings = Findings::of(report);
     let tests = &program.module(0).tests;
     let mut run = TestRun {

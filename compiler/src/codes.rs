@@ -69,7 +69,6 @@ kit_lang::declare_codes! {
 
         MEMBER_TWICE = "KIT5001", "duplicate member ID";
         IP_TWICE = "KIT5002", "duplicate IP address";
-        VOLUME_TWICE = "KIT5003", "volume belongs to two members";
         REQUIRE_FAILED = "KIT5004", "requirement is not met";
         NEGATIVE_COUNT = "KIT5005", "negative count";
         POPULATION = "KIT5006", "group needs either members or a count";

@@ -1,18 +1,18 @@
-//! Conversion of parameters and answers of data sources to values, and of values to the graph.
+//! Conversion of parameters and answers of data sources to values.
 
 use std::rc::Rc;
 
 use kit_graph::Value as GraphValue;
 use kit_lang::ast::LiteralValue;
-use kit_lang::{Code, Diagnostic, Span};
+use kit_lang::{Code, Diagnostic};
 
 use crate::examples;
-use crate::hir::{Expr, Lit, Program, Ty};
+use crate::hir::{Lit, Program, Ty};
 use crate::inputs::ParamValue;
-use crate::json_spans::{self, JsonSpans};
+use crate::places::{self, Places};
 use crate::report::listed;
 use crate::types::widen;
-use crate::value::{Data, Origin, Resource, RuntimeValue, Script, Value, show_value};
+use crate::value::{Data, Origin, Script, Value};
 
 /// The maximum number of errors in one value.
 const MAX_PROBLEMS: usize = 20;
@@ -51,24 +51,19 @@ impl Problems {
     pub(crate) fn into_diagnostics(
         self,
         code: Code,
-        parts: Option<&Rc<JsonSpans>>,
-        span: Span,
+        places: &Places,
         subject: &str,
     ) -> Vec<Diagnostic> {
         let diagnostic = |problem: Problem| {
-            let steps: Vec<String> = problem.steps.into_iter().rev().collect();
-            let path: String = steps
-                .iter()
-                .map(|step| {
-                    if step.starts_with('[') {
-                        step.clone()
-                    } else {
-                        format!(".{step}")
-                    }
-                })
-                .collect();
-            let at = parts.map_or(span, |parts| parts.span_at(&steps));
-            Diagnostic::error(code, at, format!("`{subject}{path}`: {}", problem.message))
+            let (mut path, mut places) = (subject.to_owned(), places);
+            for step in problem.steps.iter().rev() {
+                if !step.starts_with('[') {
+                    path.push('.');
+                }
+                path.push_str(step);
+                places = places.step(step);
+            }
+            Diagnostic::error(code, places.span, format!("`{path}`: {}", problem.message))
                 .maybe_help(problem.help)
         };
         self.0.into_iter().map(diagnostic).collect()
@@ -77,12 +72,9 @@ impl Problems {
 
 fn mismatch(program: &Program, ty: &Ty, found: &str) -> Problems {
     let example = match program.strip(ty) {
-        // Messages never show a part of a secret.
-        _ if program.holds_secret(ty) => None,
-        Ty::List(_) | Ty::Map(_) | Ty::Record(_) => {
-            Some(format!("'{}'", examples::as_json(program, ty)))
-        }
-        scalar => examples::of_scalar(scalar).map(str::to_owned),
+        Ty::List(_) => Some("'[…, …]'"),
+        Ty::Map(_) | Ty::Record(_) => Some("'{\"name\": …}'"),
+        scalar => examples::of_scalar(scalar),
     };
     let help = example.map(|example| format!("for example {example}"));
     Problems::new(
@@ -157,7 +149,7 @@ fn from_text(program: &Program, text: &str, ty: &Ty, origin: Origin) -> Result<V
 }
 
 /// Reads a scalar value that is not a string.
-fn read_literal(text: &str, ty: &Ty) -> Option<Data> {
+pub(crate) fn read_literal(text: &str, ty: &Ty) -> Option<Data> {
     if *ty == Ty::Bool {
         return text.parse().ok().map(Data::Bool);
     }
@@ -272,7 +264,7 @@ pub(crate) fn from_data(
         (Ty::List(element), GraphValue::List(items)) => {
             let items = items.iter().enumerate();
             Data::List(Rc::new(collect(
-                items.map(|(at, item)| from(item, element, &json_spans::element(at))),
+                items.map(|(at, item)| from(item, element, &places::element(at))),
             )?))
         }
         (Ty::Map(of), GraphValue::Map(entries)) => {
@@ -293,18 +285,13 @@ pub(crate) fn from_data(
             let fields = entries.iter().map(|(key, entry)| {
                 let Some(field) = program.names.find(key).and_then(|name| record.field(name))
                 else {
-                    let names = listed(
-                        record
-                            .fields
-                            .iter()
-                            .map(|field| program.names.text(field.name)),
-                    );
+                    let names = listed(program.field_names(record));
                     let help = Some(format!("fields: {names}"));
                     return Err(Problems::new("unknown field".to_owned(), help).inside(key));
                 };
                 Ok((field.name, from(entry, &field.ty, key)?))
             });
-            Data::Record(Rc::new(collect(fields)?))
+            Data::record(collect(fields)?)
         }
         _ => return Err(type_error()),
     };
@@ -350,96 +337,5 @@ fn shown(program: &Program, value: &GraphValue, ty: &Ty) -> String {
         GraphValue::Map(_) => "an object".to_owned(),
         _ if program.holds_secret(ty) => "another value".to_owned(),
         other => serde_json::to_string(other).unwrap_or_default(),
-    }
-}
-
-/// Converts a parameter or an answer of the type `ty` to the form in which a revision stores it.
-/// Unlike `to_graph`, it keeps a field that is `none` if its absence would mean a default.
-pub(crate) fn to_stored(
-    program: &Program,
-    value: &Value,
-    ty: &Ty,
-    to_graph: &dyn Fn(&Value) -> GraphValue,
-) -> GraphValue {
-    let stored = |value: &Value, ty: &Ty| to_stored(program, value, ty, to_graph);
-    match (&value.data, program.strip_optional(ty)) {
-        (Data::List(items), Ty::List(of)) => {
-            GraphValue::List(items.iter().map(|item| stored(item, of)).collect())
-        }
-        (Data::Map(entries), Ty::Map(of)) => {
-            let entries = entries.iter();
-            GraphValue::Map(
-                entries
-                    .map(|(key, entry)| (key.to_string(), stored(entry, of)))
-                    .collect(),
-            )
-        }
-        (Data::Record(fields), Ty::Record(record)) => {
-            let entry = |(name, value): &(_, Value)| {
-                let field = record.field(*name)?;
-                let default = field.default.map(|it| program.expr(it.module, it.expr));
-                let is_implied = value.is_none() && matches!(default, None | Some(Expr::None));
-                let key = program.names.text(*name).to_owned();
-                (!is_implied).then(|| (key, stored(value, &field.ty)))
-            };
-            GraphValue::Map(fields.iter().filter_map(entry).collect())
-        }
-        _ => to_graph(value),
-    }
-}
-
-/// Converts a value to a value of the graph. The graph has no unknown values and no errors.
-pub(crate) fn to_graph(
-    program: &Program,
-    value: &Value,
-    address: &dyn Fn(Resource) -> String,
-) -> GraphValue {
-    let convert = |value: &Value| to_graph(program, value, address);
-    let entry = |(key, value): (&Rc<str>, &Value)| (key.to_string(), convert(value));
-    let field = |name, value: &Value| (program.names.text(name).to_owned(), convert(value));
-    match &value.data {
-        Data::Bool(truth) => GraphValue::Bool(*truth),
-        Data::Int(number) => GraphValue::Int(*number),
-        Data::Str(text) => GraphValue::String(text.to_string()),
-        Data::Ip(_) | Data::Cidr(_) | Data::Bytes(_) | Data::Duration(_) | Data::Percent(_) => {
-            GraphValue::String(show_value(program, value))
-        }
-        Data::Range(first, last) => {
-            GraphValue::List((*first..=*last).map(GraphValue::Int).collect())
-        }
-        Data::List(items) => GraphValue::List(items.iter().map(convert).collect()),
-        Data::Map(entries) => GraphValue::Map(entries.iter().map(entry).collect()),
-        Data::Record(fields) => GraphValue::Map(
-            fields
-                .iter()
-                .filter(|(_, field)| !field.is_none())
-                .map(|(name, value)| field(*name, value))
-                .collect(),
-        ),
-        Data::Config(config) => {
-            let schema = program.schema(config.def);
-            GraphValue::Map(
-                schema
-                    .fields
-                    .iter()
-                    .zip(&config.fields)
-                    .filter(|(field, value)| {
-                        !field.is_runtime && !matches!(value.data, Data::None | Data::Missing)
-                    })
-                    .map(|(declared, value)| field(declared.name, value))
-                    .collect(),
-            )
-        }
-        Data::Script(script) => GraphValue::Script(Box::new(kit_graph::Script {
-            text: script.text.to_string(),
-            variables: script.variables.iter().map(entry).collect(),
-        })),
-        Data::Runtime(runtime) => match &**runtime {
-            RuntimeValue::Field(_, address) => GraphValue::Ref(address.clone()),
-            RuntimeValue::Concat(parts) => GraphValue::Concat(parts.iter().map(convert).collect()),
-            RuntimeValue::Secret(name) => GraphValue::Secret(name.to_string()),
-        },
-        Data::Resource(resource) => GraphValue::Ref(address(*resource)),
-        Data::None | Data::Error | Data::Missing | Data::Unknown(_) => GraphValue::Null,
     }
 }

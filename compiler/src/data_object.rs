@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::rc::Rc;
 
 use kit_graph::Value;
 use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::codes;
 use crate::files::{Content, Format, Node};
-use crate::json_spans::JsonSpans;
+use crate::places::Places;
 
 /// A field of the object.
 pub(crate) struct Entry {
@@ -18,10 +17,7 @@ pub(crate) struct Entry {
     pub(crate) name: Span,
     /// None for an unsupported value, which is reported.
     pub(crate) value: Option<Value>,
-    /// The place of the value.
-    pub(crate) span: Span,
-    /// The places of the values in it.
-    pub(crate) parts: Option<Rc<JsonSpans>>,
+    pub(crate) places: Places,
 }
 
 /// Returns the fields of the object in `text`, and its errors. `example` is a valid object for the
@@ -68,8 +64,7 @@ impl Reader {
                 key: key.clone(),
                 name: self.span(&node.key),
                 value: self.value(node),
-                span: self.span(&node.range),
-                parts: Some(JsonSpans::of(node, self.source, 0)),
+                places: Places::of(node, self.source, 0),
             })
             .collect();
         self.errors.sort_by_key(|error| error.span.start);

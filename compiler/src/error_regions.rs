@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kit_lang::ast::AstNode;
-use kit_lang::{Code, Diagnostic, Edit, Span, SyntaxKind, SyntaxNode, TextSize, codes};
+use kit_lang::{Code, Diagnostic, Span, SyntaxKind, SyntaxNode, TextSize, codes};
 
 use crate::sources::line_start;
 
@@ -26,11 +26,10 @@ const HARMLESS: [Code; 4] = [
 
 /// True for an error that is certainly repaired by a comma, or by removing a character.
 fn is_separator(error: &Diagnostic) -> bool {
-    let is_separator = |edit: &Edit| matches!(edit.replacement.as_str(), "" | ",");
     error
         .fix
         .as_ref()
-        .is_some_and(|fix| fix.safe && fix.edits.iter().all(is_separator))
+        .is_some_and(|fix| fix.safe && matches!(fix.replacement.as_str(), "" | ","))
 }
 
 impl ErrorRegions {

@@ -8,6 +8,7 @@ mod definitions;
 mod eval_stack;
 pub(crate) mod expand;
 mod files;
+mod graph_values;
 mod instances;
 mod joined_scripts;
 mod json;
@@ -34,15 +35,17 @@ pub(crate) use self::instances::Instance;
 pub(crate) use self::lookups::PendingLookup;
 use self::loop_cache::{Invariants, LoopCache};
 pub(crate) use self::recorded_values::RecordedValues;
-use crate::check::{Checked, MAX_DEPENDENCY_DEPTH};
-use crate::hir::{Arm, DefKind, DefRef, Expr, ExprId, Pattern, Piece, Program, UnaryOp};
-use crate::inputs::Answer;
-use crate::json_spans::JsonSpans;
+use crate::check::Checked;
+use crate::hir::{
+    Arm, DefKind, DefRef, Expr, ExprId, MAX_DEPENDENCY_DEPTH, Pattern, Piece, Program, UnaryOp,
+};
+use crate::input_values::{InputValue, ParamBinding, input_params};
+use crate::inputs::{Answer, Inputs};
 use crate::names::{FxIndexMap, Name};
 use crate::report::{Cause, Report};
 pub(crate) use crate::value::MAX_ELEMENTS;
 use crate::value::{
-    Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Value, write_scalar,
+    Data, Origin, OriginKind, Resource, ResourceConfig, RuntimeValue, Script, Value, write_scalar,
 };
 use crate::{codes, diagnostics};
 
@@ -69,37 +72,6 @@ pub(crate) enum Mode {
     Policy,
 }
 
-#[derive(Debug, Clone)]
-pub(crate) enum InputValue {
-    Known(Value),
-    /// An expression of a parameter file.
-    Written(u16, ExprId),
-}
-
-/// The value of a parameter.
-#[derive(Debug, Clone)]
-pub(crate) struct ParamBinding {
-    pub(crate) value: InputValue,
-    pub(crate) span: Span,
-    pub(crate) parts: Option<Rc<JsonSpans>>,
-}
-
-#[derive(Debug, Clone)]
-pub(crate) enum Slot<T = Value> {
-    New,
-    Open,
-    Done(T),
-}
-
-impl<T> Slot<T> {
-    fn value(&self) -> Option<&T> {
-        match self {
-            Self::Done(value) => Some(value),
-            Self::New | Self::Open => None,
-        }
-    }
-}
-
 /// The group that leads the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LeaderGroup {
@@ -114,74 +86,73 @@ pub(crate) enum LeaderGroup {
 /// Evaluator of a program.
 pub(crate) struct Evaluator<'a> {
     pub(crate) program: &'a Program,
-    pub(crate) checked: &'a Checked,
+    checked: &'a Checked,
     pub(crate) report: &'a mut Report,
-    pub(crate) mode: Mode,
+    mode: Mode,
     /// Parameters by the index of their definition.
-    pub(crate) params: &'a BTreeMap<u32, ParamBinding>,
+    params: BTreeMap<u32, ParamBinding>,
     /// Answers of data sources by key. None in the first pass, which uses no data sources.
     pub(crate) answers: Option<&'a BTreeMap<String, Answer>>,
     /// Parameters of the current test, by the index of their definition.
-    pub(crate) given_by_test: BTreeMap<u32, ExprId>,
+    given_by_test: BTreeMap<u32, ExprId>,
     /// The module of the current test.
-    pub(crate) test_body: Option<u16>,
+    test_body: Option<u16>,
     /// The data sources that the program uses, by key.
     pub(crate) lookups: IndexMap<String, PendingLookup>,
     /// The last key that each expression used.
     pub(crate) lookup_keys: BTreeMap<(u16, u32), String>,
     /// Values of secrets by name.
     pub(crate) secrets: BTreeMap<String, SecretText>,
-    pub(crate) slots: Vec<Vec<Slot>>,
-    pub(crate) groups: FxIndexMap<DefRef, GroupState<'a>>,
+    /// The values of the definitions that are evaluated, by module and index.
+    slots: Vec<Vec<Option<Value>>>,
+    groups: FxIndexMap<DefRef, GroupState<'a>>,
     /// Fields of roles that were needed before the rest of their group.
     role_fields: FxIndexMap<(DefRef, Name), Value>,
     /// Existence of each group inside of an `if`.
-    existence: FxIndexMap<DefRef, Slot<Result<bool, Value>>>,
+    existence: FxIndexMap<DefRef, Result<bool, Value>>,
     /// Variables. Those of the current body begin at `base`.
-    pub(crate) stack: Vec<Value>,
-    pub(crate) base: usize,
+    stack: Vec<Value>,
+    base: usize,
     /// Default values of fields. They are constants.
     defaults: FxIndexMap<(u16, ExprId), Value>,
     /// Values of data files, with the defaults of their types.
     file_values: FxIndexMap<(u16, ExprId), Value>,
     /// Origins that are not expressions.
-    pub(crate) spans: Vec<Span>,
+    spans: Vec<Span>,
     /// Cache of the current loop.
     loop_cache: Option<LoopCache>,
     /// Cache for all members that a `for` creates.
     member_cache: LoopCache,
-    /// Reused buffer for the fields of a member.
-    pub(crate) scratch: Vec<Value>,
+
     pub(crate) instances: Vec<Instance>,
-    /// Instances by the resource that declares them, and its entry.
-    instance_of: FxIndexMap<(DefRef, u32), u16>,
+    /// Instances by the resource that declares them.
+    instance_of: BTreeMap<Resource, u16>,
     /// Tasks that are being evaluated, each for the one before it.
     frames: Vec<Frame>,
     /// The last expression of the current task.
     at: Option<(u16, ExprId)>,
     /// The current module or instance.
     current: u16,
-    pub(crate) leads: LeaderGroup,
-    /// The variables that each role uses, as bits by slot.
-    used_by_role: BTreeMap<DefRef, u64>,
+    leads: LeaderGroup,
+
     /// Values that do not meet a rule of the standard library, and the first such rule.
-    pub(crate) rejected: BTreeMap<Span, Cause>,
+    rejected: BTreeMap<Span, Cause>,
     /// The last valid machine configuration of a group with a `count`. Other groups may share it.
-    pub(crate) counted: Option<Rc<ResourceConfig>>,
+    counted: Option<Rc<ResourceConfig>>,
     /// Modules of other providers that are reported.
-    pub(crate) reported_providers: BTreeSet<u16>,
+    reported_providers: BTreeSet<u16>,
     /// Declared subnets, for the rules that compare them.
     subnets: Vec<expand::subnets::Subnet>,
     /// Values for editors.
-    pub(crate) recorded: Option<RecordedValues>,
+    recorded: Option<RecordedValues>,
     /// The first error value that had no diagnostic: a bug in the compiler.
-    pub(crate) unexplained: Option<Span>,
+    unexplained: Option<Span>,
     /// Conditions may fail because of values that are known only at run time.
-    pub(crate) is_quiet: bool,
+    is_quiet: bool,
     /// The current field is compared with `none`.
-    pub(crate) is_presence_test: bool,
+    is_presence_test: bool,
     /// A resource depends on a runtime field of a group.
-    pub(crate) uses_runtime_field_of_group: bool,
+    uses_runtime_field_of_group: bool,
     steps: u64,
     is_out_of_steps: bool,
     is_too_deep: bool,
@@ -194,22 +165,21 @@ impl<'a> Evaluator<'a> {
         checked: &'a Checked,
         report: &'a mut Report,
         mode: Mode,
-        params: &'a BTreeMap<u32, ParamBinding>,
-        answers: Option<&'a BTreeMap<String, Answer>>,
+        inputs: &'a Inputs,
     ) -> Self {
         program.forget_instances();
         let slots = program
             .modules
             .iter()
-            .map(|module| vec![Slot::New; module.defs.len()])
+            .map(|module| vec![None; module.defs.len()])
             .collect();
         Self {
             program,
             checked,
+            params: input_params(program, inputs, report),
             report,
             mode,
-            params,
-            answers,
+            answers: Some(&inputs.answers),
             given_by_test: BTreeMap::new(),
             test_body: None,
             lookups: IndexMap::new(),
@@ -226,19 +196,19 @@ impl<'a> Evaluator<'a> {
             spans: Vec::new(),
             loop_cache: None,
             member_cache: LoopCache::default(),
-            scratch: Vec::new(),
+
             instances: Vec::new(),
-            instance_of: FxIndexMap::default(),
+            instance_of: BTreeMap::new(),
             frames: Vec::new(),
             at: None,
             current: 0,
             leads: LeaderGroup::Unknown,
-            used_by_role: BTreeMap::new(),
+
             rejected: BTreeMap::new(),
             counted: None,
             reported_providers: BTreeSet::new(),
             subnets: Vec::new(),
-            recorded: None,
+            recorded: program.is_recording().then(RecordedValues::default),
             unexplained: None,
             is_quiet: false,
             is_presence_test: false,
@@ -265,6 +235,11 @@ impl<'a> Evaluator<'a> {
         }
         self.depth += 1;
         let mut value = self.eval_inner(module, expr, origin);
+        if let Expr::With { .. } | Expr::Record(_) | Expr::Construct { .. } | Expr::List(_) =
+            self.program.expr(module, expr)
+        {
+            value = self.limited(module, expr, value);
+        }
         if let Some(ty) = self.checked.completed_by(written, expr) {
             value = self.convert(value, ty);
         }
@@ -298,7 +273,7 @@ impl<'a> Evaluator<'a> {
             codes::TOO_MUCH,
             module,
             expr,
-            || format!("the value has more than {MAX_PARTS} parts"),
+            format!("the value has more than {MAX_PARTS} parts"),
             None,
         )
     }
@@ -318,13 +293,14 @@ impl<'a> Evaluator<'a> {
         let span = self.program.expr_span(module, expr);
         if self.steps < MAX_STEPS {
             if !std::mem::replace(&mut self.is_too_deep, true) {
-                self.report
-                    .push(|_| diagnostics::dependencies_too_deep(span, MAX_DEPENDENCY_DEPTH));
+                self.report.push(diagnostics::too_deep(span));
             }
         } else if !std::mem::replace(&mut self.is_out_of_steps, true) {
-            self.report.error(codes::TOO_MUCH, span, || {
-                format!("the file needs more than {MAX_STEPS} evaluation steps")
-            });
+            self.report.error(
+                codes::TOO_MUCH,
+                span,
+                format!("the file needs more than {MAX_STEPS} evaluation steps"),
+            );
         }
         Value::error(Origin::expr(module, expr))
     }
@@ -343,14 +319,14 @@ impl<'a> Evaluator<'a> {
         let Some(span) = self.unexplained.filter(|_| !self.report.has_errors()) else {
             return true;
         };
-        self.report.push(|_| {
+        self.report.push(
             Diagnostic::error(
                 codes::UNEXPLAINED,
                 span,
                 "internal error: this value could not be computed",
             )
-            .with_help("this is a bug in kitc; a `let` with a type may avoid it")
-        });
+            .with_help("this is a bug in kitc; a `let` with a type may avoid it"),
+        );
         false
     }
 
@@ -360,15 +336,26 @@ impl<'a> Evaluator<'a> {
         code: Code,
         module: u16,
         expr: ExprId,
-        message: impl FnOnce() -> String,
+        message: impl Into<String>,
         help: Option<&str>,
+    ) -> Value {
+        self.reject(code, module, expr, |span| {
+            Diagnostic::error(code, span, message).maybe_help(help.map(str::to_owned))
+        })
+    }
+
+    /// Like [`Self::fail`], for any error with this code at the place of the expression.
+    fn reject(
+        &mut self,
+        code: Code,
+        module: u16,
+        expr: ExprId,
+        error: impl FnOnce(Span) -> Diagnostic,
     ) -> Value {
         if !self.is_quiet || code != codes::RUNTIME_VALUE_USED {
             let span = self.program.expr_span(module, expr);
             self.report
-                .push_of(self.cause(module, expr), code, span, |_| {
-                    Diagnostic::error(code, span, message()).maybe_help(help.map(str::to_owned))
-                });
+                .push_of(self.cause(module, expr), code, span, || error(span));
         }
         Value::error(Origin::expr(module, expr))
     }
@@ -378,7 +365,7 @@ impl<'a> Evaluator<'a> {
         &mut self,
         code: Code,
         origin: Origin,
-        message: impl FnOnce() -> String,
+        message: impl Into<String>,
     ) -> Value {
         let span = self.origin_span(origin);
         self.report.error(code, span, message);
@@ -402,7 +389,7 @@ impl<'a> Evaluator<'a> {
             OriginKind::Param => self
                 .params
                 .get(&origin.index)
-                .map_or_else(|| self.program.def_span(def), |input| input.span),
+                .map_or_else(|| self.program.def_span(def), |input| input.places.span),
             OriginKind::Place => self
                 .spans
                 .get(origin.index as usize)
@@ -421,19 +408,18 @@ impl<'a> Evaluator<'a> {
         !self.program.module(origin.module).is_schema()
     }
 
-    /// Converts a value to a value of the graph.
-    pub(crate) fn to_graph(&self, value: &Value) -> kit_graph::Value {
-        crate::convert::to_graph(self.program, value, &|resource| self.address(resource))
-    }
-
-    /// Begins a body with variables of its own. Returns the outer base, for `leave_body`.
-    fn enter_body(&mut self) -> usize {
-        std::mem::replace(&mut self.base, self.stack.len())
-    }
-
-    fn leave_body(&mut self, outer: usize) {
+    /// Evaluates a body that has variables of its own.
+    fn with_variables<T>(
+        &mut self,
+        variables: impl IntoIterator<Item = Value>,
+        evaluate: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let outer = std::mem::replace(&mut self.base, self.stack.len());
+        self.stack.extend(variables);
+        let result = evaluate(self);
         self.stack.truncate(self.base);
         self.base = outer;
+        result
     }
 }
 
@@ -491,22 +477,10 @@ impl<'a> Evaluator<'a> {
             Expr::Binary { op, left, right } => {
                 return self.binary(module, expr, *op, *left, *right, origin);
             }
-            Expr::With { base, items } => {
-                let value = self.with(module, expr, *base, items, origin);
-                return self.limited(module, expr, value);
-            }
-            Expr::Record(items) => {
-                let value = self.braces(module, items, origin);
-                return self.limited(module, expr, value);
-            }
-            Expr::Construct { def, items } => {
-                let value = self.construct(module, *def, items, origin);
-                return self.limited(module, expr, value);
-            }
-            Expr::List(items) => {
-                let value = self.list(module, expr, items, origin);
-                return self.limited(module, expr, value);
-            }
+            Expr::With { base, items } => return self.with(module, expr, *base, items, origin),
+            Expr::Record(items) => return self.braces(module, items, origin),
+            Expr::Construct { def, items } => return self.construct(module, *def, items, origin),
+            Expr::List(items) => return self.list(module, expr, items, origin),
             Expr::If {
                 condition,
                 then,
@@ -545,11 +519,18 @@ impl<'a> Evaluator<'a> {
             codes::RUNTIME_VALUE_USED,
             module,
             expr,
-            || {
-                "this value is known only at run time and cannot be used in a calculation"
-                    .to_owned()
-            },
+            "this value is known only at run time and cannot be used in a calculation".to_owned(),
             Some("pass it on, read a field, or put it in a string"),
+        )
+    }
+
+    fn too_long(&mut self, module: u16, expr: ExprId) -> Value {
+        self.fail(
+            codes::TOO_MUCH,
+            module,
+            expr,
+            format!("the string has more than {MAX_TEXT_BYTES} bytes"),
+            None,
         )
     }
 
@@ -569,15 +550,12 @@ impl<'a> Evaluator<'a> {
                 Piece::Value(inner) => {
                     let value = self.eval(module, *inner);
                     match &value.data {
-                        Data::Runtime(runtime) => {
+                        Data::Runtime(_) => {
                             if !text.is_empty() {
                                 let before = Data::Str(std::mem::take(&mut text).into());
                                 parts.push(Value::new(before, origin));
                             }
-                            match &**runtime {
-                                RuntimeValue::Concat(inner) => parts.extend(inner.iter().cloned()),
-                                _ => parts.push(value),
-                            }
+                            parts.extend_from_slice(value.pieces());
                         }
                         data if write_scalar(data, &mut text) => {}
                         Data::Unknown(_) => unknown = unknown.or(Some(value.data)),
@@ -586,13 +564,7 @@ impl<'a> Evaluator<'a> {
                 }
             }
             if text.len() > MAX_TEXT_BYTES {
-                return self.fail(
-                    codes::TOO_MUCH,
-                    module,
-                    expr,
-                    || format!("the string has more than {MAX_TEXT_BYTES} bytes"),
-                    None,
-                );
+                return self.too_long(module, expr);
             }
         }
         if let Some(unknown) = unknown {
@@ -609,7 +581,7 @@ impl<'a> Evaluator<'a> {
                 codes::TOO_MUCH,
                 module,
                 expr,
-                || "the string has too many parts".to_owned(),
+                "the string has too many parts",
                 None,
             );
         }
@@ -636,12 +608,11 @@ impl<'a> Evaluator<'a> {
             };
             values.push(self.convert_if_needed(value, &param.ty));
         }
-        let outer = self.enter_body();
-        self.stack.extend(values);
-        let around = self.enter_module(function.module);
-        let mut result = self.eval(function.module, *body);
-        self.leave_module(around);
-        self.leave_body(outer);
+        let mut result = self.with_variables(values, |evaluator| {
+            evaluator.in_module(function.module, |evaluator| {
+                evaluator.eval(function.module, *body)
+            })
+        });
         if let Some(ret) = ret {
             result = self.convert_if_needed(result, ret);
         }

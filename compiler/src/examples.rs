@@ -4,28 +4,6 @@ use kit_graph::{Properties, Value as GraphValue};
 
 use crate::hir::{Lit, Program, Ty};
 
-/// An example of a type as JSON.
-pub(crate) fn as_json(program: &Program, ty: &Ty) -> String {
-    match program.strip(ty) {
-        Ty::Opt(inner) => as_json(program, inner),
-        Ty::List(inner) => format!("[{}]", as_json(program, inner)),
-        Ty::Map(inner) => format!("{{\"a\": {}}}", as_json(program, inner)),
-        Ty::Record(record) => {
-            let fields = record.fields.iter().take(MAX_EXAMPLE_FIELDS);
-            let fields = fields.map(|field| {
-                format!(
-                    "{:?}: {}",
-                    program.names.text(field.name),
-                    as_json(program, &field.ty)
-                )
-            });
-            format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
-        }
-        Ty::Bool | Ty::Int => of_scalar(program.strip(ty)).unwrap_or_default().to_owned(),
-        scalar => format!("{:?}", of_scalar(scalar).unwrap_or("a")),
-    }
-}
-
 /// A placeholder for the answer of the data source `path`.
 pub(crate) fn placeholder(program: &Program, ty: &Ty, path: &str) -> GraphValue {
     let of = |ty: &Ty| placeholder(program, ty, path);
@@ -52,9 +30,6 @@ pub(crate) fn placeholder(program: &Program, ty: &Ty, path: &str) -> GraphValue 
         ),
     }
 }
-
-/// The maximum number of fields in an example.
-const MAX_EXAMPLE_FIELDS: usize = 3;
 
 /// An example of a scalar type.
 pub(crate) fn of_scalar(ty: &Ty) -> Option<&'static str> {

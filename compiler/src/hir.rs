@@ -19,6 +19,10 @@ use crate::error_regions::ErrorRegions;
 use crate::files::TextFile;
 use crate::names::{FxIndexMap, Name};
 
+/// The maximum length of a chain of definitions and their expressions. The checker and the
+/// evaluator are recursive.
+pub(crate) const MAX_DEPENDENCY_DEPTH: u32 = 250;
+
 /// A definition of a module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct DefRef {
@@ -97,8 +101,8 @@ pub(crate) struct Module {
     pub(crate) moves: Vec<MovedDecl>,
     /// Declared names that the file does not use.
     pub(crate) unused: Vec<Unused>,
-    /// Names of fields that are also the name of a variable there.
-    pub(crate) variable_keys: Vec<TextSpan>,
+    /// Names of definitions in functions and default values, which can use only constants.
+    pub(crate) constant_uses: Vec<ExprId>,
     /// Names after `$` in strings that are not interpolated: `"$name"`.
     pub(crate) only_text: Vec<(Name, TextSpan)>,
     /// Names of variables in scripts.
@@ -125,17 +129,8 @@ pub(crate) struct MovedDecl {
 pub(crate) struct Unused {
     pub(crate) name: Name,
     pub(crate) span: TextSpan,
-    pub(crate) kind: UnusedKind,
-}
-
-/// The kind of an unused name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UnusedKind {
-    Declared(DeclKind),
-    /// A module in a `use` declaration.
-    Module,
-    /// A variable of a `for` or a test, or a parameter of a function.
-    Variable,
+    /// The constants of a test count as variables.
+    pub(crate) kind: DeclKind,
 }
 
 /// A comment that allows warnings in a line: `# allow KIT6001: reason`.
@@ -173,19 +168,11 @@ impl Module {
 
     /// True if the file can be used as a module.
     pub(crate) fn is_for_others(&self) -> bool {
-        let is_of_a_cluster = |def: &Def| {
-            matches!(
-                def.kind,
-                DefKind::Param { .. }
-                    | DefKind::Resource { .. }
-                    | DefKind::Group { .. }
-                    | DefKind::Output { .. }
-            )
-        };
+        let mut kinds = self.defs.iter().map(|def| def.kind.kind());
         self.clusters.is_empty()
             && self.metadata.is_empty()
             && !self.defs.is_empty()
-            && !self.defs.iter().any(is_of_a_cluster)
+            && !kinds.any(|kind| kind.is_of_cluster() || kind == DeclKind::Output)
     }
 }
 
@@ -412,10 +399,22 @@ pub(crate) enum Item {
 impl Item {
     /// Returns the value of the first field `wanted` among `items`, outside of `if` and `for`.
     pub(crate) fn field(items: &[Self], wanted: Name) -> Option<ExprId> {
-        items.iter().find_map(|item| match item {
-            Self::Field { name, value, .. } if *name == wanted => Some(*value),
+        let mut fields = items.iter().filter_map(Self::as_field);
+        fields.find_map(|(name, _, value)| (name == wanted).then_some(value))
+    }
+
+    /// Like [`Self::field`], but returns the place of the name.
+    pub(crate) fn field_span(items: &[Self], wanted: Name) -> Option<TextSpan> {
+        let mut fields = items.iter().filter_map(Self::as_field);
+        fields.find_map(|(name, span, _)| (name == wanted).then_some(span))
+    }
+
+    /// The name of a field, the place of the name, and the value.
+    pub(crate) fn as_field(&self) -> Option<(Name, TextSpan, ExprId)> {
+        match *self {
+            Self::Field { name, span, value } => Some((name, span, value)),
             _ => None,
-        })
+        }
     }
 
     /// True if the item or an item in its `for` and `if` blocks fulfils a condition.
@@ -621,6 +620,17 @@ pub(crate) enum Expr {
 }
 
 impl Expr {
+    /// The items in the braces or brackets of an expression.
+    pub(crate) fn items(&self) -> &[Item] {
+        match self {
+            Self::Record(items)
+            | Self::List(items)
+            | Self::Construct { items, .. }
+            | Self::With { items, .. } => items,
+            _ => &[],
+        }
+    }
+
     /// The ends of a range such as `6..=40`.
     pub(crate) fn as_range(&self) -> Option<(ExprId, ExprId)> {
         match *self {

@@ -5,25 +5,18 @@
 
 mod describe;
 mod fields;
-mod groups;
 mod names;
-mod signatures;
 
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use kit_lang::{SourceId, Span};
-use rustc_hash::FxHashMap;
 
-pub use describe::{DisplayValue, Known, Named, Seen, SymbolKind};
-pub use fields::{Access, Field};
-pub use groups::GroupDescription;
+pub use describe::{Known, Named, Seen, SymbolKind};
 pub use names::Completed;
-pub use signatures::{Parameter, Signature};
 
 use crate::check::{Checked, RecordedTypes};
 use crate::eval::RecordedValues;
-use crate::hir::{ExprId, Module, NameUse, Program, Target, Ty};
+use crate::hir::{DefRef, ExprId, Module, NameUse, Program, Target, Ty};
 
 /// Recorded names, types and values.
 #[derive(Debug)]
@@ -32,13 +25,21 @@ pub struct Index {
     types: RecordedTypes,
     values: RecordedValues,
     uses: BTreeMap<SourceId, Vec<Use>>,
-    /// The outermost expression at each place. Computed at the first use.
-    expressions_by_span: OnceCell<FxHashMap<Span, (u16, ExprId)>>,
 }
 
 /// The target of a name. Names with the same target are equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SymbolId(Target);
+
+impl SymbolId {
+    /// The definition, if the symbol is one.
+    fn def(&self) -> Option<DefRef> {
+        match self.0 {
+            Target::Def(def) => Some(def),
+            _ => None,
+        }
+    }
+}
 
 /// A name in a source text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +81,6 @@ impl Index {
             types: checked.recorded.unwrap_or_default(),
             values,
             uses,
-            expressions_by_span: OnceCell::new(),
         }
     }
 
@@ -136,24 +136,16 @@ impl Index {
         let modules = (0_u16..)
             .zip(&self.program.modules)
             .filter(move |(_, module)| module.source == source);
-        modules.flat_map(|(number, module)| expressions_of(number, module))
+        modules.flat_map(move |(number, module)| {
+            let spans = (0..).zip(&module.spans);
+            spans.map(move |(index, span)| (number, ExprId(index), span.in_source(source)))
+        })
     }
 
     /// The outermost expression with this place.
     fn expression_at(&self, span: Span) -> Option<(u16, ExprId)> {
-        let places = self.expressions_by_span.get_or_init(|| {
-            let modules = (0_u16..).zip(&self.program.modules);
-            let all = modules.flat_map(|(number, module)| expressions_of(number, module));
-            // Outer expressions have higher numbers and replace inner ones.
-            all.map(|(module, expr, at)| (at, (module, expr))).collect()
-        });
-        places.get(&span).copied()
+        let here = self.expressions(span.source).filter(|(.., at)| *at == span);
+        // Outer expressions have higher numbers.
+        here.last().map(|(module, expr, _)| (module, expr))
     }
-}
-
-fn expressions_of(number: u16, module: &Module) -> impl Iterator<Item = (u16, ExprId, Span)> {
-    let source = module.source;
-    (0..)
-        .zip(&module.spans)
-        .map(move |(index, span)| (number, ExprId(index), span.in_source(source)))
 }

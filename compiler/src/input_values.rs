@@ -4,26 +4,40 @@ use std::collections::BTreeMap;
 
 use kit_lang::{Diagnostic, Span};
 
-use crate::eval::{InputValue, ParamBinding};
-use crate::hir::{DefKind, Program, Ty};
+use crate::hir::{DefKind, ExprId, Program, Ty};
 use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
-use crate::report::Report;
+use crate::places::Places;
+use crate::report::{Report, nearest};
 use crate::sources::Sources;
 use crate::value::{Origin, Value};
 use crate::{codes, convert, diagnostics};
+
+#[derive(Debug, Clone)]
+pub(crate) enum InputValue {
+    Known(Value),
+    /// An expression of a parameter file.
+    Written(u16, ExprId),
+}
+
+/// The value of a parameter.
+#[derive(Debug, Clone)]
+pub(crate) struct ParamBinding {
+    pub(crate) value: InputValue,
+    pub(crate) places: Places,
+}
 
 /// Hides the values of secrets in the text of diagnostics. A value for an unknown parameter may be
 /// a secret, too.
 pub(crate) fn hide_inputs(program: &Program, sources: &mut Sources, inputs: &Inputs) {
     let answers = inputs.answers.iter().filter_map(|(key, answer)| {
-        let span = answer.span?;
+        let span = answer.places.as_ref()?.span;
         program.is_secret_lookup(key).then_some(span)
     });
     let params = inputs
         .params
         .iter()
         .filter(|(name, _)| program.may_be_secret(name))
-        .map(|(_, input)| input.span);
+        .map(|(_, input)| input.places.span);
     sources.hide_each(answers.chain(params));
 }
 
@@ -42,15 +56,15 @@ pub(crate) fn input_params(
                     .params(0)
                     .map(|(_, def)| program.names.text(def.name));
                 if input.by != InputSource::Variable
-                    && let Some(near) = report.nearest(name, known.clone())
+                    && !report.is_full()
+                    && let Some((near, _)) = nearest(name, known.clone())
                     && let Some((def, _)) = program.param_named(near)
                 {
                     // A parameter with a misspelt name is not missing.
                     let value = InputValue::Known(Value::error(Origin::param(def)));
                     parameters.entry(def.index).or_insert(ParamBinding {
                         value,
-                        span: input.span,
-                        parts: None,
+                        places: input.places.clone(),
                     });
                 }
                 unknown_parameter(name, input, known, report);
@@ -61,7 +75,7 @@ pub(crate) fn input_params(
         let value = if !check_source(program, ty, declared, name, input, report) {
             InputValue::Known(Value::error(origin))
         } else if input.value == ParamValue::InParamsFile {
-            let Some((module, value)) = program.value_in_params_file(input.span.source, name)
+            let Some((module, value)) = program.value_in_params_file(input.name.source, name)
             else {
                 continue;
             };
@@ -70,13 +84,8 @@ pub(crate) fn input_params(
             let is_revision = input.by == InputSource::Revision;
             let value = convert::from_input(program, &input.value, ty, origin, is_revision);
             InputValue::Known(value.unwrap_or_else(|problems| {
-                for error in problems.into_diagnostics(
-                    codes::PARAM_TYPE,
-                    input.parts.as_ref(),
-                    input.span,
-                    name,
-                ) {
-                    report.push(|_| error.with_label(declared, "declared here"));
+                for error in problems.into_diagnostics(codes::PARAM_TYPE, &input.places, name) {
+                    report.push(error.with_label(declared, "declared here"));
                 }
                 Value::error(origin)
             }))
@@ -85,8 +94,7 @@ pub(crate) fn input_params(
             def.index,
             ParamBinding {
                 value,
-                span: input.span,
-                parts: input.parts.clone(),
+                places: input.places.clone(),
             },
         );
     }
@@ -115,8 +123,7 @@ fn add_secret_placeholders(program: &Program, parameters: &mut BTreeMap<u32, Par
         if let Ok(value) = convert::from_input(program, &names, ty, Origin::param(param), true) {
             parameters.entry(param.index).or_insert(ParamBinding {
                 value: InputValue::Known(value),
-                span: program.def_span(param),
-                parts: None,
+                places: Places::at(program.def_span(param)),
             });
         }
     }
@@ -144,22 +151,23 @@ fn secret_names(program: &Program, ty: &Ty, name: &str) -> Option<kit_graph::Val
 fn unknown_parameter<'n>(
     name: &str,
     input: &ParamInput,
-    known: impl Iterator<Item = &'n str> + Clone,
+    known: impl Iterator<Item = &'n str>,
     report: &mut Report,
 ) {
     if input.by != InputSource::Variable {
         // A flag is not a file, so there is no fix.
-        report.push(|names| Diagnostic {
+        report.push_with(|| Diagnostic {
             fix: None,
-            ..diagnostics::unknown_parameter(names, input.name, name, known)
+            ..diagnostics::unknown_parameter(input.name, name, known)
         });
-    } else if let Some(near) = report.nearest(name, known) {
-        report.push(|_| {
-            let message =
-                format!("this variable has no effect: the file has no parameter `{name}`");
-            Diagnostic::warning(codes::VARIABLE_UNUSED, input.span, message)
-                .with_help(format!("did you mean `{near}`?"))
-        });
+    } else if let Some((near, _)) = nearest(name, known) {
+        let message = format!("this variable has no effect: the file has no parameter `{name}`");
+        report.warn(
+            codes::VARIABLE_UNUSED,
+            input.places.span,
+            message,
+            format!("did you mean `{near}`?"),
+        );
     }
 }
 
@@ -175,30 +183,26 @@ fn check_source(
 ) -> bool {
     let error = match (input.by, program.holds_secret(ty)) {
         (InputSource::Flag, true) => {
-            report.push(|_| {
-                let message = format!(
-                    "the secret `{name}` is visible in the process list and the shell history"
-                );
-                Diagnostic::warning(codes::SECRET_IN_FLAG, input.span, message).with_help(format!(
-                    "use --secret {name}=@FILE or --secret {name}=env:VARIABLE"
-                ))
-            });
+            let message =
+                format!("the secret `{name}` is visible in the process list and the shell history");
+            let help = format!("use --secret {name}=@FILE or --secret {name}=env:VARIABLE");
+            report.warn(codes::SECRET_IN_FLAG, input.places.span, message, help);
             return true;
         }
         (InputSource::File { private: false }, true) => {
             let message = format!("other users can read the file with the secret `{name}`");
-            Diagnostic::error(codes::SECRET_EXPOSED, input.span, message)
+            Diagnostic::error(codes::SECRET_EXPOSED, input.places.span, message)
                 .with_help(format!("use chmod 600, or --secret {name}=@FILE"))
         }
         (InputSource::Secret, false) => {
             let message = format!("the parameter `{name}` is not declared as a secret");
-            Diagnostic::error(codes::NO_SECRET, input.span, message).with_help(format!(
+            Diagnostic::error(codes::NO_SECRET, input.places.span, message).with_help(format!(
                 "declare it as `{name}: secret<{}>`, or use --set",
                 program.show(ty)
             ))
         }
         _ => return true,
     };
-    report.push(|_| error.with_label(declared, "declared here"));
+    report.push(error.with_label(declared, "declared here"));
     false
 }

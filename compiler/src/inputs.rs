@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::rc::Rc;
 
 use kit_graph::Value;
 use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::codes;
-use crate::data_object::{Entry, entries};
+use crate::data_object::entries;
 use crate::files::Format;
-use crate::json_spans::JsonSpans;
+use crate::places::Places;
 use crate::sources::Sources;
 
 /// The maximum number of rounds of lookups. The answers of a round can be arguments in the next
@@ -42,16 +41,14 @@ impl fmt::Debug for ParamValue {
 
 /// A parameter with its source.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ParamInput {
-    pub value: ParamValue,
+pub(crate) struct ParamInput {
+    pub(crate) value: ParamValue,
     /// The place of the name.
-    pub name: Span,
+    pub(crate) name: Span,
     /// The place of the value: in a flag, a file or a variable.
-    pub span: Span,
+    pub(crate) places: Places,
     /// The kind of the source.
-    pub by: InputSource,
-    /// The places of the values in it.
-    pub parts: Option<Rc<JsonSpans>>,
+    pub(crate) by: InputSource,
 }
 
 /// The source of a parameter.
@@ -79,9 +76,7 @@ pub struct Answer {
     /// The name of the source, for messages.
     pub by: String,
     /// The place of the value if it is in a file.
-    pub span: Option<Span>,
-    /// The places of the values in it.
-    pub parts: Option<Rc<JsonSpans>>,
+    pub places: Option<Places>,
 }
 
 impl From<Value> for Answer {
@@ -89,8 +84,7 @@ impl From<Value> for Answer {
         Self {
             value: ParamValue::Data(value),
             by: String::new(),
-            span: None,
-            parts: None,
+            places: None,
         }
     }
 }
@@ -107,7 +101,6 @@ pub struct Inputs {
     pub(crate) files: Vec<SourceId>,
     /// With a snapshot, no data source is queried.
     pub(crate) has_snapshot: bool,
-    pub(crate) snapshot_time: Option<String>,
     /// True if the graph is only compared, and so needs no secrets.
     pub(crate) is_preview: bool,
 }
@@ -126,9 +119,22 @@ impl Inputs {
         self.has_snapshot = false;
     }
 
-    /// Adds a parameter.
-    pub fn param(&mut self, name: impl Into<String>, input: ParamInput) {
-        self.params.insert(name.into(), input);
+    /// Adds a parameter whose name is at `name_span`.
+    pub(crate) fn param(
+        &mut self,
+        name: &str,
+        name_span: Span,
+        value: ParamValue,
+        places: Places,
+        by: InputSource,
+    ) {
+        let input = ParamInput {
+            value,
+            name: name_span,
+            places,
+            by,
+        };
+        self.params.insert(name.to_owned(), input);
     }
 
     /// Adds the parameter of a flag `--set name=value`.
@@ -149,20 +155,10 @@ impl Inputs {
             return Err(Box::new(diagnostic));
         }
         let start = name.len() + 1;
-        let value = ParamValue::Text(assignment[start..].to_owned());
-        let name_span = span(0, name.len());
-        let span = span(start, assignment.len());
-        let parts = JsonSpans::of_json(&assignment[start..], span);
-        self.param(
-            name,
-            ParamInput {
-                value,
-                name: name_span,
-                span,
-                by: InputSource::Flag,
-                parts,
-            },
-        );
+        let text = &assignment[start..];
+        let places = Places::of_text(text, span(start, assignment.len()));
+        let value = ParamValue::Text(text.to_owned());
+        self.param(name, span(0, name.len()), value, places, InputSource::Flag);
         Ok(())
     }
 
@@ -171,16 +167,12 @@ impl Inputs {
         let source = sources.add(variable, text);
         let value = ParamValue::Text(text.to_owned());
         let span = Span::from_bytes(source, 0..text.len());
-        let parts = JsonSpans::of_json(text, span);
         self.param(
             name,
-            ParamInput {
-                value,
-                name: span,
-                span,
-                by: InputSource::Variable,
-                parts,
-            },
+            span,
+            value,
+            Places::of_text(text, span),
+            InputSource::Variable,
         );
     }
 
@@ -193,16 +185,12 @@ impl Inputs {
         } else {
             span
         };
-        let value = ParamValue::Text(text);
         self.param(
             name,
-            ParamInput {
-                value,
-                name: name_span,
-                span,
-                by: InputSource::Secret,
-                parts: None,
-            },
+            name_span,
+            ParamValue::Text(text),
+            Places::at(span),
+            InputSource::Secret,
         );
     }
 
@@ -222,18 +210,14 @@ impl Inputs {
         let source = sources.add(revision, format!("{name} = {json}"));
         let start = name.len() + " = ".len();
         let span = Span::from_bytes(source, start..start + json.len());
-        let parts = JsonSpans::of_json(&json, span);
+        let places = Places::of_text(&json, span);
         let name_span = Span::from_bytes(source, 0..name.len());
-        let value = ParamValue::Data(value);
         self.param(
             name,
-            ParamInput {
-                value,
-                name: name_span,
-                span,
-                by: InputSource::Revision,
-                parts,
-            },
+            name_span,
+            ParamValue::Data(value),
+            places,
+            InputSource::Revision,
         );
         Some(source)
     }
@@ -254,24 +238,14 @@ impl Inputs {
             _ => (Format::Json, "{\"size\": 4}"),
         };
         let (found, errors) = entries(sources.text(source), source, format, example);
-        for Entry {
-            key,
-            name,
-            value,
-            span,
-            parts,
-        } in found
-        {
-            let value = value.map_or(ParamValue::Refused, ParamValue::Data);
+        for entry in found {
+            let value = entry.value.map_or(ParamValue::Refused, ParamValue::Data);
             self.param(
-                key,
-                ParamInput {
-                    value,
-                    name,
-                    span,
-                    by: InputSource::File { private },
-                    parts,
-                },
+                &entry.key,
+                entry.name,
+                value,
+                entry.places,
+                InputSource::File { private },
             );
         }
         if errors.is_empty() {

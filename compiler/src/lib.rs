@@ -29,12 +29,13 @@ mod hir;
 mod index;
 mod input_values;
 mod inputs;
-mod json_spans;
 mod lookups;
 mod lower;
+mod modules;
 mod names;
 mod parameter_checks;
 mod params_files;
+mod places;
 mod policies;
 mod policy_check;
 mod report;
@@ -50,22 +51,19 @@ mod warnings;
 
 pub use cluster_tests::{TestOutcome, TestRun, run_tests};
 pub use codes::CODES;
-pub use compile::MAX_MODULES;
 pub use compile::{
     Compiled, Findings, Identity, ParameterValue, Step, analyse, check, check_cluster, check_with,
-    compile, describe, identify,
+    compile, identify,
 };
 pub use files::{FilePath, file_paths, normalized_text};
-pub use index::{
-    Access, Completed, DisplayValue, Field, GroupDescription, Index, Known, Named, Parameter, Seen,
-    Signature, SymbolId, SymbolKind, Use,
-};
-pub use inputs::{Answer, InputSource, Inputs, MAX_LOOKUP_ROUNDS, ParamInput, ParamValue};
-pub use json_spans::JsonSpans;
+pub use index::{Completed, Index, Known, Named, Seen, SymbolId, SymbolKind, Use};
+pub use inputs::{Answer, InputSource, Inputs, MAX_LOOKUP_ROUNDS, ParamValue};
 pub use kit_graph::address_below;
 pub use lookups::Lookup;
+pub use modules::MAX_MODULES;
 pub use names::{BUILT_IN_NAMES, BUILT_IN_TYPES};
 pub use parameter_checks::{analyse_parameter_file, check_inputs};
+pub use places::Places;
 pub use policy_check::check_policies;
 pub use schema::parameter_schemas;
 pub use snapshot::Snapshot;

@@ -10,8 +10,8 @@ use crate::eval::expand::Expanded;
 use crate::examples;
 use crate::hir::MetaKind;
 use crate::inputs::{Inputs, MAX_LOOKUP_ROUNDS};
-use crate::report::Report;
-use crate::value::{Data, ResourceConfig, Value};
+use crate::report::{Report, suggest};
+use crate::value::Data;
 
 /// A query of a data source.
 #[derive(Debug, Clone, PartialEq)]
@@ -40,19 +40,21 @@ pub struct Lookup {
 pub(crate) fn next_lookups(
     mut needed: Vec<Lookup>,
     inputs: &Inputs,
-    has_cluster: bool,
+
     report: &mut Report,
 ) -> Option<Vec<Lookup>> {
     let span = needed.first()?.span;
     // The settings of the provider come first.
     let first = needed.first()?.path.clone();
-    needed.retain(|lookup| !has_cluster || lookup.ambient || lookup.provider.is_some());
+    needed.retain(|lookup| lookup.ambient || lookup.provider.is_some());
     if needed.is_empty() {
-        report.error(codes::NEEDED_EARLIER, span, || {
+        report.error(
+            codes::NEEDED_EARLIER,
+            span,
             format!(
                 "`meta.{first}` queries the provider, and the settings of the provider depend on it"
-            )
-        });
+            ),
+        );
         return None;
     }
     if inputs.has_snapshot {
@@ -60,9 +62,10 @@ pub(crate) fn next_lookups(
         return None;
     }
     if inputs.rounds >= MAX_LOOKUP_ROUNDS {
-        report.error(codes::TOO_MANY_ROUNDS, span, || {
-            format!("the arguments of data sources depend on more than {MAX_LOOKUP_ROUNDS} other data sources")
-        });
+        let message = format!(
+            "the arguments of data sources depend on more than {MAX_LOOKUP_ROUNDS} other data sources"
+        );
+        report.error(codes::TOO_MANY_ROUNDS, span, message);
         return None;
     }
     next_round(needed, inputs, report)
@@ -84,13 +87,11 @@ pub(crate) fn next_round(
             .filter(|lookup| is_sent(&lookup.path))
             .collect();
         for lookup in &sent {
-            report.push(|_| {
-                refused(
-                    &lookup.path,
-                    "the value of `meta.env` or `meta.file`",
-                    lookup.span,
-                )
-            });
+            report.push(refused(
+                &lookup.path,
+                "the value of `meta.env` or `meta.file`",
+                lookup.span,
+            ));
         }
         if !sent.is_empty() {
             return None;
@@ -102,17 +103,16 @@ pub(crate) fn next_round(
 /// Reports lookups without a value in the snapshot.
 pub(crate) fn missing_in_snapshot(inputs: &Inputs, needed: &[Lookup], report: &mut Report) {
     for lookup in needed {
-        report.push(|names| {
+        report.push_with(|| {
             let message = format!("the snapshot has no value for `{}`", lookup.key);
             let error = Diagnostic::error(codes::SNAPSHOT_LACKS, lookup.span, message);
-            names
-                .suggest(
-                    error,
-                    &lookup.key,
-                    inputs.answers.keys().map(String::as_str),
-                    "",
-                )
-                .or_help("`kitc metadata snapshot` updates the snapshot")
+            suggest(
+                error,
+                &lookup.key,
+                inputs.answers.keys().map(String::as_str),
+                "",
+            )
+            .or_help("`kitc metadata snapshot` updates the snapshot")
         });
     }
 }
@@ -160,10 +160,10 @@ pub(crate) fn name_of(expanded: &Expanded) -> Option<String> {
 pub(crate) fn plugin_fields(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Properties {
     match expanded.provider.as_ref().map(|it| &it.data) {
         Some(Data::Config(config)) if evaluator.program.module(config.def.module).is_plugin => {
-            let fields = fields_of(evaluator, config);
+            let fields = config.set_fields(evaluator.program);
             let known = fields.filter(|(_, value)| value.first_unresolved().is_none());
             known
-                .map(|(name, value)| (name, evaluator.to_graph(value)))
+                .map(|(name, value)| (name.to_owned(), evaluator.to_graph(value)))
                 .collect()
         }
         _ => Properties::new(),
@@ -177,7 +177,7 @@ pub(crate) fn provider_of(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Opt
         return None;
     };
     let mut properties = Properties::new();
-    for (name, value) in fields_of(evaluator, config) {
+    for (name, value) in config.set_fields(evaluator.program) {
         let value = match value.first_unresolved() {
             None => evaluator.to_graph(value),
             Some(_) if value.has_secret(evaluator.program) => {
@@ -185,22 +185,10 @@ pub(crate) fn provider_of(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Opt
             }
             Some(_) => return None,
         };
-        properties.insert(name, value);
+        properties.insert(name.to_owned(), value);
     }
     Some(Instance {
         kind: evaluator.program.kind_of(config.def),
         properties,
     })
-}
-
-/// Returns the fields that a configuration sets, with their names.
-fn fields_of<'a>(
-    evaluator: &'a Evaluator<'_>,
-    config: &'a ResourceConfig,
-) -> impl Iterator<Item = (String, &'a Value)> {
-    let program = evaluator.program;
-    let fields = program.schema(config.def).fields.iter().zip(&config.fields);
-    fields
-        .filter(|(_, value)| !value.is_none() && !value.is_missing())
-        .map(|(field, value)| (program.names.text(field.name).to_owned(), value))
 }

@@ -31,8 +31,7 @@ pub(crate) struct Lowering<'l, 'a> {
     provenance: Vec<(String, kit_graph::Origin)>,
     /// The number of values so far, including nested ones.
     parts: usize,
-    /// True if the size is reported.
-    is_too_large: bool,
+
     /// True while a value is lowered whose origins are known.
     skip_origins: bool,
     /// Names of the sources, by their IDs. All origins in a source share its name.
@@ -47,7 +46,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
             sources,
             provenance: Vec::new(),
             parts: 0,
-            is_too_large: false,
+
             skip_origins: false,
             files: sources
                 .iter()
@@ -62,13 +61,14 @@ impl<'l, 'a> Lowering<'l, 'a> {
         let cluster = self.cluster(expanded)?;
         let mut resources = Vec::new();
         let mut groups = Vec::new();
-        // The modules of instances come after those of the program.
-        let first = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
-        for module in std::iter::once(0).chain((first..).take(expanded.instances)) {
+        for module in program.with_instances(0).take(1 + expanded.instances) {
             for (def, declared) in program.defs(module) {
                 match &declared.kind {
                     DefKind::Resource { .. } => self.resources(def, &mut resources),
-                    DefKind::Group { role, .. } => groups.extend(self.group(def, *role)),
+                    DefKind::Group { .. } => match self.group(def) {
+                        Ok(group) => groups.extend(group),
+                        Err(origin) => self.evaluator.expect_error(origin),
+                    },
                     _ => {}
                 }
             }
@@ -126,34 +126,19 @@ impl<'l, 'a> Lowering<'l, 'a> {
 
     /// The type and the fields of a resource, except some fields.
     fn instance(&mut self, path: &str, config: &ResourceConfig, but: &[&str]) -> Instance {
-        let properties = self.properties(path, config.def, &config.fields, but);
         Instance {
             kind: self.program.kind_of(config.def),
-            properties,
+            properties: self.properties(path, config, but),
         }
     }
 
-    fn properties(
-        &mut self,
-        path: &str,
-        def: DefRef,
-        fields: &[Value],
-        but: &[&str],
-    ) -> Properties {
-        let program = self.program;
-        let mut properties = Properties::new();
-        for (field, value) in program.schema(def).fields.iter().zip(fields) {
-            let name = program.names.text(field.name);
-            if field.is_runtime
-                || but.contains(&name)
-                || matches!(value.data, Data::None | Data::Missing)
-            {
-                continue;
-            }
-            let lowered = self.value(&join(path, name), value);
-            properties.insert(name.to_owned(), lowered);
-        }
-        properties
+    fn properties(&mut self, path: &str, config: &ResourceConfig, but: &[&str]) -> Properties {
+        let fields = config
+            .set_fields(self.program)
+            .filter(|(name, _)| !but.contains(name));
+        fields
+            .map(|(name, value)| (name.to_owned(), self.value(&join(path, name), value)))
+            .collect()
     }
 
     /// Converts a value and records the origins of its parts.
@@ -161,18 +146,15 @@ impl<'l, 'a> Lowering<'l, 'a> {
         let program = self.program;
         if let Some(open) = value.first_unresolved() {
             // Errors are reported before. This check prevents incomplete graphs.
-            let message = || format!("`{path}` has no value");
+            let message = format!("`{path}` has no value");
             self.evaluator
                 .fail_at(codes::NEEDED_EARLIER, open.origin, message);
             return GraphValue::Null;
         }
-        self.parts += value.parts(MAX_PARTS);
-        if self.parts > MAX_GRAPH_PARTS {
-            self.too_large(value);
+        if !self.fits(value) {
             return GraphValue::Null;
         }
-        let with_outputs = self.with_outputs(value);
-        let value = with_outputs.as_ref().unwrap_or(value);
+        let value = &self.with_outputs(value);
         match &value.data {
             Data::Record(fields) => {
                 for (name, field) in fields.iter() {
@@ -188,72 +170,54 @@ impl<'l, 'a> Lowering<'l, 'a> {
                 }
             }
             Data::Config(config) => {
-                return GraphValue::Map(self.properties(path, config.def, &config.fields, &[]));
+                return GraphValue::Map(self.properties(path, config, &[]));
             }
             _ => self.record_origin(path, value.origin),
         }
         self.evaluator.to_graph(value)
     }
 
-    /// Replaces instances of components by their outputs. None if there are no instances.
-    fn with_outputs(&mut self, value: &Value) -> Option<Value> {
-        if self.evaluator.instances.is_empty() {
-            return None;
-        }
+    /// Replaces instances of components by their outputs.
+    fn with_outputs(&mut self, value: &Value) -> Value {
         let data = match &value.data {
-            Data::Resource(resource) => {
-                let outputs = self.evaluator.outputs_of(*resource)?;
-                // Outputs can be instances, too.
-                self.parts += outputs.parts(MAX_PARTS);
-                if self.parts > MAX_GRAPH_PARTS {
-                    self.too_large(value);
-                    return Some(Value::new(Data::None, value.origin));
+            _ if self.evaluator.instances.is_empty() => return value.clone(),
+            Data::Resource(resource)
+                if let Some(outputs) = self.evaluator.outputs_of(*resource) =>
+            {
+                if self.fits(&outputs) {
+                    // Outputs can be instances, too.
+                    return self.with_outputs(&outputs);
                 }
-                return Some(self.with_outputs(&outputs).unwrap_or(outputs));
+                Data::None
             }
-            Data::List(items) => Data::list(self.each_with_outputs(items.iter())?),
+            Data::List(items) => Data::list(items.iter().map(|item| self.with_outputs(item))),
             Data::Map(entries) => Data::map(
                 entries
-                    .keys()
-                    .cloned()
-                    .zip(self.each_with_outputs(entries.values())?),
+                    .iter()
+                    .map(|(key, entry)| (key.clone(), self.with_outputs(entry))),
             ),
-            Data::Record(fields) => {
-                let values = self.each_with_outputs(fields.iter().map(|(_, value)| value))?;
-                Data::Record(Rc::new(
-                    fields.iter().map(|(name, _)| *name).zip(values).collect(),
-                ))
-            }
-            _ => return None,
+            Data::Record(fields) => Data::record(
+                fields
+                    .iter()
+                    .map(|(name, field)| (*name, self.with_outputs(field))),
+            ),
+            other => other.clone(),
         };
-        Some(Value::new(data, value.origin))
+        Value::new(data, value.origin)
     }
 
-    /// Like [`Self::with_outputs`], for the values in a collection.
-    fn each_with_outputs<'v>(
-        &mut self,
-        values: impl Iterator<Item = &'v Value>,
-    ) -> Option<Vec<Value>> {
-        let replaced: Vec<_> = values
-            .map(|value| (value, self.with_outputs(value)))
-            .collect();
-        if replaced.iter().all(|(_, outputs)| outputs.is_none()) {
-            return None;
+    /// Counts the parts of a value. Returns false if the graph is too large, which is reported
+    /// once.
+    fn fits(&mut self, value: &Value) -> bool {
+        if self.parts <= MAX_GRAPH_PARTS {
+            self.parts += value.parts(MAX_PARTS);
+            if self.parts > MAX_GRAPH_PARTS {
+                let message = format!("the graph has more than {MAX_GRAPH_PARTS} values");
+                self.evaluator
+                    .fail_at(codes::TOO_MUCH, value.origin, message);
+            }
         }
-        Some(
-            replaced
-                .into_iter()
-                .map(|(value, outputs)| outputs.unwrap_or_else(|| value.clone()))
-                .collect(),
-        )
-    }
-
-    fn too_large(&mut self, value: &Value) {
-        let message = || format!("the graph has more than {MAX_GRAPH_PARTS} values");
-        if !std::mem::replace(&mut self.is_too_large, true) {
-            self.evaluator
-                .fail_at(codes::TOO_MUCH, value.origin, message);
-        }
+        self.parts <= MAX_GRAPH_PARTS
     }
 
     fn record_origins(&mut self, path: &str, value: &Value) {
@@ -317,162 +281,117 @@ impl<'l, 'a> Lowering<'l, 'a> {
     }
 
     fn resources(&mut self, def: DefRef, resources: &mut Vec<Resource>) {
-        let value = self.evaluator.def_value(def);
-        let name = self.program.path_of(def);
-        match &value.data {
-            Data::Config(config) => self.resource(name, config, resources),
-            Data::Map(entries) => {
-                for (key, entry) in entries.iter() {
-                    match &entry.data {
-                        Data::Config(config) => {
-                            self.resource(format!("{name}[\"{key}\"]"), config, resources);
-                        }
-                        _ => self.evaluator.expect_error(entry.origin),
-                    }
+        let declared = self.evaluator.def_value(def);
+        for (resource, value) in declared.resources(def) {
+            match &value.data {
+                // The resources of an instance have definitions of their own.
+                Data::Config(config) if self.program.component(config.def).is_some() => {}
+                Data::Config(config) => {
+                    let address = self.evaluator.address(resource);
+                    let Instance { kind, properties } = self.instance(&address, config, &[]);
+                    resources.push(Resource {
+                        address,
+                        kind,
+                        properties,
+                        depends_on: Vec::new(),
+                    });
                 }
+                _ if declared.is_none() => {}
+                _ => self.evaluator.expect_error(value.origin),
             }
-            Data::None => {}
-            _ => self.evaluator.expect_error(value.origin),
         }
     }
 
-    fn resource(
-        &mut self,
-        address: String,
-        config: &ResourceConfig,
-        resources: &mut Vec<Resource>,
-    ) {
-        if self.program.component(config.def).is_some() {
-            // The resources of an instance have definitions of their own.
-            return;
-        }
-        let Instance { kind, properties } = self.instance(&address, config, &[]);
-        resources.push(Resource {
-            address,
-            kind,
-            properties,
-            depends_on: Vec::new(),
-        });
-    }
-
-    fn group(&mut self, def: DefRef, role: Option<DefRef>) -> Option<Group> {
-        let role = role?;
-        match self.evaluator.group_exists(def) {
-            Ok(true) => {}
-            Ok(false) => return None,
-            Err(other) => {
-                self.evaluator.expect_error(other.origin);
-                return None;
-            }
+    /// Returns a group, or none if its condition is false. The error is the origin of a value that
+    /// is lacking.
+    fn group(&mut self, def: DefRef) -> Result<Option<Group>, Origin> {
+        let role = self.program.group_role(def).ok_or(Origin::def(def))?;
+        if !self
+            .evaluator
+            .group_exists(def)
+            .map_err(|other| other.origin)?
+        {
+            return Ok(None);
         }
         let name = self.program.path_of(def);
         let machine = self.evaluator.group_machine(def);
         let Data::Config(config) = &machine.data else {
-            self.evaluator.expect_error(machine.origin);
-            return None;
+            return Err(machine.origin);
         };
-        let fields = self
-            .evaluator
-            .groups
-            .get(&def)
-            .map(|state| state.role.clone())
-            .unwrap_or_default();
-        let role = Instance {
-            kind: self.program.path_of(role),
-            properties: self.properties(&name, role, &fields, &[]),
-        };
-        let counted = self.program.group_field(def, own::COUNT).is_some();
-        let machine_at = format!("{name}.machine");
-        let (machine, population) = if counted {
-            let count = self.evaluator.group_count(def);
-            self.record_origin(format!("{name}.count"), count.origin);
-            let Data::Int(number) = count.data else {
-                self.evaluator.expect_error(count.origin);
-                return None;
-            };
-            let machine = self.instance(&machine_at, config, &[]);
-            let max = u32::try_from(number).ok()?;
-            match self
-                .evaluator
-                .groups
-                .get(&def)
-                .and_then(|state| state.min_count)
-            {
-                Some(min) => (
-                    machine,
-                    Population::Range {
-                        min: u32::try_from(min).ok()?,
-                        max,
-                    },
-                ),
-                None => (machine, Population::Count(max)),
-            }
-        } else {
-            let machine = self.instance(&machine_at, config, &["ip", "volume"]);
-            (
-                machine,
-                Population::Members(self.members(def, &name, config)),
-            )
-        };
-        Some(Group {
-            name,
+        let fields = self.evaluator.state(def).role.clone();
+        let role = self.instance(&name, &ResourceConfig { def: role, fields }, &[]);
+        let is_counted = self.program.group_field(def, own::COUNT).is_some();
+        let of_members: &[&str] = if is_counted { &[] } else { &["ip", "volume"] };
+        Ok(Some(Group {
             role,
-            machine,
+            machine: self.instance(&join(&name, "machine"), config, of_members),
             depends_on: Vec::new(),
-            population,
+            population: match is_counted {
+                true => self.count(def, &name)?,
+                false => Population::Members(self.members(def, &name, config)?),
+            },
+            name,
+        }))
+    }
+
+    fn count(&mut self, def: DefRef, group: &str) -> Result<Population, Origin> {
+        let count = self.evaluator.group_count(def);
+        self.record_origin(join(group, "count"), count.origin);
+        let Data::Int(max) = count.data else {
+            return Err(count.origin);
+        };
+        let number = |number: i64| u32::try_from(number).map_err(|_| count.origin);
+        Ok(match self.evaluator.state(def).min_count {
+            Some(min) => Population::Range {
+                min: number(min)?,
+                max: number(max)?,
+            },
+            None => Population::Count(number(max)?),
         })
     }
 
-    fn members(&mut self, def: DefRef, group: &str, machine: &ResourceConfig) -> Vec<Member> {
-        let population = match self.evaluator.population(def) {
-            Ok(population) => population,
-            Err(unknown) => {
-                self.evaluator.expect_error(unknown.origin);
-                return Vec::new();
-            }
-        };
-        let mut members: Vec<Member> = Vec::with_capacity(population.entries.len());
+    fn members(
+        &mut self,
+        def: DefRef,
+        group: &str,
+        machine: &ResourceConfig,
+    ) -> Result<Vec<Member>, Origin> {
+        let population = self
+            .evaluator
+            .population(def)
+            .map_err(|other| other.origin)?;
+        let entries = &population.entries;
         // Members of one `for` usually have the same origins. These are recorded once, with the ID
         // `*`.
-        let alike = match population.entries.as_slice() {
-            [first, rest @ ..] => {
-                !rest.is_empty()
-                    && rest
-                        .iter()
-                        .all(|entry| std::ptr::eq(entry.decl, first.decl))
-            }
-            [] => false,
-        };
-        let mut pattern: Option<(Rc<MemberValue>, Member)> = None;
-        for (index, entry) in (0..).zip(&population.entries) {
-            let Some(member) = self.evaluator.member_value(def, index) else {
-                self.evaluator.expect_error(Origin::def(def));
-                continue;
-            };
-            let repeated = pattern
+        let are_alike = entries.len() > 1
+            && entries
+                .iter()
+                .all(|entry| std::ptr::eq(entry.decl, entries[0].decl));
+        let mut members: Vec<Member> = Vec::with_capacity(entries.len());
+        let mut pattern: Option<Rc<MemberValue>> = None;
+        for (index, entry) in (0..).zip(entries) {
+            let member = self
+                .evaluator
+                .member_value(def, index)
+                .ok_or(Origin::def(def))?;
+            let is_pattern = are_alike && index == 0;
+            let path = join(group, if is_pattern { "*" } else { &entry.id });
+            let is_repeated = pattern
                 .as_ref()
-                .filter(|(first, _)| same_origins(first, &member));
-            let mut lowered = match repeated {
-                Some((_, first)) => self.repeated_member(first, group, &entry.id, machine, &member),
-                None => {
-                    let path = join(
-                        group,
-                        if alike && pattern.is_none() {
-                            "*"
-                        } else {
-                            &entry.id
-                        },
-                    );
-                    self.member(&path, machine, &member)
-                }
-            };
-            if alike && pattern.is_none() {
-                pattern = Some((member, lowered.clone()));
-            }
-            lowered.id = String::from(&*entry.id);
+                .is_some_and(|first| same_origins(first, &member));
+            let lowered = self.member(
+                &entry.id,
+                &path,
+                machine,
+                &member,
+                members.first().filter(|_| is_repeated),
+            );
             members.push(lowered);
+            if is_pattern {
+                pattern = Some(member);
+            }
         }
-        members
+        Ok(members)
     }
 
     /// Returns none, and checks that the value is `none` or has a reported error.
@@ -483,8 +402,18 @@ impl<'l, 'a> Lowering<'l, 'a> {
         None
     }
 
-    fn member(&mut self, path: &str, machine: &ResourceConfig, member: &MemberValue) -> Member {
+    /// Lowers a member. If its values have the origins of those of the member `alike`, the origins
+    /// are not recorded again, and the volume is shared.
+    fn member(
+        &mut self,
+        id: &str,
+        path: &str,
+        machine: &ResourceConfig,
+        member: &MemberValue,
+        alike: Option<&Member>,
+    ) -> Member {
         let program = self.program;
+        self.skip_origins = alike.is_some();
         let ip = match &member.ip.data {
             Data::Ip(ip) => {
                 self.record_origin(join(path, "ip"), member.ip.origin);
@@ -492,64 +421,28 @@ impl<'l, 'a> Lowering<'l, 'a> {
             }
             _ => self.no_value(&member.ip),
         };
-        let volume = match &member.volume.data {
-            Data::Config(volume) => Some(Arc::new(self.properties(
+        let volume = match (&member.volume.data, alike) {
+            (_, Some(alike)) => alike.volume.clone(),
+            (Data::Config(volume), None) => Some(Arc::new(self.properties(
                 &join(path, "volume"),
-                volume.def,
-                &volume.fields,
+                volume,
                 &[],
             ))),
             _ => self.no_value(&member.volume),
         };
-        let (mut overrides, path) = (Properties::new(), join(path, "machine"));
-        for (position, value) in &member.overrides {
-            let name = program
-                .names
-                .text(program.schema(machine.def).fields[*position].name);
-            let lowered = self.value(&join(&path, name), value);
-            overrides.insert(name.to_owned(), lowered);
-        }
-        Member {
-            id: String::new(),
-            ip,
-            volume,
-            machine: overrides,
-        }
-    }
-
-    /// Lowers a member whose values have the same origins as those of `first`. Equal values are
-    /// shared.
-    fn repeated_member(
-        &mut self,
-        first: &Member,
-        group: &str,
-        id: &str,
-        machine: &ResourceConfig,
-        member: &MemberValue,
-    ) -> Member {
-        let program = self.program;
-        let ip = match &member.ip.data {
-            Data::Ip(ip) => Some(*ip),
-            _ => None,
-        };
-        self.skip_origins = true;
         let mut overrides = Properties::new();
         for (position, value) in &member.overrides {
             let name = program
                 .names
                 .text(program.schema(machine.def).fields[*position].name);
-            let lowered = match (&value.data, first.machine.get(name)) {
-                // Records with the same origin are equal.
-                (Data::Record(_) | Data::Config(_), Some(known)) => known.clone(),
-                _ => self.value(&format!("{group}.{id}.machine.{name}"), value),
-            };
+            let lowered = self.value(&format!("{path}.machine.{name}"), value);
             overrides.insert(name.to_owned(), lowered);
         }
         self.skip_origins = false;
         Member {
-            id: String::new(),
+            id: id.to_owned(),
             ip,
-            volume: first.volume.clone(),
+            volume,
             machine: overrides,
         }
     }
@@ -579,9 +472,5 @@ fn same_origins(a: &MemberValue, b: &MemberValue) -> bool {
 
 /// Returns `at.name`.
 fn join(path: &str, name: &str) -> String {
-    let mut text = String::with_capacity(path.len() + 1 + name.len());
-    text.push_str(path);
-    text.push('.');
-    text.push_str(name);
-    text
+    [path, name].join(".")
 }

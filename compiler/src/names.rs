@@ -59,11 +59,6 @@ impl Names {
         Name(to_u32(index))
     }
 
-    /// Reserves space for more names.
-    pub(crate) fn reserve(&mut self, count: usize) {
-        self.texts.reserve(count);
-    }
-
     /// The number of an interned name.
     pub(crate) fn find(&self, text: &str) -> Option<Name> {
         self.texts

@@ -3,13 +3,10 @@
 use kit_lang::SourceId;
 
 use crate::codes;
-use crate::compile::{Findings, Step, check_with, compile, load_into};
-use crate::eval::{Evaluator, Mode, RecordedValues};
+use crate::compile::{Findings, Step, check_with, checked, compile};
 use crate::hir::Program;
 use crate::index::Index;
-use crate::input_values::input_params;
 use crate::inputs::Inputs;
-use crate::report::Report;
 use crate::sources::Sources;
 
 /// Checks a file as far as `inputs` allow. Missing parameters are no error, and no data source is
@@ -47,14 +44,7 @@ pub fn analyse_parameter_file(
     inputs.params_in_kit(sources, file, private);
     let found = check_inputs(sources, root, &inputs);
 
-    let mut report = Report::default();
-    let (program, checked) = load_into(Program::recording(), sources, root, &inputs, &mut report);
-    let params = input_params(&program, &inputs, &mut report);
-    let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, &params, None);
-    evaluator.recorded = Some(RecordedValues::default());
-    evaluator.expand();
-    let values = evaluator.take_recorded();
-    drop(evaluator);
+    let (_, program, checked, values) = checked(Program::recording(), sources, root, &inputs);
     sources.unhide(file, text);
     (found, Index::new(program, checked, values))
 }

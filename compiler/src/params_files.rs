@@ -8,14 +8,15 @@ use std::collections::BTreeMap;
 use kit_lang::ast::{self, AstNode as _};
 use kit_lang::{Diagnostic, SourceId, Span, to_u32};
 
-use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
 use crate::hir::{DefKind, DefRef, ExprId, ParamsFile, Program, Target, TextSpan, Ty};
 use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
 use crate::names::words_of;
+use crate::places::Places;
 use crate::report::Report;
 use crate::resolve::resolve_values;
 use crate::sources::Sources;
+use crate::{codes, diagnostics};
 
 impl Inputs {
     /// Adds a parameter file in the Kit language. `private`: only its owner can read it, so it may
@@ -29,21 +30,20 @@ impl Inputs {
             } else {
                 ParamValue::Unparsed
             };
-            let by = InputSource::File { private };
-            let input = ParamInput {
-                value,
-                name: item.name_span,
-                span: item.value.unwrap_or(item.span),
-                by,
-                parts: None,
-            };
+            let places = Places::at(item.value.unwrap_or(item.span));
             // Of duplicates in a file, the first one counts.
             if self
                 .params
                 .get(&item.name)
-                .is_none_or(|known| known.span.source != source)
+                .is_none_or(|known| known.name.source != source)
             {
-                self.param(item.name, input);
+                self.param(
+                    &item.name,
+                    item.name_span,
+                    value,
+                    places,
+                    InputSource::File { private },
+                );
             }
         }
         if !self.files.contains(&source) {
@@ -151,12 +151,12 @@ pub(crate) fn read(
         );
         let mut found = found.into_sorted();
         let is_secret = |(name, input): &(&String, &ParamInput)| {
-            input.span.source == *source && program.may_be_secret(name)
+            input.name.source == *source && program.may_be_secret(name)
         };
-        for (_, secret) in inputs.params.iter().filter(is_secret) {
-            let is_inside = |one: &Diagnostic| {
-                secret.span.start <= one.span.start && one.span.end <= secret.span.end
-            };
+        for (_, input) in inputs.params.iter().filter(is_secret) {
+            let secret = input.places.span;
+            let is_inside =
+                |one: &Diagnostic| secret.start <= one.span.start && one.span.end <= secret.end;
             let (inside, others): (Vec<_>, Vec<_>) = found.into_iter().partition(is_inside);
             found = others;
             found.extend(diagnostics::without_values(inside));
@@ -190,11 +190,20 @@ fn check_items(items: &[Item], report: &mut Report) {
     let mut seen: BTreeMap<&str, Span> = BTreeMap::new();
     for item in items {
         if let Some((keyword, span)) = &item.keyword {
-            report.push(|_| diagnostics::declaration_in_params_file(*span, keyword, &item.name));
+            let name = if item.name.is_empty() {
+                "name"
+            } else {
+                &item.name
+            };
+            let message = format!("`{keyword}` is not allowed in a parameter file");
+            report.push(
+                Diagnostic::error(codes::IN_PARAMS_FILE, *span, message)
+                    .with_help(format!("use `{name} = …`")),
+            );
         } else if item.value.is_some() {
             match seen.get(item.name.as_str()) {
                 Some(first) => {
-                    report.push(|_| diagnostics::field_twice(item.name_span, *first, &item.name))
+                    report.push(diagnostics::field_twice(item.name_span, *first, &item.name))
                 }
                 None => drop(seen.insert(&item.name, item.name_span)),
             }

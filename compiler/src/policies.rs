@@ -1,11 +1,11 @@
 //! Policies: files with rules for any cluster. The type of each parameter selects a part of the
 //! cluster, such as `map<aws.Machine>`.
 
-use kit_lang::Diagnostic;
+use kit_lang::{Diagnostic, Span};
 
+use crate::codes;
 use crate::hir::{DefKind, DefRef, Program, TextSpan, Ty};
 use crate::report::Report;
-use crate::{codes, diagnostics};
 
 /// The part of a cluster that a parameter of a policy gets.
 #[derive(Clone, Copy, Debug)]
@@ -50,13 +50,13 @@ pub(crate) fn check_declarations(program: &Program, policy: u16, report: &mut Re
     let file = program.module(policy);
     if let Some(cluster) = file.clusters.first() {
         let span = program.span(policy, cluster.keyword);
-        report.push(|_| diagnostics::not_in_policy(span, "cluster"));
+        report.push(not_in_policy(span, "cluster"));
         return;
     }
     if program.params(policy).next().is_none() && !file.errors.may_declare("param") {
         let span = program.span(policy, TextSpan::default());
         let message = "this file is not a policy: it has no parameter that reads the cluster";
-        report.push(|_| Diagnostic::error(codes::IN_MODULE, span, message).with_help(SELECTIONS));
+        report.push(Diagnostic::error(codes::IN_MODULE, span, message).with_help(SELECTIONS));
     }
     for (def, declared) in program.defs(policy) {
         let span = program.def_span(def);
@@ -75,15 +75,23 @@ pub(crate) fn check_declarations(program: &Program, policy: u16, report: &mut Re
                     "`{}`: a parameter of a policy is a map of resources, machines or groups, without a default or a condition",
                     program.def_name(def)
                 );
-                report.push(|_| {
-                    Diagnostic::error(codes::MISMATCH, span, message).with_help(SELECTIONS)
-                });
+                report
+                    .push(Diagnostic::error(codes::MISMATCH, span, message).with_help(SELECTIONS));
                 continue;
             }
             _ => continue,
         };
-        report.push(|_| diagnostics::not_in_policy(span, keyword));
+        report.push(not_in_policy(span, keyword));
     }
+}
+
+fn not_in_policy(span: Span, keyword: &str) -> Diagnostic {
+    Diagnostic::error(
+        codes::IN_MODULE,
+        span,
+        format!("`{keyword}` is not allowed in a policy"),
+    )
+    .with_help("a policy reads a cluster through its parameters, and creates nothing")
 }
 
 const SELECTIONS: &str = "declare one such as `param machines: map<any.Machine>`, `map<any.Group>`, \

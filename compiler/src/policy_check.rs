@@ -2,9 +2,9 @@
 
 use kit_lang::{Severity, SourceId};
 
-use crate::compile::{Findings, load_with_policies};
+use crate::compile::{Findings, load_into};
 use crate::eval::{Evaluator, Mode};
-use crate::input_values::{hide_inputs, input_params};
+use crate::hir::Program;
 use crate::inputs::Inputs;
 use crate::report::Report;
 use crate::sources::Sources;
@@ -18,22 +18,12 @@ pub fn check_policies(
     inputs: &Inputs,
 ) -> Option<Findings> {
     let mut report = Report::default();
-    let (program, checked) = load_with_policies(sources, root, policies, inputs, &mut report);
+    let (program, checked) =
+        load_into(Program::new(), sources, root, policies, inputs, &mut report);
     if program.module(0).clusters.is_empty() {
         return None;
     }
-    hide_inputs(&program, sources, inputs);
-    let params = input_params(&program, inputs, &mut report);
-    let answers = Some(&inputs.answers);
-    Evaluator::new(
-        &program,
-        &checked,
-        &mut report,
-        Mode::Policy,
-        &params,
-        answers,
-    )
-    .apply_policies();
+    Evaluator::new(&program, &checked, &mut report, Mode::Policy, inputs).apply_policies();
     let mut found = Findings::of(report);
     found
         .diagnostics

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
-use kit_lang::{Code, Diagnostic, DiagnosticSink, Label, Severity, Span};
+use kit_lang::{Code, Diagnostic, DiagnosticSink, Severity, Span};
 
-/// The maximum number of names compared for suggestions. 5,000 unknown names among 5,000 known ones
-/// would need 25 million comparisons.
-const MAX_COMPARISONS: usize = 50_000;
+/// The maximum number of names compared for one suggestion.
+const MAX_COMPARISONS: usize = 1_000;
 
 /// The maximum number of labels of a diagnostic.
 const MAX_LABELS: usize = 8;
@@ -29,17 +28,27 @@ pub(crate) struct Report {
     sink: DiagnosticSink,
     /// Causes and numbers of repetitions, by the index of the first diagnostic.
     repetitions: BTreeMap<usize, (Cause, usize)>,
-    suggester: Suggester,
-    /// Label of all diagnostics, unless they have a place in it: the instance of a component.
-    pub(crate) context: Option<(Span, String)>,
+
+    /// The declaration of the instance of a component that is being evaluated.
+    pub(crate) instance: Option<Span>,
     /// Text that an unclosed bracket puts into the wrong block. Its errors follow from the bracket.
     pub(crate) misplaced: Vec<Span>,
 }
 
 impl Report {
-    /// Adds a diagnostic. It is not created if the report is full, and dropped if the report has it
-    /// already.
-    pub(crate) fn push(&mut self, create: impl FnOnce(&mut Suggester) -> Diagnostic) {
+    /// Adds a diagnostic, unless the report has it already.
+    pub(crate) fn push(&mut self, diagnostic: Diagnostic) {
+        self.push_with(|| diagnostic);
+    }
+
+    /// True if a further warning would be dropped, so that its suggestion is not worth computing.
+    pub(crate) fn is_full(&self) -> bool {
+        self.sink.is_full()
+    }
+
+    /// Like [`Self::push`], for a diagnostic with a suggestion. It is not created if the report is
+    /// full: 5,000 unknown names would need millions of comparisons.
+    pub(crate) fn push_with(&mut self, create: impl FnOnce() -> Diagnostic) {
         if self.sink.is_full() {
             if self
                 .sink
@@ -50,13 +59,13 @@ impl Report {
                 self.sink.count_dropped();
                 return;
             }
-            let diagnostic = self.create(create);
+            let diagnostic = self.with_context(create());
             if let Some(index) = self.sink.replace_warning(diagnostic) {
                 self.repetitions.remove(&index);
             }
             return;
         }
-        let diagnostic = self.create(create);
+        let diagnostic = self.with_context(create());
         let is_same = |earlier: &Diagnostic| {
             (earlier.span, earlier.code, &earlier.message)
                 == (diagnostic.span, diagnostic.code, &diagnostic.message)
@@ -77,21 +86,16 @@ impl Report {
         cause: Cause,
         code: Code,
         span: Span,
-        create: impl FnOnce(&mut Suggester) -> Diagnostic,
+        create: impl FnOnce() -> Diagnostic,
     ) {
         let diagnostics = self.sink.as_slice();
-        let is_same =
-            |index: &usize| diagnostics[*index].code == code && diagnostics[*index].span == span;
-        let same_cause = self
-            .repetitions
-            .iter_mut()
-            .filter(|(_, (known, _))| *known == cause);
-        let Some((first, (_, count))) = same_cause
-            .map(|(index, known)| (*index, known))
-            .find(|(index, _)| is_same(index))
-        else {
+        let same = self.repetitions.iter_mut().find(|(index, (known, _))| {
+            let earlier = &diagnostics[**index];
+            (*known, earlier.code, earlier.span) == (cause, code, span)
+        });
+        let Some((&first, (_, count))) = same else {
             let index = diagnostics.len();
-            self.push(create);
+            self.push_with(create);
             if self.sink.as_slice().len() > index {
                 self.repetitions.insert(index, (cause, 0));
             }
@@ -99,7 +103,7 @@ impl Report {
         };
         *count += 1;
         if *count <= MAX_MERGED {
-            let labels = self.create(create).labels;
+            let labels = self.with_context(create()).labels;
             self.sink.amend(first, |diagnostics| {
                 for label in labels {
                     if diagnostics.labels.len() < MAX_LABELS
@@ -115,19 +119,18 @@ impl Report {
         }
     }
 
-    fn create(&mut self, create: impl FnOnce(&mut Suggester) -> Diagnostic) -> Diagnostic {
-        let mut diagnostic = create(&mut self.suggester);
-        if let Some((span, message)) = &self.context {
+    /// Adds the label of the current instance, unless the diagnostic has a place in it.
+    fn with_context(&self, mut diagnostic: Diagnostic) -> Diagnostic {
+        if let Some(instance) = self.instance {
             let mut places = std::iter::once(diagnostic.span)
                 .chain(diagnostic.labels.iter().map(|label| label.span));
             let is_inside = |place: Span| {
-                place.source == span.source && span.start <= place.start && place.end <= span.end
+                place.source == instance.source
+                    && instance.start <= place.start
+                    && place.end <= instance.end
             };
             if !places.any(is_inside) {
-                diagnostic.labels.push(Label {
-                    span: *span,
-                    message: message.clone(),
-                });
+                diagnostic = diagnostic.with_label(instance, "in this instance");
             }
         }
         diagnostic.labels.truncate(MAX_LABELS);
@@ -135,30 +138,25 @@ impl Report {
     }
 
     /// Adds a warning if there is room.
-    pub(crate) fn warn(&mut self, create: impl FnOnce(&mut Suggester) -> Diagnostic) {
+    pub(crate) fn warn(
+        &mut self,
+        code: Code,
+        span: Span,
+        message: impl Into<String>,
+        help: impl Into<String>,
+    ) {
         if !self.sink.is_full() {
-            self.push(create);
+            self.push(Diagnostic::warning(code, span, message).with_help(help));
         }
     }
 
     /// Adds an error without labels and help.
-    pub(crate) fn error(&mut self, code: Code, span: Span, message: impl FnOnce() -> String) {
-        self.push(|_| Diagnostic::error(code, span, message()));
+    pub(crate) fn error(&mut self, code: Code, span: Span, message: impl Into<String>) {
+        self.push(Diagnostic::error(code, span, message));
     }
 
     pub(crate) fn extend(&mut self, diagnostics: impl IntoIterator<Item = Diagnostic>) {
         self.sink.extend(diagnostics);
-    }
-
-    /// The candidate that is most similar to `text`.
-    pub(crate) fn nearest<'c>(
-        &mut self,
-        text: &str,
-        candidates: impl IntoIterator<Item = &'c str>,
-    ) -> Option<&'c str> {
-        self.suggester
-            .nearest(text, candidates)
-            .map(|(name, _)| name)
     }
 
     pub(crate) fn retain_warnings(&mut self, keep: impl FnMut(&Diagnostic) -> bool) {
@@ -203,116 +201,77 @@ impl Report {
     }
 }
 
-/// Suggests names for misspelt ones.
-#[derive(Debug, Default)]
-pub(crate) struct Suggester {
-    comparisons: usize,
+/// The candidate that is most similar to `text`, and true if the difference is certainly a typing
+/// error.
+pub(crate) fn nearest<'c>(
+    text: &str,
+    candidates: impl IntoIterator<Item = &'c str>,
+) -> Option<(&'c str, bool)> {
+    let length = text.chars().count();
+    let limit = if length < 2 { 0 } else { (length / 3).max(1) };
+    let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
+    let distance = |candidate: &str| match candidate.eq_ignore_ascii_case(text) {
+        true => 1,
+        false => strsim::damerau_levenshtein(text, candidate),
+    };
+    let best = candidates
+        .into_iter()
+        .filter(|candidate| candidate.chars().count().abs_diff(length) <= limit)
+        .take(MAX_COMPARISONS)
+        // `m3` is not `m1` misspelt.
+        .filter(|candidate| without_digits(candidate) != without_digits(text))
+        .map(|candidate| (candidate, distance(candidate)))
+        .min_set_by_key(|(_, distance)| *distance);
+    let (name, distance) = *best.first().filter(|(_, distance)| *distance <= limit)?;
+    // The first letter is rarely wrong: `xlarge` is not `large` misspelt.
+    let same_first = name.chars().next() == text.chars().next();
+    let is_safe = best.iter().all_equal()
+        && same_first
+        && length > 3
+        && distance <= if length < 8 { 1 } else { 2 };
+    Some((name, is_safe))
 }
 
-impl Suggester {
-    /// The candidate that is most similar to `text`, and true if the difference is certainly a
-    /// typing error.
-    fn nearest<'c>(
-        &mut self,
-        text: &str,
-        candidates: impl IntoIterator<Item = &'c str>,
-    ) -> Option<(&'c str, bool)> {
-        let length = text.chars().count();
-        let limit = if length < 2 { 0 } else { (length / 3).max(1) };
-        let without_digits = |text: &str| {
-            text.chars()
-                .filter(|c| !c.is_ascii_digit())
-                .collect::<String>()
-        };
-        let mut nearest: Option<(&str, usize, bool)> = None;
-        for candidate in candidates {
-            if candidate == text || candidate.chars().count().abs_diff(length) > limit {
-                continue;
-            }
-            if self.comparisons >= MAX_COMPARISONS {
-                break;
-            }
-            self.comparisons += 1;
-            let distance = match candidate.eq_ignore_ascii_case(text) {
-                true => 1,
-                false => strsim::damerau_levenshtein(text, candidate),
-            };
-            // `m3` is not `m1` misspelt.
-            if distance > limit || without_digits(candidate) == without_digits(text) {
-                continue;
-            }
-            match nearest {
-                Some((_, least, _)) if distance > least => {}
-                Some((name, least, _)) if distance == least => {
-                    nearest = Some((name, least, name == candidate))
-                }
-                _ => nearest = Some((candidate, distance, true)),
-            }
-        }
-        let (name, distance, is_unique) = nearest?;
-        // The first letter is rarely wrong: `xlarge` is not `large` misspelt.
-        let same_first = name.chars().next() == text.chars().next();
-        let is_safe =
-            is_unique && same_first && length > 3 && distance <= if length < 8 { 1 } else { 2 };
-        Some((name, is_safe))
-    }
+/// True if `short` is the beginning or the last word of `long`: `net` of `network`, `type` of
+/// `instance_type`.
+fn is_part(long: &str, short: &str) -> bool {
+    let begins = long
+        .strip_prefix(short)
+        .is_some_and(|rest| !rest.bytes().all(|byte| byte.is_ascii_digit()));
+    let ends = long
+        .strip_suffix(short)
+        .is_some_and(|rest| rest.ends_with(['_', '.', '-']));
+    short.len() > 2 && (begins || ends)
+}
 
-    /// The only candidate that is the beginning or the last word of `text`, or the reverse: `net`
-    /// for `network`, `type` for `instance_type`.
-    fn part<'c>(
-        &mut self,
-        text: &str,
-        candidates: impl IntoIterator<Item = &'c str>,
-    ) -> Option<&'c str> {
-        let is_part = |long: &str, short: &str| {
-            let begins = long
-                .strip_prefix(short)
-                .is_some_and(|rest| !rest.bytes().all(|byte| byte.is_ascii_digit()));
-            let ends = long
-                .strip_suffix(short)
-                .is_some_and(|rest| rest.ends_with(['_', '.', '-']));
-            short.len() > 2 && (begins || ends)
-        };
-        let left = MAX_COMPARISONS.saturating_sub(self.comparisons);
-        let compared = candidates
-            .into_iter()
-            .take(left)
-            .inspect(|_| self.comparisons += 1);
-        let mut similar =
-            compared.filter(|candidate| is_part(text, candidate) || is_part(candidate, text));
-        similar.next().filter(|_| similar.next().is_none())
+/// Adds a suggestion to the error of an unknown name, with a fix, or the list of all names.
+pub(crate) fn suggest<'c>(
+    error: Diagnostic,
+    text: &str,
+    candidates: impl IntoIterator<Item = &'c str>,
+    list: &str,
+) -> Diagnostic {
+    let candidates = Vec::from_iter(candidates);
+    let related = candidates
+        .iter()
+        .filter(|other| is_part(text, other) || is_part(other, text));
+    let suggestion = nearest(text, candidates.iter().copied())
+        .or_else(|| Some((*related.exactly_one().ok()?, false)));
+    let Some((name, is_safe)) = suggestion else {
+        let has_list = !list.is_empty() && !candidates.is_empty();
+        return error.maybe_help(has_list.then(|| format!("{list}: {}", listed(candidates))));
+    };
+    let span = error.span;
+    if span.bytes().len() == text.len() + 2 {
+        let quoted = format!("\"{name}\"");
+        return error
+            .with_help(format!("did you mean {quoted}?"))
+            .with_fix(span, quoted, is_safe);
     }
-
-    /// Adds a suggestion to the error of an unknown name, with a fix, or the list of all names.
-    pub(crate) fn suggest<'c>(
-        &mut self,
-        error: Diagnostic,
-        text: &str,
-        candidates: impl IntoIterator<Item = &'c str> + Clone,
-        list: &str,
-    ) -> Diagnostic {
-        let nearest = self.nearest(text, candidates.clone());
-        match nearest.or_else(|| Some((self.part(text, candidates.clone())?, false))) {
-            Some((name, is_safe)) => {
-                let span = error.span;
-                let is_quoted = (span.end - span.start) as usize == text.len() + 2;
-                let name = if is_quoted {
-                    format!("\"{name}\"")
-                } else {
-                    name.to_owned()
-                };
-                let is_whole = is_quoted || (span.end - span.start) as usize == text.len();
-                let quote = if is_quoted { "" } else { "`" };
-                let error = error.with_help(format!("did you mean {quote}{name}{quote}?"));
-                if is_whole {
-                    error.with_fix(span, name, is_safe)
-                } else {
-                    error
-                }
-            }
-            None if list.is_empty() || candidates.clone().into_iter().next().is_none() => error,
-            None => error.with_help(format!("{list}: {}", listed(candidates))),
-        }
+    let error = error.with_help(format!("did you mean `{name}`?"));
+    match span.bytes().len() == text.len() {
+        true => error.with_fix(span, name, is_safe),
+        false => error,
     }
 }
 

@@ -12,17 +12,18 @@ mod strings;
 mod types;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use kit_lang::ast::{self, AstNode};
-use kit_lang::{Diagnostic, SourceId, Span, to_u32};
+use kit_lang::{Code, Diagnostic, SourceId, Span, to_u32};
 
 use self::components::Outer;
 use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
 use crate::hir::{
     Binding, DeclKind, Def, DefKind, DefRef, Expr, ExprId, Module, ParamsFile, Program, Target,
-    TextSpan, Ty, Unused, UnusedKind,
+    TextSpan, Ty, Unused,
 };
 use crate::names::{FxIndexMap, Name};
 use crate::report::Report;
@@ -47,8 +48,8 @@ struct Resolver<'a> {
     built: Module,
     kinds: Vec<DeclKind>,
     name_spans: Vec<(Name, TextSpan)>,
-    /// The names of `by_name` that are used, by index.
-    used: RefCell<Vec<bool>>,
+    /// The names of the top level that are used.
+    used: RefCell<BTreeSet<Name>>,
     /// Variables of the current body.
     scope: Vec<(Name, TextSpan)>,
     /// All variables, and true if they are used.
@@ -59,8 +60,7 @@ struct Resolver<'a> {
     outer: Option<Outer<'a>>,
     /// Depth of the current expression.
     depth: u32,
-    /// End of the last string without quotes that was reported.
-    bare_string_end: u32,
+
     /// The condition of each `if` of declarations.
     conditions: FxIndexMap<TextSpan, ExprId>,
 }
@@ -96,14 +96,11 @@ pub(crate) fn resolve(
     for (name, module, span) in uses {
         resolver.bind(name, Binding::Module(module, span), span);
     }
-    let components = resolver.program.modules.len();
+    let first_component = resolver.program.next_module();
     let built = resolver.resolve(&declarations);
     program.modules[module as usize] = built;
     // The types of a component may refer to those of the file.
-    let components = components..program.modules.len();
-    for module in
-        std::iter::once(module).chain(components.filter_map(|module| u16::try_from(module).ok()))
-    {
+    for module in std::iter::once(module).chain(first_component..program.next_module()) {
         types::check_aliases(program, report, module);
     }
 }
@@ -118,7 +115,7 @@ pub(crate) fn resolve_values(
     errors: ErrorRegions,
     hidden_from: Option<u32>,
 ) {
-    let module = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
+    let module = program.next_module();
     let empty = || Module::empty(source, Rc::from(""), false);
     program.modules.push(empty());
     let mut resolver = Resolver::new(program, report, module, empty());
@@ -166,7 +163,7 @@ impl<'a> Resolver<'a> {
             only_constants: false,
             outer: None,
             depth: 0,
-            bare_string_end: 0,
+
             conditions: FxIndexMap::default(),
         }
     }
@@ -177,10 +174,17 @@ impl Resolver<'_> {
         span.in_source(self.built.source)
     }
 
-    /// Reports an error at a place of the file.
-    fn error(&mut self, span: TextSpan, error: impl FnOnce(Span) -> Diagnostic) {
-        let span = self.span(span);
-        self.report.push(|_| error(span));
+    /// Reports an error at a place of the file, and returns the error expression.
+    fn fail(
+        &mut self,
+        code: Code,
+        span: TextSpan,
+        message: impl Into<String>,
+        help: Option<&str>,
+    ) -> Expr {
+        let error = Diagnostic::error(code, self.span(span), message);
+        self.report.push(error.maybe_help(help.map(str::to_owned)));
+        Expr::Error
     }
 
     /// Reports a name at `span` that conflicts with the one at `first`.
@@ -193,7 +197,7 @@ impl Resolver<'_> {
     ) {
         let (span, first) = (self.span(span), self.span(first));
         self.report
-            .push(|_| error(span, first, self.program.names.text(name)));
+            .push(error(span, first, self.program.names.text(name)));
     }
 
     fn intern(&mut self, written: &ast::Name) -> Name {
@@ -209,14 +213,13 @@ impl Resolver<'_> {
         // They come last: the others keep their positions, and the conditions are resolved before.
         let conditional = declarations.iter().flat_map(ast::Decl::conditional_groups);
         let declarations = &Vec::from_iter(declarations.iter().cloned().chain(conditional));
-        self.built.by_name.reserve(declarations.len());
-        self.program.names.reserve(declarations.len());
+
         let bound: Vec<Option<u32>> = declarations
             .iter()
             .map(|declaration| self.declare(declaration))
             .collect();
         self.declare_data_sources(declarations);
-        self.built.defs.reserve_exact(self.kinds.len());
+
         for (declaration, index) in declarations.iter().zip(bound) {
             self.scope.clear();
             self.check_allowed_here(declaration);
@@ -244,54 +247,41 @@ impl Resolver<'_> {
     /// Names that the file declares and does not use.
     fn unused(&self) -> Vec<Unused> {
         let used = self.used.borrow();
-        let names = self
+        let mut all = Vec::new();
+        for (&name, binding) in self
             .built
             .by_name
             .iter()
-            .enumerate()
-            .filter(|(at, _)| !used.get(*at).copied().unwrap_or(false));
-        let names = names.filter_map(|(_, (name, binding))| {
-            let (kind, span) = match binding {
-                Binding::Module(Some(_), span) => (UnusedKind::Module, *span),
-                Binding::Module(None, _) => return None,
-                Binding::Def(index) => {
-                    let kind = self.kinds[*index as usize];
-                    let may_be_unused = matches!(
-                        kind,
-                        DeclKind::Param
-                            | DeclKind::Let
-                            | DeclKind::Type
-                            | DeclKind::Fn
-                            | DeclKind::Component
-                    );
-                    let kind = may_be_unused.then_some(match self.built.is_test {
-                        true => UnusedKind::Variable,
-                        false => UnusedKind::Declared(kind),
-                    })?;
-                    (kind, self.name_spans[*index as usize].1)
-                }
+            .filter(|(name, _)| !used.contains(name))
+        {
+            let (kind, span) = match *binding {
+                Binding::Module(Some(_), span) => (DeclKind::Module, span),
+                Binding::Module(None, _) => continue,
+                Binding::Def(index) => match (
+                    self.kinds[index as usize],
+                    self.name_spans[index as usize].1,
+                ) {
+                    (
+                        DeclKind::Resource
+                        | DeclKind::Group
+                        | DeclKind::ResourceType
+                        | DeclKind::Role
+                        | DeclKind::Error,
+                        _,
+                    ) => continue,
+                    (_, span) if self.built.is_test => (DeclKind::Variable, span),
+                    declared => declared,
+                },
             };
-            Some(Unused {
-                name: *name,
-                span,
-                kind,
-            })
-        });
-        let variables = self.variables.iter().filter(|(_, (_, read))| !read);
-        let variables = variables.map(|(span, (name, _))| Unused {
-            name: *name,
-            span: *span,
-            kind: UnusedKind::Variable,
-        });
-        names.chain(variables).collect()
-    }
-
-    fn mark_used(used: &RefCell<Vec<bool>>, index: usize) {
-        let mut used = used.borrow_mut();
-        if used.len() <= index {
-            used.resize(index + 1, false);
+            all.push(Unused { name, span, kind });
         }
-        used[index] = true;
+        let variables = self.variables.iter().filter(|(_, (_, is_used))| !is_used);
+        all.extend(variables.map(|(&span, &(name, _))| Unused {
+            name,
+            span,
+            kind: DeclKind::Variable,
+        }));
+        all
     }
 
     fn text_span(node: &impl AstNode) -> TextSpan {
@@ -315,6 +305,9 @@ impl Resolver<'_> {
 
     fn push(&mut self, expr: Expr, span: TextSpan) -> ExprId {
         let id = ExprId(to_u32(self.built.exprs.len()));
+        if self.only_constants && matches!(expr, Expr::Def(_)) {
+            self.built.constant_uses.push(id);
+        }
         self.built.exprs.push(expr);
         self.built.spans.push(span);
         id

@@ -36,13 +36,12 @@ pub fn parameter_schemas(sources: &mut Sources, root: SourceId) -> Value {
 
 /// Returns the values of a union of literals.
 fn choices(program: &Program, ty: &Ty) -> Option<Vec<Value>> {
-    let Ty::Union(alternatives) = program.strip(ty) else {
-        return None;
-    };
-    let literal = |alternative| match program.strip(alternative) {
-        Ty::Lit(Lit::Str(text)) => Some(json!(&**text)),
-        Ty::Lit(Lit::Int(number)) => Some(json!(number)),
-        _ => None,
-    };
-    alternatives.iter().map(literal).collect()
+    let literals = program
+        .literals(ty)
+        .filter(|_| matches!(program.strip(ty), Ty::Union(_)))?;
+    let values = literals.iter().map(|literal| match literal {
+        Lit::Str(text) => json!(&**text),
+        Lit::Int(number) => json!(number),
+    });
+    Some(values.collect())
 }

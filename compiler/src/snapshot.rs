@@ -58,22 +58,21 @@ impl Inputs {
             Format::Json,
             "{\"version\": 1, \"aws.region\": \"eu-west-1\"}",
         );
-        let (mut answers, mut asked_at) = (Vec::new(), None);
+        let mut answers = Vec::new();
         for Entry {
             key,
             name,
             value,
-            span,
-            parts,
+            places,
         } in found
         {
             let Some(value) = value else { continue };
+            let span = places.span;
             match (key.as_str(), value) {
                 (_, value) if key.contains('.') => {
                     let answer = Answer {
                         by: sources.name(source).to_owned(),
-                        span: Some(span),
-                        parts,
+                        places: Some(places),
                         ..value.into()
                     };
                     answers.push((key, answer));
@@ -83,7 +82,7 @@ impl Inputs {
                     span,
                     &format!("expected version {VERSION} of the snapshot format"),
                 )),
-                ("asked_at", Value::String(text)) => asked_at = Some(text),
+                ("asked_at", Value::String(_)) => {}
                 ("asked_at", _) => errors.push(invalid(span, "`asked_at`: expected a string")),
                 _ => errors.push(invalid(name, &format!("`{key}` is not a data source"))),
             }
@@ -93,14 +92,7 @@ impl Inputs {
         }
         self.answers.extend(answers);
         self.has_snapshot = true;
-        self.snapshot_time = asked_at;
         Ok(())
-    }
-
-    /// The time of the snapshot, if it has one.
-    #[must_use]
-    pub fn snapshot_asked_at(&self) -> Option<&str> {
-        self.snapshot_time.as_deref()
     }
 }
 

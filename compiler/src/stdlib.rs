@@ -22,8 +22,3 @@ pub(crate) fn parsed(module: &Module) -> Parse {
         None => kit_lang::parse(module.text),
     }
 }
-
-/// True if clusters can use the provider of a module.
-pub(crate) fn has_provider(module: &Module) -> bool {
-    module.text.contains("\nextern resource Provider ")
-}

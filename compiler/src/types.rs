@@ -213,6 +213,31 @@ impl Program {
         }
     }
 
+    /// The alternatives of a type, including `none`.
+    pub(crate) fn alternatives(&self, ty: &Ty) -> Vec<Ty> {
+        match self.strip(ty) {
+            Ty::Union(alternatives) => alternatives
+                .iter()
+                .flat_map(|one| self.alternatives(one))
+                .collect(),
+            Ty::Opt(inner) => [self.alternatives(inner), vec![Ty::None]].concat(),
+            // A named type keeps its name, and so its condition.
+            _ => vec![ty.clone()],
+        }
+    }
+
+    /// The literals of a type that allows only literals, and perhaps `none`.
+    pub(crate) fn literals(&self, ty: &Ty) -> Option<Vec<Lit>> {
+        let literal = |one: &Ty| match self.strip(one) {
+            Ty::Lit(literal) => Some(literal.clone()),
+            _ => None,
+        };
+        self.alternatives(self.strip_optional(ty))
+            .iter()
+            .map(literal)
+            .collect()
+    }
+
     /// True if a value of this type is secret or contains a secret.
     pub(crate) fn holds_secret(&self, ty: &Ty) -> bool {
         match self.strip(ty) {
@@ -223,23 +248,10 @@ impl Program {
 
     /// The type without `secret`, for values in parameter files.
     pub(crate) fn without_secrets(&self, ty: &Ty) -> Ty {
-        if !self.holds_secret(ty) {
-            return ty.clone();
-        }
-        let inner = |ty: &Ty| Rc::new(self.without_secrets(ty));
         match self.strip(ty) {
+            _ if !self.holds_secret(ty) => ty.clone(),
             Ty::Secret(of) => (**of).clone(),
-            Ty::List(of) => Ty::List(inner(of)),
-            Ty::Map(of) => Ty::Map(inner(of)),
-            Ty::Opt(of) => Ty::Opt(inner(of)),
-            Ty::Record(record) => {
-                let public_field = |field: &FieldTy| FieldTy {
-                    ty: self.without_secrets(&field.ty),
-                    ..field.clone()
-                };
-                Ty::record(record.fields.iter().map(public_field).collect())
-            }
-            other => other.clone(),
+            other => map_inner(other, |inner| self.without_secrets(inner)),
         }
     }
 
@@ -355,18 +367,22 @@ pub(crate) fn widen(ty: &Ty) -> Ty {
 
 /// The type without inferred literals, for messages.
 pub(crate) fn general(ty: &Ty) -> Ty {
-    let inner = |ty: &Ty| Rc::new(general(ty));
+    base(&map_inner(ty, general))
+}
+
+/// Replaces the types in a list, a map, an optional type or a record.
+fn map_inner(ty: &Ty, map: impl Fn(&Ty) -> Ty) -> Ty {
     match ty {
-        Ty::List(of) => Ty::List(inner(of)),
-        Ty::Map(of) => Ty::Map(inner(of)),
-        Ty::Opt(of) => Ty::Opt(inner(of)),
+        Ty::List(of) => Ty::list(map(of)),
+        Ty::Map(of) => Ty::Map(Rc::new(map(of))),
+        Ty::Opt(of) => Ty::optional(map(of)),
         Ty::Record(record) => {
             let fields = record.fields.iter().map(|field| FieldTy {
-                ty: general(&field.ty),
+                ty: map(&field.ty),
                 ..field.clone()
             });
             Ty::record(fields.collect())
         }
-        other => base(other),
+        other => other.clone(),
     }
 }

@@ -168,6 +168,19 @@ pub(crate) struct ResourceConfig {
     pub(crate) fields: Vec<Value>,
 }
 
+impl ResourceConfig {
+    /// The fields that are set and not `none`, with their names.
+    pub(crate) fn set_fields<'c>(
+        &'c self,
+        program: &'c Program,
+    ) -> impl Iterator<Item = (&'c str, &'c Value)> {
+        let fields = program.schema(self.def).fields.iter().zip(&self.fields);
+        fields
+            .filter(|(field, value)| !field.is_runtime && !value.is_none() && !value.is_missing())
+            .map(|(field, value)| (program.names.text(field.name), value))
+    }
+}
+
 /// A script with its variables.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Script {
@@ -234,6 +247,10 @@ impl Data {
         Self::Runtime(Rc::new(RuntimeValue::Secret(name.into())))
     }
 
+    pub(crate) fn record(fields: impl IntoIterator<Item = (Name, Value)>) -> Self {
+        Self::Record(Rc::new(fields.into_iter().collect()))
+    }
+
     /// The number of some elements.
     pub(crate) fn count(count: usize) -> Self {
         Self::Int(i64::try_from(count).unwrap_or(i64::MAX))
@@ -260,17 +277,10 @@ impl PartialEq for Data {
             (Self::Cidr(a), Self::Cidr(b)) => a == b,
             (Self::Range(a, b), Self::Range(c, d)) => (a, b) == (c, d) || (a > b && c > d),
             (Self::Range(first, last), Self::List(items))
-            | (Self::List(items), Self::Range(first, last)) => {
-                let length = last
-                    .checked_sub(*first)
-                    .and_then(|n| n.checked_add(1))
-                    .map_or(0, |n| n.max(0));
-                i64::try_from(items.len()).is_ok_and(|n| n == length)
-                    && items
-                        .iter()
-                        .zip(*first..=*last)
-                        .all(|(item, n)| item.data == Self::Int(n))
-            }
+            | (Self::List(items), Self::Range(first, last)) => items
+                .iter()
+                .map(|item| item.data.clone())
+                .eq((*first..=*last).map(Self::Int)),
             (Self::List(a), Self::List(b)) => a == b,
             (Self::Map(a), Self::Map(b)) => a == b,
             (Self::Record(a), Self::Record(b)) => {
@@ -320,8 +330,32 @@ impl Value {
         self.is_unresolved() || matches!(self.data, Data::Runtime(_))
     }
 
-    /// Returns the first result of `find` for the values that a collection, a script or a
-    /// configuration contains directly.
+    /// The parts of a string with runtime values. Any other value is its own part.
+    pub(crate) fn pieces(&self) -> &[Value] {
+        match self.as_runtime() {
+            Some(RuntimeValue::Concat(parts)) => parts,
+            _ => std::slice::from_ref(self),
+        }
+    }
+
+    pub(crate) fn as_runtime(&self) -> Option<&RuntimeValue> {
+        match &self.data {
+            Data::Runtime(runtime) => Some(runtime),
+            _ => None,
+        }
+    }
+
+    /// The resources of the declaration `def` with this value: one, or each entry of a map.
+    pub(crate) fn resources(&self, def: DefRef) -> Vec<(Resource, &Value)> {
+        let Data::Map(entries) = &self.data else {
+            return vec![(Resource::new(ResourceKind::Resource, def, 0), self)];
+        };
+        let resources = (0..).map(|index| Resource::new(ResourceKind::Entry, def, index));
+        resources.zip(entries.values()).collect()
+    }
+
+    /// Returns the first result of `find` for the values that a collection, a script, a
+    /// configuration or a string contains directly.
     #[inline]
     fn find_inside<'v, T>(&'v self, mut find: impl FnMut(&'v Value) -> Option<T>) -> Option<T> {
         match &self.data {
@@ -330,6 +364,9 @@ impl Value {
             Data::Script(script) => script.variables.values().find_map(find),
             Data::Record(fields) => fields.iter().find_map(|(_, value)| find(value)),
             Data::Config(config) => config.fields.iter().find_map(find),
+            Data::Runtime(runtime) if let RuntimeValue::Concat(parts) = &**runtime => {
+                parts.iter().find_map(find)
+            }
             _ => None,
         }
     }
@@ -355,9 +392,7 @@ impl Value {
             match &value.data {
                 // In the graph, it is a list.
                 Data::Range(first, last) if first <= last => {
-                    *parts = parts.saturating_add(
-                        usize::try_from(last.abs_diff(*first)).unwrap_or(usize::MAX),
-                    );
+                    *parts = parts.saturating_add(range_length(*first, *last) - 1);
                 }
                 _ => {
                     value.any_inside(|inner| {
@@ -385,44 +420,35 @@ impl Value {
                 let set_fields = config.fields.iter().filter(|field| !field.is_missing());
                 set_fields.filter_map(Value::first_unresolved).next()
             }
-            Data::Runtime(runtime) => match &**runtime {
-                RuntimeValue::Concat(parts) => parts.iter().find_map(Value::first_unresolved),
-                _ => None,
-            },
+
             _ => self.find_inside(Value::first_unresolved),
         }
     }
 
-    /// The first runtime field inside.
+    /// True if there is a runtime field inside, except in scripts and configurations.
     pub(crate) fn has_runtime_field(&self) -> bool {
-        match &self.data {
-            Data::Runtime(runtime) => match &**runtime {
-                RuntimeValue::Field(..) => true,
-                RuntimeValue::Concat(parts) => parts.iter().any(Value::has_runtime_field),
-                RuntimeValue::Secret(_) => false,
-            },
-            Data::Script(_) | Data::Config(_) => false,
-            _ => self.any_inside(Value::has_runtime_field),
-        }
+        matches!(self.as_runtime(), Some(RuntimeValue::Field(..)))
+            || !matches!(self.data, Data::Script(_) | Data::Config(_))
+                && self.any_inside(Value::has_runtime_field)
     }
 
     /// True if there is a secret inside.
     pub(crate) fn has_secret(&self, program: &Program) -> bool {
-        let has = |value: &Value| value.has_secret(program);
         match &self.data {
             Data::Unknown(unknown) => unknown.is_secret(program),
-            Data::Runtime(runtime) => match &**runtime {
-                RuntimeValue::Secret(_) => true,
-                RuntimeValue::Concat(parts) => parts.iter().any(has),
-                RuntimeValue::Field(..) => false,
-            },
+            Data::Runtime(runtime) if let RuntimeValue::Secret(_) = **runtime => true,
             Data::Config(_) => false,
-            _ => self.any_inside(has),
+            _ => self.any_inside(|value| value.has_secret(program)),
         }
     }
 
-    /// The first runtime value inside.
+    /// True if there is a runtime value inside.
     pub(crate) fn has_runtime_value(&self) -> bool {
         matches!(self.data, Data::Runtime(_)) || self.any_inside(Value::has_runtime_value)
     }
+}
+
+/// The number of elements of a range, at most `usize::MAX`.
+pub(crate) fn range_length(first: i64, last: i64) -> usize {
+    (first..=last).size_hint().0
 }

@@ -11,7 +11,7 @@ mod unused;
 pub(crate) use allowances::{allow, allowances_in};
 pub(crate) use cluster_tests::idle_test;
 
-use kit_lang::{Code, Diagnostic, Span};
+use kit_lang::Code;
 
 use crate::codes;
 use crate::hir::Program;
@@ -37,7 +37,7 @@ const REMOTE: &str = "https://";
 pub(crate) fn find(program: &Program, sources: &Sources, report: &mut Report) {
     let has_errors = report.has_errors();
     let variables = scripts::Variables::new(program);
-    for (index, module) in program.modules.iter().enumerate() {
+    for (number, module) in (0..).zip(&program.modules) {
         let Some(source) = sources.get(module.source) else {
             continue;
         };
@@ -51,7 +51,7 @@ pub(crate) fn find(program: &Program, sources: &Sources, report: &mut Report) {
         let is_module =
             module.source != program.module(0).source || program.module(0).is_for_others();
         unused::find(program, module, &source.text, !is_module, report);
-        let number = u16::try_from(index).unwrap_or(u16::MAX);
+
         conditions::find(program, number, report);
         swarm::find(program, number, report);
         scripts::find(program, number, &variables, report);
@@ -67,10 +67,6 @@ pub(crate) fn find(program: &Program, sources: &Sources, report: &mut Report) {
     } else {
         allowances::check(program, report);
     }
-}
-
-fn warn(report: &mut Report, code: Code, span: Span, message: String, help: impl Into<String>) {
-    report.warn(|_| Diagnostic::warning(code, span, message).with_help(help));
 }
 
 #[cfg(test)]

@@ -3,21 +3,8 @@
 //! values with NUL and unknown shells.
 #![no_main]
 
-use kit_graph::{Answers, Properties, Script, SecretText, Value, shell_of, why_no_variable};
+use kit_graph::{Properties, Script, SecretText, Secrets, Value, shell_of, why_no_variable};
 use libfuzzer_sys::fuzz_target;
-
-/// Resolves each runtime field and secret to its own name.
-struct Echo;
-
-impl Answers for Echo {
-    fn live(&self, address: &str) -> Option<String> {
-        Some(address.to_owned())
-    }
-
-    fn secret(&self, name: &str) -> Option<SecretText> {
-        Some(SecretText::new(name.to_owned()))
-    }
-}
 
 /// Reads `NAME='…'\n` as a shell does: text between quotes is literal, and outside of them only
 /// `\'` is allowed. Returns the name, the value and the remaining text.
@@ -70,7 +57,11 @@ fuzz_target!(|bytes: &[u8]| {
         text: text.clone(),
         variables: variables.clone(),
     };
-    let rendered = match script.render("/run/a file", &Echo) {
+    // Each runtime field and secret has its own name as its value.
+    let secret = |name: &str| (name.to_owned(), SecretText::new(name.to_owned()));
+    let secrets: Secrets = script.secrets().into_iter().map(secret).collect();
+    let resolved = script.resolve(&|address| Some(address.to_owned()));
+    let rendered = match resolved.and_then(|script| script.render("/run/a file", &secrets)) {
         Ok(rendered) => rendered,
         Err(error) => {
             let invalid = shell_of(&text).is_err()

@@ -10,13 +10,7 @@ const STRING: u8 = b'"';
 
 /// The position of the first bracket, or `<` of a type, that is deeper than [`MAX_DEPTH`].
 pub(crate) fn first_too_deep(text: &str) -> Option<usize> {
-    open_brackets(text).err()
-}
-
-/// The number of brackets that are open at the end, or the position of the first one that is too
-/// deep.
-pub(crate) fn open_brackets(text: &str) -> Result<usize, usize> {
-    scan(text, true)
+    scan(text, true).err()
 }
 
 /// True if a text closes all its brackets, and none is too deep. Indentation does not matter.
@@ -24,6 +18,8 @@ pub(crate) fn is_balanced(text: &str) -> bool {
     scan(text, false) == Ok(0)
 }
 
+/// The number of brackets that are open at the end, or the position of the first one that is too
+/// deep.
 fn scan(text: &str, declarations_close: bool) -> Result<usize, usize> {
     let bytes = text.as_bytes();
     let mut frames: Vec<u8> = Vec::new();

@@ -71,22 +71,15 @@ pub struct Label {
     pub message: String,
 }
 
-/// A text change. An empty span is an insertion.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Edit {
-    /// Replaced text.
-    pub span: Span,
-    /// New text.
-    pub replacement: String,
-}
-
 /// A fix that programs can apply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Fix {
     /// Title, with the same text as the advice: `write \`10GiB\``.
     pub title: String,
-    /// Changes, which must be applied together.
-    pub edits: Vec<Edit>,
+    /// Replaced text. An empty span is an insertion.
+    pub span: Span,
+    /// New text.
+    pub replacement: String,
     /// True if the fix is certainly correct and can be applied without confirmation.
     pub safe: bool,
 }
@@ -182,7 +175,8 @@ impl Diagnostic {
             });
         self.fix = Some(Box::new(Fix {
             title,
-            edits: vec![Edit { span, replacement }],
+            span,
+            replacement,
             safe,
         }));
         self

@@ -332,141 +332,111 @@ fn is_declaration(word: &str) -> bool {
     declaration_keywords().any(|keyword| keyword == word)
 }
 
-/// Common text of other languages: its error code, advice, and the replacement that `kitc fix`
-/// applies.
-const HINTS: &[(&str, Code, &str, Option<&str>)] = &[
+/// Common text of other languages: its error code, advice, and the replacement that editors
+/// offer.
+const HINTS: &[(&[&str], Code, &str, Option<&str>)] = &[
     (
-        ";",
+        &[";"],
         codes::STRAY_CHARACTER,
         "remove `;`: each item is on its own line",
         Some(""),
     ),
     (
-        ":",
+        &[":"],
         codes::EXPECTED_PART,
         "use `=` between a name and its value",
         Some(" ="),
     ),
-    ("and", codes::FOREIGN_OPERATOR, "use `&&`", Some("&&")),
-    ("or", codes::FOREIGN_OPERATOR, "use `||`", Some("||")),
-    ("=", codes::FOREIGN_OPERATOR, "use `==` to compare", None),
+    (&["and"], codes::FOREIGN_OPERATOR, "use `&&`", Some("&&")),
+    (&["or"], codes::FOREIGN_OPERATOR, "use `||`", Some("||")),
+    (&["="], codes::FOREIGN_OPERATOR, "use `==` to compare", None),
     (
-        "=>",
+        &["=>"],
         codes::FOREIGN_OPERATOR,
         "use `[for x in list { value }]`",
         None,
     ),
     (
-        "%",
+        &["%"],
         codes::FOREIGN_OPERATOR,
         "use `a.mod(b)`; a percentage is one word: `25%`",
         None,
     ),
-    ("/", codes::FOREIGN_OPERATOR, "use `a.div(b)`", None),
+    (&["/"], codes::FOREIGN_OPERATOR, "use `a.div(b)`", None),
     (
-        "?",
+        &["?"],
         codes::FOREIGN_OPERATOR,
         "use `if condition then a else b`",
         None,
     ),
     (
-        "if",
+        &["if"],
         codes::FOREIGN_OPERATOR,
         "the condition comes first: `if c then a else b`, or `if c { … }`",
         None,
     ),
     (
-        "..",
+        &[".."],
         codes::FOREIGN_OPERATOR,
         "use `1..=3`, which includes both ends",
         None,
     ),
     (
-        "${",
+        &["${"],
         codes::EXPECTED_VALUE,
         "outside of a string, use the name without `${` and `}`",
         None,
     ),
     (
-        "'",
+        &["'"],
         codes::STRAY_CHARACTER,
         "strings have double quotes",
         None,
     ),
     (
-        "//",
+        &["//", "/*", "--", "<!--"],
         codes::FOREIGN_OPERATOR,
         "comments begin with `#`",
         None,
     ),
     (
-        "/*",
-        codes::FOREIGN_OPERATOR,
-        "comments begin with `#`",
-        None,
-    ),
-    (
-        "--",
-        codes::FOREIGN_OPERATOR,
-        "comments begin with `#`",
-        None,
-    ),
-    (
-        "<!--",
-        codes::FOREIGN_OPERATOR,
-        "comments begin with `#`",
-        None,
-    ),
-    (
-        "variable",
+        &["variable"],
         codes::EXPECTED_DECLARATION,
         "use `param name: type = default`",
         None,
     ),
     (
-        "locals",
+        &["locals", "const", "var"],
         codes::EXPECTED_DECLARATION,
         "use `let name = value`",
         None,
     ),
     (
-        "const",
-        codes::EXPECTED_DECLARATION,
-        "use `let name = value`",
-        None,
-    ),
-    (
-        "var",
-        codes::EXPECTED_DECLARATION,
-        "use `let name = value`",
-        None,
-    ),
-    (
-        "def",
+        &["def"],
         codes::EXPECTED_DECLARATION,
         "use `fn name(…): type = value`",
         None,
     ),
     (
-        "import",
+        &["import"],
         codes::EXPECTED_DECLARATION,
         "the keyword is `use`",
         Some("use"),
     ),
     (
-        "module",
+        &["module"],
         codes::EXPECTED_DECLARATION,
         "use `use \"./file.kit\"`, or `resource name = Component { … }`",
         None,
     ),
     (
-        "provider",
+        &["provider"],
         codes::EXPECTED_DECLARATION,
         "`provider` is a field of `cluster`",
         None,
     ),
     (
-        "member",
+        &["member"],
         codes::EXPECTED_DECLARATION,
         "a `member` belongs in the braces of a `group`",
         None,
@@ -573,11 +543,12 @@ fn with_hint(diagnostic: Diagnostic, text: &str, start: usize, end: usize) -> Di
             !word.is_empty() && rest.starts_with(hint)
         }
     };
-    // The longest first: `===` before `=`.
+    // The longest first: `=>` before `=`.
     let hint = HINTS
         .iter()
-        .filter(|(hint, ..)| matches(hint))
-        .max_by_key(|(hint, ..)| hint.len());
+        .flat_map(|hint| hint.0.iter().map(move |written| (*written, hint)))
+        .filter(|(written, _)| matches(written))
+        .max_by_key(|(written, _)| written.len());
     if let Some((number, literal)) = with_unit(text, word, start) {
         let diagnostic = Diagnostic {
             message: "a number and its unit must be one word".to_owned(),
@@ -589,7 +560,7 @@ fn with_hint(diagnostic: Diagnostic, text: &str, start: usize, end: usize) -> Di
             true,
         );
     }
-    if let Some((written, code, advice, replacement)) = hint {
+    if let Some((written, (_, code, advice, replacement))) = hint {
         let diagnostic = Diagnostic {
             code: *code,
             ..diagnostic.with_help(*advice)

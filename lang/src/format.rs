@@ -30,19 +30,14 @@ pub fn format_parsed(parsed: &Parse, text: &str) -> Result<String, Vec<Diagnosti
 }
 
 /// Formats a text without errors and keeps its line breaks, regardless of the line length.
-pub(crate) fn layout(parsed: &Parse, text: &str) -> String {
-    let mut formatter = Formatter {
-        text,
-        out: String::with_capacity(text.len() + text.len() / 8),
-        ..Formatter::default()
-    };
+pub(crate) fn layout(parsed: &Parse) -> String {
+    let mut formatter = Formatter::default();
     formatter.file(&parsed.green);
     formatter.out
 }
 
 #[derive(Default)]
-struct Formatter<'text> {
-    text: &'text str,
+struct Formatter {
     out: String,
     scratch: String,
     level: usize,
@@ -60,23 +55,14 @@ struct Equals {
     width: usize,
 }
 
-/// A child with its start in the text. Tokens also have their end.
-type Child<'tree> = NodeOrToken<(&'tree GreenNodeData, usize), (SyntaxKind, usize, usize)>;
+/// A node, or the kind and text of a token.
+type Child<'tree> = NodeOrToken<&'tree GreenNodeData, (SyntaxKind, &'tree str)>;
 
-/// Returns the children of a node with their positions.
-fn children(node: &GreenNodeData, start: usize) -> impl Iterator<Item = Child<'_>> {
-    let mut at = start;
-    node.children().map(move |child| {
-        let begin = at;
-        match child {
-            NodeOrToken::Node(node) => {
-                at += usize::from(node.text_len());
-                NodeOrToken::Node((node, begin))
-            }
-            NodeOrToken::Token(token) => {
-                at += usize::from(token.text_len());
-                NodeOrToken::Token((Kit::kind_from_raw(token.kind()), begin, at))
-            }
+fn children(node: &GreenNodeData) -> impl Iterator<Item = Child<'_>> {
+    node.children().map(|child| match child {
+        NodeOrToken::Node(node) => NodeOrToken::Node(node),
+        NodeOrToken::Token(token) => {
+            NodeOrToken::Token((Kit::kind_from_raw(token.kind()), token.text()))
         }
     })
 }
@@ -85,28 +71,21 @@ fn kind_of(node: &GreenNodeData) -> SyntaxKind {
     Kit::kind_from_raw(node.kind())
 }
 
-/// Trivia between two parts of an item: the number of line breaks, and comments as start, end and
-/// whether a line break precedes them.
+/// Trivia between two parts of an item: the number of line breaks, and comments with whether a
+/// line break precedes them.
 #[derive(Default)]
-struct Gap {
+struct Gap<'tree> {
     newlines: usize,
-    comments: Vec<(usize, usize, bool)>,
+    comments: Vec<(&'tree str, bool)>,
 }
 
-impl Gap {
-    fn clear(&mut self) {
-        self.newlines = 0;
-        self.comments.clear();
-    }
-}
-
-impl Formatter<'_> {
+impl Formatter {
     fn file(&mut self, file: &GreenNodeData) {
         let mut row = Row::new(Style {
             padded: false,
             commas: false,
         });
-        for child in children(file, 0) {
+        for child in children(file) {
             self.row_child(&mut row, child);
         }
         self.end_run(&mut row.run);
@@ -115,38 +94,37 @@ impl Formatter<'_> {
         }
     }
 
-    fn node(&mut self, node: &GreenNodeData, start: usize) {
+    fn node(&mut self, node: &GreenNodeData) {
         let kind = kind_of(node);
         if let Some(style) = style(kind) {
-            self.brackets(node, start, style);
+            self.brackets(node, style);
         } else if matches!(kind, SyntaxKind::STRING | SyntaxKind::SCRIPT) {
-            let end = start + usize::from(node.text_len());
-            self.out.push_str(&self.text[start..end]);
+            self.out.push_str(&node.to_string());
         } else {
-            self.plain(node, kind, start);
+            self.plain(node, kind);
         }
     }
 
     // ---- Other nodes: tokens with or without a space between them
 
-    fn plain(&mut self, node: &GreenNodeData, parent: SyntaxKind, start: usize) {
+    fn plain(&mut self, node: &GreenNodeData, parent: SyntaxKind) {
         let mut before: Option<SyntaxKind> = None;
         let mut gap = Gap::default();
         let begin = self.out.len();
         let mut equals = None;
-        for child in children(node, start) {
+        for child in children(node) {
             let kind = match &child {
-                NodeOrToken::Node((node, _)) => kind_of(node),
-                NodeOrToken::Token((SyntaxKind::NEWLINE, ..)) => {
+                NodeOrToken::Node(node) => kind_of(node),
+                NodeOrToken::Token((SyntaxKind::NEWLINE, _)) => {
                     gap.newlines += 1;
                     continue;
                 }
-                NodeOrToken::Token((SyntaxKind::WHITESPACE, ..)) => continue,
-                NodeOrToken::Token((kind, at, end)) if kind.is_comment() => {
-                    gap.comments.push((*at, *end, gap.newlines > 0));
+                NodeOrToken::Token((SyntaxKind::WHITESPACE, _)) => continue,
+                NodeOrToken::Token((kind, text)) if kind.is_comment() => {
+                    gap.comments.push((*text, gap.newlines > 0));
                     continue;
                 }
-                NodeOrToken::Token((kind, ..)) => *kind,
+                NodeOrToken::Token((kind, _)) => *kind,
             };
             if parent == SyntaxKind::FIELD && kind == SyntaxKind::EQ && equals.is_none() {
                 equals = Some(Equals {
@@ -157,10 +135,10 @@ impl Formatter<'_> {
             if let Some(before) = before {
                 self.gap(parent, before, kind, &gap);
             }
-            gap.clear();
+            gap = Gap::default();
             match child {
-                NodeOrToken::Node((node, at)) => self.node(node, at),
-                NodeOrToken::Token((_, at, end)) => self.out.push_str(&self.text[at..end]),
+                NodeOrToken::Node(node) => self.node(node),
+                NodeOrToken::Token((_, text)) => self.out.push_str(text),
             }
             before = Some(kind);
         }
@@ -169,15 +147,15 @@ impl Formatter<'_> {
         }
     }
 
-    fn gap(&mut self, parent: SyntaxKind, before: SyntaxKind, after: SyntaxKind, gap: &Gap) {
+    fn gap(&mut self, parent: SyntaxKind, before: SyntaxKind, after: SyntaxKind, gap: &Gap<'_>) {
         if !gap.comments.is_empty() {
-            for (at, end, on_own_line) in &gap.comments {
+            for (comment, on_own_line) in &gap.comments {
                 if *on_own_line {
                     self.continue_line();
                 } else {
                     self.out.push(' ');
                 }
-                self.out.push_str(self.text[*at..*end].trim_end());
+                self.out.push_str(comment.trim_end());
             }
             self.continue_line();
         } else if gap.newlines > 0

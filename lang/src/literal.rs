@@ -286,11 +286,7 @@ fn bad_address(text: &str, address: &str) -> LiteralProblem {
     let parts: Vec<&str> = address.split('.').collect();
     if text == address && parts.len() == 2 && !address.contains(':') {
         let problem = LiteralProblem::bad_number(format!("`{text}`: fractions are not supported"));
-        return match whole_in_smaller_unit(parts[0], parts[1]) {
-            Some(literal) => problem.instead(literal),
-            None => problem
-                .help("use a whole number, a percentage such as `25%`, or quotes for a version"),
-        };
+        return problem.help("use a whole number in a smaller unit, a percentage such as `25%`, or quotes for a version");
     }
     if parts.len() == 1 && !address.contains(':') {
         let problem = LiteralProblem::bad_number(format!("`{text}` is not a network"));
@@ -316,26 +312,6 @@ fn bad_address(text: &str, address: &str) -> LiteralProblem {
             problem.help("an IPv4 address has four numbers from 0 to 255, such as `172.31.16.101`")
         }
     }
-}
-
-/// The same quantity in a smaller unit, if it is a whole number there: `1.5GiB` is `1536MiB`.
-fn whole_in_smaller_unit(whole: &str, rest: &str) -> Option<String> {
-    let (decimals, unit) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
-    let scale = 10_u64.checked_pow(u32::try_from(decimals.len()).ok()?)?;
-    let units = [BYTE_UNITS, DURATION_UNITS]
-        .into_iter()
-        .find(|units| units.iter().any(|(name, _)| *name == unit))?;
-    let index = units.iter().position(|(name, _)| *name == unit)?;
-    let scaled = decimals.parse::<u64>().ok()?.checked_mul(units[index].1)?;
-    let total = whole
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(units[index].1)?
-        .checked_add(scaled / scale)?;
-    let (name, smaller) = units[index + 1..]
-        .iter()
-        .find(|(_, smaller)| total % smaller == 0)?;
-    (scaled % scale == 0).then(|| format!("{}{name}", total / smaller))
 }
 
 #[cfg(test)]
@@ -370,8 +346,6 @@ mod tests {
             ("10g", "10GiB"),
             ("30sec", "30s"),
             ("2hours", "2h"),
-            ("1.5GiB", "1536MiB"),
-            ("1.5h", "90min"),
             ("1_000", "1000"),
             ("10.0.0.1/16", "10.0.0.0/16"),
         ] {
@@ -392,6 +366,7 @@ mod tests {
         for (text, expected) in [
             ("5m", "`5min` for minutes"),
             ("7x", "units are"),
+            ("1.5GiB", "a smaller unit"),
             ("1.2.3.400", "four numbers"),
             ("10.0.0.01", "`10.0.0.1`"),
             ("10.0.0.0/33", "/0 and /32"),

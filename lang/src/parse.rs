@@ -58,16 +58,12 @@ impl Parse {
         if self.errors.kept.is_empty() {
             return Vec::new();
         }
-        self.diagnostics_in(&self.syntax().to_string(), source)
-    }
-
-    /// The same errors, faster. `text` must be the text that was parsed.
-    pub fn diagnostics_in(&self, text: &str, source: SourceId) -> Vec<Diagnostic> {
+        let text = self.syntax().to_string();
         let mut all: Vec<Diagnostic> = self
             .errors
             .kept
             .iter()
-            .map(|error| diagnostics::diagnostic(error, text, source))
+            .map(|error| diagnostics::diagnostic(error, &text, source))
             .collect();
         all.sort_by_key(|diagnostic| diagnostic.span);
         all

@@ -95,7 +95,7 @@ pub struct LineColumn {
 }
 
 /// Start offsets of the lines of a text.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineIndex {
     starts: Vec<u32>,
 }
@@ -116,29 +116,25 @@ impl LineIndex {
     /// Returns line and column of a byte offset. Offsets after the end count as the end, and
     /// offsets inside a character as that character.
     pub fn position(&self, text: &str, at: u32) -> LineColumn {
-        let at = at.min(to_u32(text.len()));
-        let line = self.starts.partition_point(|start| *start <= at).max(1);
-        let start = self.starts.get(line - 1).copied().unwrap_or(0) as usize;
-        let before = &text.as_bytes()[start.min(text.len())..at as usize];
-        // UTF-8 continuation bytes (0b10xxxxxx) are not counted.
-        let mut column = before.iter().filter(|byte| **byte & 0xC0 != 0x80).count();
-        if !text.is_char_boundary(at as usize) {
-            column = column.saturating_sub(1);
-        }
+        let at = text.floor_char_boundary(at as usize);
+        let line = to_u32(self.starts.partition_point(|start| *start as usize <= at));
+        let before = self.start(line).and_then(|start| text.get(start..at));
+        let column = before.unwrap_or_default().chars().count();
         LineColumn {
-            line: to_u32(line),
+            line,
             column: to_u32(column + 1),
         }
     }
 
+    /// Returns the offset at which a line (from 1) starts.
+    pub fn start(&self, line: u32) -> Option<usize> {
+        Some(*self.starts.get(line.checked_sub(1)? as usize)? as usize)
+    }
+
     /// Returns a line (from 1) without its newline.
     pub fn line<'text>(&self, text: &'text str, line: u32) -> Option<&'text str> {
-        let index = (line as usize).checked_sub(1)?;
-        let start = *self.starts.get(index)? as usize;
-        let end = self
-            .starts
-            .get(index + 1)
-            .map_or(text.len(), |next| *next as usize - 1);
+        let start = self.start(line)?;
+        let end = self.start(line + 1).map_or(text.len(), |next| next - 1);
         text.get(start..end)
     }
 }

@@ -1,42 +1,25 @@
 //! Escape sequences in strings: `\n \t \r \" \\ \${ \u{1F600}`.
 
-use std::borrow::Cow;
-
-/// An invalid escape sequence.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BadEscape {
-    /// Start in bytes.
-    pub start: usize,
-    /// Length in bytes.
-    pub length: usize,
-}
+use std::ops::Range;
 
 /// Replaces escape sequences by their characters. Invalid ones stay unchanged; `bad_escapes`
 /// returns them.
-pub fn unescape(text: &str) -> Cow<'_, str> {
-    if !text.contains('\\') {
-        return Cow::Borrowed(text);
-    }
+pub fn unescape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    scan(text, |piece| match piece {
-        Piece::Text(plain) => out.push_str(plain),
-        Piece::Char(c) => out.push(c),
-        Piece::Bad(bad) => out.push_str(&text[bad.start..bad.start + bad.length]),
-    });
-    Cow::Owned(out)
+    let mut at = 0;
+    for (bytes, character) in sequences(text) {
+        if let Some(character) = character {
+            out.push_str(&text[at..bytes.start]);
+            out.push(character);
+            at = bytes.end;
+        }
+    }
+    out + &text[at..]
 }
 
-/// Returns the invalid escape sequences.
-pub fn bad_escapes(text: &str) -> Vec<BadEscape> {
-    let mut found = Vec::new();
-    if text.contains('\\') {
-        scan(text, |piece| {
-            if let Piece::Bad(bad) = piece {
-                found.push(bad);
-            }
-        });
-    }
-    found
+/// Returns the bytes of each invalid escape sequence.
+pub(crate) fn bad_escapes(text: &str) -> impl Iterator<Item = Range<usize>> {
+    sequences(text).filter_map(|(bytes, character)| character.is_none().then_some(bytes))
 }
 
 /// Escapes characters that a string cannot contain.
@@ -58,42 +41,28 @@ pub fn escape(text: &str) -> String {
     out
 }
 
-enum Piece<'text> {
-    Text(&'text str),
-    Char(char),
-    Bad(BadEscape),
-}
-
 /// Maximum number of digits in `\u{…}`. The largest character is 10FFFF.
 const MAX_UNICODE_DIGITS: usize = 6;
 
-fn scan<'text>(text: &'text str, mut each: impl FnMut(Piece<'text>)) {
+/// Returns the bytes of each escape sequence, with its character if it is valid.
+fn sequences(text: &str) -> impl Iterator<Item = (Range<usize>, Option<char>)> {
     let mut at = 0;
-    while let Some(found) = text[at..].find('\\') {
-        let start = at + found;
-        each(Piece::Text(&text[at..start]));
+    std::iter::from_fn(move || {
+        let start = at + text[at..].find('\\')?;
         let after = &text[start + 1..];
-        let (piece, length) = match after.chars().next() {
-            Some('n') => (Piece::Char('\n'), 2),
-            Some('t') => (Piece::Char('\t'), 2),
-            Some('r') => (Piece::Char('\r'), 2),
-            Some('"') => (Piece::Char('"'), 2),
-            Some('\\') => (Piece::Char('\\'), 2),
-            Some('$') => (Piece::Char('$'), 2),
-            Some('u') => match unicode(after) {
-                Some((c, length)) => (Piece::Char(c), 1 + length),
-                None => (Piece::Bad(BadEscape { start, length: 2 }), 2),
-            },
-            Some(other) => {
-                let length = 1 + other.len_utf8();
-                (Piece::Bad(BadEscape { start, length }), length)
+        let (character, length) = match after.chars().next() {
+            Some('n') => (Some('\n'), 1),
+            Some('t') => (Some('\t'), 1),
+            Some('r') => (Some('\r'), 1),
+            Some(same @ ('"' | '\\' | '$')) => (Some(same), 1),
+            Some('u') if let Some((character, length)) = unicode(after) => {
+                (Some(character), length)
             }
-            None => (Piece::Bad(BadEscape { start, length: 1 }), 1),
+            other => (None, other.map_or(0, char::len_utf8)),
         };
-        each(piece);
-        at = start + length;
-    }
-    each(Piece::Text(&text[at..]));
+        at = start + 1 + length;
+        Some((start..at, character))
+    })
 }
 
 /// Reads `u{…}`. Returns the character and the length in bytes.
@@ -114,28 +83,13 @@ mod tests {
     fn unescape_reverses_escape() {
         let text = "a \"b\" \\ \n ${x} $ \u{1b}";
         assert_eq!(unescape(&escape(text)), text);
-        assert!(bad_escapes(&escape(text)).is_empty());
+        assert_eq!(bad_escapes(&escape(text)).next(), None);
     }
 
     #[test]
     fn invalid_escapes_have_positions() {
-        assert_eq!(
-            bad_escapes(r"a\qb\u{110000}\"),
-            [
-                BadEscape {
-                    start: 1,
-                    length: 2
-                },
-                BadEscape {
-                    start: 4,
-                    length: 2
-                },
-                BadEscape {
-                    start: 14,
-                    length: 1
-                },
-            ]
-        );
+        let found = Vec::from_iter(bad_escapes(r"a\qb\u{110000}\"));
+        assert_eq!(found, [1..3, 4..6, 14..15]);
         assert_eq!(unescape(r"\u{e9}"), "é");
     }
 }

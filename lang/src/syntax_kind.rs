@@ -258,5 +258,3 @@ impl rowan::Language for Kit {
 pub type SyntaxNode = rowan::SyntaxNode<Kit>;
 /// A token of the syntax tree.
 pub type SyntaxToken = rowan::SyntaxToken<Kit>;
-/// A node or a token.
-pub type SyntaxElement = rowan::SyntaxElement<Kit>;

@@ -444,9 +444,8 @@ impl<'text> TreeBuilder<'text> {
     fn check_escapes(&mut self, end: usize) {
         let text = &self.text[self.at..end];
         for bad in string_escape::bad_escapes(text) {
-            let start = self.at + bad.start;
             self.errors
-                .push(Problem::BadEscape, start, start + bad.length);
+                .push(Problem::BadEscape, self.at + bad.start, self.at + bad.end);
         }
     }
 

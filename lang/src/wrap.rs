@@ -28,20 +28,26 @@ pub fn format_within(parsed: &Parse, text: &str, width: usize) -> Result<String,
     if parsed.has_errors() {
         return Err(parsed.diagnostics(SourceId::default()));
     }
-    let as_written = layout(parsed, text);
+    let as_written = layout(parsed);
     if as_written.lines().all(|line| line.len() <= width) {
         return Ok(as_written);
     }
     let mut out = as_written.clone();
     for _ in 0..MAX_PASSES {
-        let Some(broken) = broken(&parse(&out), &out, width) else {
+        // Most files are already formatted.
+        let current = if out == text {
+            parsed.clone()
+        } else {
+            parse(&out)
+        };
+        let Some(broken) = broken(&current, &out, width) else {
             return Ok(out);
         };
         let parsed = parse(&broken);
         if parsed.has_errors() {
             return Ok(out);
         }
-        out = layout(&parsed, &broken);
+        out = layout(&parsed);
         if out.lines().all(|line| line.len() <= width) {
             return Ok(out);
         }

@@ -160,7 +160,11 @@ fn tokens(parsed: &Parse, wanted: impl Fn(SyntaxKind) -> bool) -> Vec<(SyntaxKin
 
 #[track_caller]
 fn check_text(text: &str) {
-    let parsed = parse(text);
+    check_parsed(&parse(text), text);
+}
+
+#[track_caller]
+fn check_parsed(parsed: &Parse, text: &str) {
     assert_eq!(parsed.syntax().text(), text);
     for found in parsed.diagnostics(SourceId(0)) {
         assert!(
@@ -175,16 +179,19 @@ fn check_text(text: &str) {
         }
     }
     // Parses the text only once, because these tests are slow.
-    match format_parsed(&parsed, text) {
+    match format_parsed(parsed, text) {
         Err(errors) => assert!(parsed.has_errors() && !errors.is_empty()),
         Ok(once) => {
             assert!(!parsed.has_errors());
+            if once == text {
+                return;
+            }
             let formatted = parse(&once);
             let twice = format_parsed(&formatted, &once)
                 .unwrap_or_else(|errors| panic!("{text:?} became {once:?}: {errors:?}"));
             assert_eq!(once, twice, "formatting is not idempotent for {text:?}");
-            assert_eq!(meaning(&parsed), meaning(&formatted), "of {text:?}");
-            assert_eq!(comments(&parsed), comments(&formatted), "of {text:?}");
+            assert_eq!(meaning(parsed), meaning(&formatted), "of {text:?}");
+            assert_eq!(comments(parsed), comments(&formatted), "of {text:?}");
         }
     }
 }
@@ -193,6 +200,10 @@ fn check_text(text: &str) {
 #[track_caller]
 fn check_format(parsed: &Parse, text: &str, width: usize) {
     let once = format_within(parsed, text, width).unwrap();
+    // The second run would have the same input.
+    if once == text {
+        return;
+    }
     let formatted = parse(&once);
     let twice = format_within(&formatted, &once, width)
         .unwrap_or_else(|errors| panic!("{text:?} became {once:?}: {errors:?}"));
@@ -233,8 +244,8 @@ proptest! {
 
     #[test]
     fn pieces(text in nearly_kit(), width in 1usize..100) {
-        check_text(&text);
         let parsed = parse(&text);
+        check_parsed(&parsed, &text);
         if !parsed.has_errors() {
             check_format(&parsed, &text, width);
         }
@@ -257,10 +268,19 @@ proptest! {
 #[test]
 fn cuts_of_a_file() {
     for file in FILES {
+        let declarations = parse(file).syntax().children();
+        let starts =
+            Vec::from_iter(declarations.map(|node| usize::from(node.text_range().start())));
         // Every 13th character, to cut all kinds of tokens.
         for (at, _) in file.char_indices().step_by(13) {
-            let parsed = parse(&file[..at]);
-            assert_eq!(parsed.syntax().text().len(), rowan_size(at));
+            // The complete declarations before the cut one do not affect it.
+            let start = starts
+                .iter()
+                .copied()
+                .rfind(|start| *start < at)
+                .unwrap_or(0);
+            let parsed = parse(&file[start..at]);
+            assert_eq!(parsed.syntax().text().len(), rowan_size(at - start));
         }
     }
 }
@@ -315,7 +335,7 @@ fn comments_between_tokens_are_kept() {
                 let parsed = parse(&text);
                 if !parsed.has_errors() {
                     kept += 1;
-                    check_text(&text);
+                    check_parsed(&parsed, &text);
                     if kept % 4 == 0 {
                         check_format(&parsed, &text, 20);
                     }

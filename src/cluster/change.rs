@@ -7,7 +7,7 @@ use clap::Args;
 use kit_model::Consent;
 use kit_operator::{Changed, Operator, Order, Review};
 
-use crate::cluster::{instead_of_file, notices};
+use crate::cluster::notices;
 use crate::input::arguments::duration;
 use crate::output::progress::ProgressDisplay;
 use crate::output::{confirm, plan};
@@ -90,20 +90,15 @@ pub(crate) struct ChangeArgs {
 }
 
 impl ChangeArgs {
-    /// Shows the forecast of an order, and asks `question`. `argument` is the address as the user
-    /// wrote it. `None` for a dry run.
+    /// Shows the forecast of an order, and asks `question`. `None` for a dry run.
     pub(crate) async fn confirm_order(
         &self,
         operator: &Operator,
         order: &Order,
-        argument: &str,
         question: &str,
         console: &mut Console,
     ) -> Result<Option<Consent>, Failure> {
-        let review = operator
-            .review_order(order)
-            .await
-            .map_err(|error| instead_of_file(error.into(), Some(argument)))?;
+        let review = operator.review_order(order).await?;
         plan::write_review(&review, console.out())?;
         if self.consent.dry_run {
             console.print(&format!("Without --dry-run: {question}"))?;

@@ -5,34 +5,23 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
-use kit_compiler::{Inputs, MAX_LOOKUP_ROUNDS, Sources, Step};
-use kit_graph::{Graph, Instance, Value};
+use kit_compiler::{Inputs, MAX_LOOKUP_ROUNDS, Sources};
+use kit_graph::{Graph, Instance};
 use kit_lang::ast::{AstNode as _, Decl};
 use kit_lang::{Source, SourceId};
 use kit_system::OperatorError;
-use serde::Serialize;
 
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::{
     Committed, CommittedLookup, CompiledForCluster, ParameterSource, RefreshArgs,
 };
 use crate::data_sources::DataSourceResolver;
-use crate::input::Input;
+use crate::files::relative_path;
 use crate::input::load::{cluster_file, load, load_program};
+use crate::input::{Input, compile_with_lookups};
 use crate::input::{environment, policies};
 use crate::output::findings::Findings;
 use crate::{Console, Failure, plugins};
-
-/// A data source whose answer changed since the commit.
-#[derive(Debug, Serialize)]
-pub(crate) struct NewAnswer {
-    /// `meta.aws.image("debian-13-*")`
-    pub(crate) data_source: String,
-    /// The answer that the cluster uses.
-    pub(crate) committed: Value,
-    /// The answer now.
-    pub(crate) now: Value,
-}
 
 impl Input {
     /// Compiles the file for a change of its cluster. Values of the committed revision are kept,
@@ -97,48 +86,6 @@ impl Input {
         .flatten()
     }
 
-    /// Queries the data sources of [`Self::for_cluster`] again. Returns those whose answer differs
-    /// from the committed one. A data source that does not answer now is left out.
-    pub(crate) async fn new_answers(
-        &self,
-        cluster_args: &ClusterArgs,
-        keep: &RefreshArgs,
-        compiled: &CompiledForCluster,
-    ) -> Vec<NewAnswer> {
-        if keep.refresh || compiled.graph.lookups.keys().all(|key| !key.contains('.')) {
-            return Vec::new();
-        }
-        let keep = RefreshArgs {
-            refresh: true,
-            unset: keep.unset.clone(),
-            policies: Vec::new(),
-        };
-        let Ok(Some(fresh)) = self
-            .compile_for_cluster(cluster_args, &keep, None, &mut Findings::default())
-            .await
-        else {
-            return Vec::new();
-        };
-        let committed = compiled
-            .graph
-            .lookups
-            .iter()
-            .filter(|(key, _)| key.contains('.'));
-        let differs = committed.filter_map(|(key, before)| {
-            let after = fresh
-                .graph
-                .lookups
-                .get(key)
-                .filter(|after| *after != before)?;
-            Some(NewAnswer {
-                data_source: format!("meta.{key}"),
-                committed: before.clone(),
-                now: after.clone(),
-            })
-        });
-        differs.collect()
-    }
-
     async fn compile_for_cluster(
         &self,
         cluster_args: &ClusterArgs,
@@ -186,7 +133,7 @@ impl Input {
                 committed_names.extend(text.map(|text| (text, name)));
             }
         }
-        let built = self.compile_with_lookups(root, &mut inputs, findings, &mut resolver);
+        let built = findings.compile(root, &mut inputs, |lookups| resolver.answer(lookups));
         if let Some(error) = read_error.filter(|_| !replaces_all) {
             explain_missing_parameters(findings, &error);
         }
@@ -334,17 +281,6 @@ fn add_source_files(graph: &mut Graph, root: SourceId, sources: &Sources) {
     }
 }
 
-/// Returns `path` relative to `directory`. Both are relative to the same directory, or absolute.
-fn relative_path(directory: &Path, path: &Path) -> PathBuf {
-    let directory = directory.strip_prefix(".").unwrap_or(directory);
-    let mut ancestors = directory.ancestors().enumerate();
-    let relative = ancestors.find_map(|(depth, ancestor)| {
-        let below = path.strip_prefix(ancestor).ok()?;
-        Some(PathBuf::from("../".repeat(depth)).join(below))
-    });
-    relative.unwrap_or_else(|| path.to_owned())
-}
-
 /// Returns the cluster that a file defines. Settings of the provider may need data sources; without
 /// answers only the name is returned.
 fn identify(
@@ -371,31 +307,16 @@ fn identify(
         .provider
         .as_ref()
         .is_some_and(|provider| crate::providers::PROVIDERS.has_hosts(&provider.kind));
-    let graph = has_hosts
-        .then(|| graph_quietly(root, inputs, sources, resolver))
-        .flatten();
+    let compiled = has_hosts.then(|| {
+        compile_with_lookups(sources, root, &mut inputs, |lookups| {
+            resolver.answer(lookups)
+        })
+    });
     FileCluster {
         name: identity.name,
         provider: identity.provider,
-        graph,
+        graph: compiled.and_then(Result::ok).map(|compiled| compiled.graph),
     }
-}
-
-/// Compiles a file without reporting its errors.
-fn graph_quietly(
-    root: SourceId,
-    mut inputs: Inputs,
-    sources: &mut Sources,
-    resolver: &mut DataSourceResolver,
-) -> Option<Graph> {
-    for _ in 0..=MAX_LOOKUP_ROUNDS {
-        match kit_compiler::compile(sources, root, &inputs) {
-            Step::Done(compiled) => return Some(compiled.graph),
-            Step::Need(lookups) => inputs.answer(resolver.answer(&lookups).ok()?),
-            Step::Failed(_) => break,
-        }
-    }
-    None
 }
 
 /// The cluster that a file defines.

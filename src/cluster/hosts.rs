@@ -55,12 +55,11 @@ impl Hosts {
         let only = only.map(|address| moves.first(address));
         let only = only.as_deref();
         let inventory = view.inventory.with_code(PROVIDER_SILENT)?;
-        let mut shells = operator
-            .connection
-            .shells()
-            .await
-            .with_code(PROVIDER_SILENT)?;
-        let has_login = |it: &Machine| operator.connection.login(&it.ownership.address).is_some();
+        let mut shells = match operator.machines() {
+            Some(machines) => machines.shells().await.with_code(PROVIDER_SILENT)?,
+            None => Default::default(),
+        };
+        let has_login = |it: &Machine| operator.login(&it.ownership.address).is_some();
         if let Err(why) = &spec
             && shells.is_empty()
             && !inventory.machines.iter().any(has_login)
@@ -88,14 +87,14 @@ impl Hosts {
                     Access::Ssh(with_user(login)?)
                 }
                 None => {
-                    let is_via = operator.connection.manager() == Some(&address);
+                    let is_via = operator.manager() == Some(&address);
                     let hosts = spec.as_ref().ok().filter(|_| operator.has_hosts());
                     let member = hosts.and_then(|spec| spec.members.get(&address));
                     let of_revision = member
                         .map(|member| SshLogin::of_host(member, ip))
                         .transpose();
                     let of_revision = of_revision.map_err(OperatorError::from)?;
-                    let own = operator.connection.login(&address);
+                    let own = operator.login(&address);
                     // With `--via`, that has the operator's own user.
                     let of_revision =
                         of_revision.filter(|_| own.is_none() || cluster_args.via().is_none());
@@ -128,7 +127,7 @@ async fn found_login(
     machine: &Machine,
     is_for_others: bool,
 ) -> Result<Option<SshLogin>, Failure> {
-    if operator.route() != Route::ProviderOnly && operator.connection.found_login().is_none() {
+    if operator.route() != Route::ProviderOnly && operator.found_login().is_none() {
         return Ok(None);
     }
 

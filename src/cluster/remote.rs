@@ -6,7 +6,7 @@ use std::fmt;
 use std::path::Path;
 
 use kit_controller::ThisMachine;
-use kit_operator::{Clusters, Connection, EngineLocation, Operator, Route};
+use kit_operator::{Clusters, Operator, Route};
 use kit_swarm::{Engine, engine_socket};
 use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
 use kit_system::ssh::{SshLogin, SshTunnel};
@@ -50,17 +50,14 @@ impl ThroughManager {
             providers: &PROVIDERS,
         };
         let found = kit_ssh::find_cluster(&SshLogin::parse(via)?).await;
-        let connection = found.map(|(name, provider)| clusters.of_provider(&name, provider));
-        if let Some((found, wanted)) = connection.as_ref().map(Connection::cluster).zip(cluster)
+        let operator = found.map(|(name, provider)| clusters.of_provider(&name, provider));
+        if let Some((found, wanted)) = operator.as_ref().map(Operator::cluster).zip(cluster)
             && found != wanted
         {
             let why = format!("{via} is a manager of cluster {found}, not of {wanted}");
             return Err(Failure::new(kit_system::codes::NO_CLUSTER, why));
         }
-        Ok(self
-            .on_hosts
-            .get_or_init(|| connection.map(Operator::new))
-            .clone())
+        Ok(self.on_hosts.get_or_init(|| operator).clone())
     }
 
     /// Returns the operator for the manager in `via`, or for this machine if it is a manager.
@@ -77,14 +74,9 @@ impl ThroughManager {
             Some(to) if let Some(operator) = self.on_hosts(to, cluster, clusters).await? => {
                 Some(operator)
             }
-            Some(to) => Some(
-                open(
-                    EngineLocation::Remote(Box::new(SshTunnel::open(to)?)),
-                    cluster,
-                    clusters,
-                )
-                .await?,
-            ),
+            Some(to) => {
+                Some(Operator::through(SshTunnel::open(to)?, cluster, clusters, &PROVIDERS).await?)
+            }
             None => local_operator(cluster).await?,
         };
         Ok(self.chosen.get_or_init(|| found).clone())
@@ -116,25 +108,19 @@ async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failu
     if machine.read_boot_document().is_ok() {
         let engine = engine_of_this_machine()?;
         let service = kit_agent::engine_of_this_machine();
-        let (connection, _) =
-            Connection::of_this_machine(&machine, engine, service, MANAGER_DIRECTORY, &PROVIDERS)
+        let (operator, _) =
+            Operator::of_this_machine(&machine, engine, service, MANAGER_DIRECTORY, &PROVIDERS)
                 .await?;
-        connection.must_be(cluster)?;
-        return Ok(Some(Operator::new(connection)));
+        operator.must_be(cluster)?;
+        return Ok(Some(operator));
     }
     let engine = engine_of_this_machine().ok();
     let Some(engine) = engine.filter(|engine| engine.socket().exists()) else {
         return Ok(None);
     };
-    match open(
-        EngineLocation::Local(engine),
-        cluster,
-        Path::new(MANAGER_DIRECTORY),
-    )
-    .await
-    {
+    match Operator::of_engine(engine, cluster, &PROVIDERS).await {
         Ok(operator) => Ok(Some(operator)),
-        Err(error) if Path::new(BOOT_DOCUMENT).exists() => Err(error),
+        Err(error) if Path::new(BOOT_DOCUMENT).exists() => Err(error.into()),
         Err(_) => Ok(None),
     }
 }
@@ -144,13 +130,4 @@ pub(crate) fn engine_of_this_machine() -> Result<Engine, Failure> {
     engine_socket()
         .map(Engine::at)
         .map_err(|error| Failure::new(kit_system::codes::NOT_A_MANAGER, error))
-}
-
-async fn open(
-    through: EngineLocation,
-    cluster: Option<&str>,
-    directory: &Path,
-) -> Result<Operator, Failure> {
-    let connection = Connection::to_manager(through, cluster, directory, &PROVIDERS).await?;
-    Ok(Operator::new(connection))
 }

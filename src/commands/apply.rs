@@ -29,7 +29,7 @@ use crate::cluster::{ClusterArgs, notices};
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, duration};
 use crate::output::formats::Format;
-use crate::output::log::{LogOptions, events};
+use crate::output::log::{self, events};
 use crate::output::progress::{ProgressDisplay, write_line};
 use crate::output::{confirm, plan, status};
 use crate::providers::PROVIDERS;
@@ -122,9 +122,6 @@ pub(crate) struct Apply {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 
-    #[command(flatten)]
-    log: LogOptions,
-
     /// Run a new simulated cloud this many times faster than real time
     #[arg(long, value_name = "TIMES", requires = "file", value_parser = clap::value_parser!(u32).range(1..=i64::from(kit_operator::MAX_PACE)))]
     pace: Option<u32>,
@@ -167,7 +164,7 @@ impl Apply {
 
     /// Applies the file, or runs the controller of this machine if no file is given.
     pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
-        self.log.start(console.color_err());
+        log::start(console.color_err());
         let listener = self.listen.bind();
         if self.file.is_none() {
             self.input_args.check_unused()?;
@@ -302,9 +299,9 @@ impl Apply {
         }
         let has_controllers = is_new || !self.no_wait || self.consent.allow_outage;
         let mut members = spec.managers().to_vec();
-        members.retain(|member| has_controllers && operator.connection.can_run_controller(member));
+        members.retain(|member| has_controllers && operator.can_run_controller(member));
         let mut hosted = ControllerSet::start(
-            &operator.connection,
+            &operator,
             &members,
             &events(self.format),
             IfRunning::Wait,
@@ -727,7 +724,7 @@ impl Apply {
             report.cluster
         ))?;
         plan::write_outputs(&outputs, console)?;
-        if let Some(login) = operator.connection.found_login() {
+        if let Some(login) = operator.found_login() {
             login.add_to_known_hosts().await;
         }
         if operator.route().reaches_other_machines() {
@@ -760,7 +757,7 @@ async fn host_committed(hosted: &mut ControllerSet, operator: &Operator) -> Oper
             () = sleep(HOST_EVERY) => {}
         }
         let mut members = operator.committed_managers().await;
-        members.retain(|member| operator.connection.can_run_controller(member));
+        members.retain(|member| operator.can_run_controller(member));
         if let Err(error) = hosted.host(&members) {
             return error;
         }

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use clap::Args;
 use kit_agent::{BootPaths, SERVICES_SOCKET, Supervision};
 use kit_provider::KitcError;
-use kit_system::event_log::{EventLog, EventRecord, EventSink};
+use kit_system::event_log::EventLog;
 use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
 
 use crate::cluster::remote;
 use crate::output::formats::Format;
-use crate::output::log::{self, LogOptions};
+use crate::output::log::{self, RecordedEvents};
 use crate::providers::PROVIDERS;
 use crate::{Console, Exit, Failure, interrupt};
 
@@ -90,9 +90,6 @@ pub(crate) struct Boot {
     /// Output format; JSON has one object per line
     #[arg(long, value_enum, default_value_t)]
     format: Format,
-
-    #[command(flatten)]
-    log: LogOptions,
 }
 
 impl Boot {
@@ -101,23 +98,24 @@ impl Boot {
         let answers_operator =
             self.state || self.force_new_cluster || self.backup || self.key || self.restore;
         match (self.format, self.run_mode(console).await) {
-            (Format::Json, Err(Failure::Coded(failure))) if answers_operator => {
+            (Format::Json, Err(Failure::Coded(failure, exit))) if answers_operator => {
                 let error = KitcError {
                     code: failure.code.to_string(),
                     message: failure.message,
                 };
                 writeln!(console.err(), "{}", serde_json::json!(error))?;
-                Ok(failure.exit)
+                Ok(exit)
             }
             (_, result) => result,
         }
     }
 
     async fn run_mode(self, console: &mut Console) -> Result<Exit, Failure> {
-        self.log.start(console.color_err());
+        log::start(console.color_err());
         let paths = paths(self.document.clone())?;
         let directory = self.document.parent().unwrap_or(Path::new("."));
-        let events = BootEvents {
+        let events = RecordedEvents {
+            manager: None,
             shown: log::events(self.format),
             file: EventLog::in_directory(directory),
         };
@@ -186,7 +184,7 @@ impl Boot {
             &events,
             interrupt::received(),
         );
-        if booted.await?.is_some() {
+        if booted.await? {
             return Ok(Exit::Success);
         }
         let _ = writeln!(
@@ -230,7 +228,7 @@ async fn supervise(
     engine: Vec<String>,
     boot: Vec<String>,
     document: &Path,
-    events: BootEvents,
+    events: RecordedEvents,
 ) -> Result<Exit, Failure> {
     let supervision = Supervision {
         socket: SERVICES_SOCKET.into(),
@@ -246,17 +244,4 @@ async fn supervise(
 
     kit_agent::supervise(supervision, interrupt::received()).await?;
     Ok(Exit::Success)
-}
-
-/// Shows events, and writes them to the machine's file of events.
-struct BootEvents {
-    shown: Arc<dyn EventSink>,
-    file: EventLog,
-}
-
-impl EventSink for BootEvents {
-    fn event(&self, event: &EventRecord) {
-        self.shown.event(event);
-        self.file.event(event);
-    }
 }

@@ -1,6 +1,5 @@
 //! `kitc check`: finds all errors in a file in one run, without a network.
 
-mod fix;
 mod policies;
 mod shell_check;
 
@@ -18,7 +17,7 @@ use crate::input::environment::{self, ONE_ENVIRONMENT};
 use crate::input::find_files::{files_of, is_kit, is_kit_or_parameters};
 use crate::input::load::{cluster_file, load_modules, load_program, load_tests};
 use crate::output::findings::Findings;
-use crate::output::formats::DiagnosticArgs;
+use crate::output::formats::DiagnosticFormat;
 use crate::{Console, Exit, Failure, codes, files};
 
 /// Find all errors in a file, without a network
@@ -26,7 +25,6 @@ use crate::{Console, Exit, Failure, codes, files};
 #[command(after_help = "Examples:
   kitc check cluster.kit
   kitc check clusters                  all .kit files in a directory and its subdirectories
-  kitc check cluster.kit --fix
   kitc check *.kit --deny warnings --format github
   kitc check cluster.kit --format json | jq '.[].message'
   kitc check cluster.kit --shell
@@ -48,13 +46,12 @@ pub(crate) struct Check {
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
 
-    #[command(flatten)]
-    reporting: DiagnosticArgs,
-
-    /// Apply safe fixes to the files, and report the remaining errors
-    #[arg(long)]
-    fix: bool,
-
+    /// Output format
+    #[arg(long, value_enum, default_value_t)]
+    format: DiagnosticFormat,
+    /// Treat warnings as errors: all of them, or those of a code such as KIT6001; may be repeated
+    #[arg(long, value_name = "warnings|CODE", value_parser = denied)]
+    deny: Vec<String>,
     #[command(flatten)]
     input_args: InputArgs,
 
@@ -70,18 +67,30 @@ pub(crate) struct Check {
     environments: RefCell<BTreeMap<String, PathBuf>>,
 }
 
+/// Argument of `--deny` for all warnings.
+const ALL_WARNINGS: &str = "warnings";
+
+/// Prefix of the codes of warnings.
+const WARNING_PREFIX: &str = "KIT6";
+
+/// Error of a value of `--deny`.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected `{ALL_WARNINGS}` or the code of a warning, which begins with {WARNING_PREFIX}")]
+struct NotAWarning;
+
+fn denied(text: &str) -> Result<String, NotAWarning> {
+    if text.eq_ignore_ascii_case(ALL_WARNINGS) {
+        return Ok(ALL_WARNINGS.to_owned());
+    }
+    // Codes are not case-sensitive, as in `kitc explain`.
+    let is_meant = |code: &str| code.eq_ignore_ascii_case(text) && code.starts_with(WARNING_PREFIX);
+    let info = codes::all().find(|info| is_meant(info.code));
+    Ok(info.ok_or(NotAWarning)?.code.to_owned())
+}
+
 impl Check {
     /// Checks each file separately.
     pub(crate) fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
-        if self.fix && self.files.iter().any(|path| files::is_stdio(path)) {
-            return Err(Failure::wrong_usage(
-                codes::WRONG_USAGE,
-                "--fix cannot change standard input",
-            )
-            .with_help(
-                "save the text to a file first, or use --format json, which lists the fixes",
-            ));
-        }
         let found = files_of(&self.files, is_kit_or_parameters)?;
         let mut files = match self.policies.is_empty() {
             true => found.warn(console)?,
@@ -97,19 +106,10 @@ impl Check {
             files.retain(|path| self.files.contains(path) || is_other(path));
         }
         self.policies.prepare(&files)?;
-        let mut all: Vec<Findings> = Vec::with_capacity(files.len());
-        for path in &files {
-            let mut findings = if self.fix {
-                self.fixed(path, console)?
-            } else {
-                self.one(path)
-            };
-            self.reporting.judge(&mut findings);
-            all.push(findings);
-        }
+        let mut all = Vec::from_iter(files.iter().map(|path| self.one(path)));
         self.policies.require_cluster(&all)?;
         remove_duplicates(&mut all);
-        let exit = self.reporting.write(&all, console);
+        let exit = self.format.write(&all, console);
         // The process ends here; freeing the memory would only cost time.
         std::mem::forget(all);
         exit
@@ -118,9 +118,19 @@ impl Check {
     fn one(&self, path: &Path) -> Findings {
         let mut findings = Findings::default();
         if let Some(file) = kit_loader::tested(path) {
-            self.tests(&file, path, None, &mut findings);
+            if let Some(joined) = load_tests(&file, path, &mut findings) {
+                let found = kit_compiler::check(&mut findings.sources, joined.root);
+                findings.add(joined.of_tests(found));
+            }
         } else if let Some(root) = findings.load(path) {
             self.loaded(path, root, &mut findings);
+        }
+        for found in &mut findings.diagnostics {
+            let is_denied =
+                |denied: &String| denied == ALL_WARNINGS || denied == found.code.as_str();
+            if self.deny.iter().any(is_denied) {
+                found.severity = Severity::Error;
+            }
         }
         findings
     }
@@ -131,7 +141,7 @@ impl Check {
             return self.parameters(path, root, findings);
         }
         let input_args = self.inputs_of(root, findings);
-        load_modules(path, root, findings);
+        load_modules(&kit_loader::Project::of(path), path, root, findings);
         self.judge(path, root, &input_args, findings);
     }
 
@@ -206,47 +216,6 @@ impl Check {
 
     fn is_of_several_files(&self) -> bool {
         !matches!(self.files.as_slice(), [file] if !file.is_dir())
-    }
-
-    /// Checks a test file together with the file that it tests. Returns the source that the
-    /// diagnostics refer to.
-    fn tests(
-        &self,
-        file: &Path,
-        tests: &Path,
-        text: Option<&str>,
-        findings: &mut Findings,
-    ) -> SourceId {
-        let (root, joined) = load_tests(file, tests, text, findings);
-        if let Some(joined) = joined {
-            let found = kit_compiler::check(&mut findings.sources, root);
-            findings.add(joined.of_tests(found));
-        }
-        root
-    }
-
-    /// Applies safe fixes to the file. Returns the remaining diagnostics.
-    fn fixed(&self, path: &Path, console: &mut Console) -> Result<Findings, Failure> {
-        let mut findings = Findings::default();
-        let Some(root) = findings.load(path) else {
-            return Ok(self.one(path));
-        };
-        if findings.is_parameter_file(path, root) {
-            return Ok(self.one(path));
-        }
-        let text = findings.sources.text(root).to_owned();
-        let (fixed, findings) = fix::fix(text, |text| {
-            let mut findings = Findings::default();
-            if let Some(file) = kit_loader::tested(path) {
-                let root = self.tests(&file, path, Some(text), &mut findings);
-                return (findings, root);
-            }
-            let root = findings.sources.add(files::display_path(path), text);
-            self.loaded(path, root, &mut findings);
-            (findings, root)
-        });
-        fixed.write(path, console)?;
-        Ok(findings)
     }
 
     /// Checks a file by itself, and then with its inputs and the policies. Returns the number of

@@ -6,7 +6,7 @@ use clap::Args;
 use kit_model::Availability;
 
 use crate::cluster::change::ConsentArgs;
-use crate::cluster::{ClusterOfCommand, first_address, instead_of_file};
+use crate::cluster::{ClusterOfCommand, first_address};
 use crate::input::arguments::shell_word;
 use crate::output::plan;
 use crate::{Console, Exit, Failure};
@@ -50,10 +50,7 @@ impl Drain {
         };
         let data_loss = self.consent.data_loss();
         if !self.undo {
-            let review = operator
-                .review_drain(&address, &data_loss)
-                .await
-                .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+            let review = operator.review_drain(&address, &data_loss).await?;
             plan::write_review(&review, console.out())?;
             if self
                 .consent
@@ -65,8 +62,7 @@ impl Drain {
         }
         let unplaced = operator
             .set_availability(&address, wanted, &data_loss, self.timeout)
-            .await
-            .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+            .await?;
         let address = &self.address;
         for shortage in unplaced {
             console.warn(&shortage.to_string());

@@ -50,9 +50,8 @@ impl Events {
     /// Prints the events.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?.for_display();
-        let connection = &operator.connection;
-        let elsewhere = connection.route().reaches_other_machines();
-        if connection.route() == Route::ProviderOnly {
+        let elsewhere = operator.route().reaches_other_machines();
+        if operator.route() == Route::ProviderOnly {
             let why = "only the managers have the events, and this machine cannot reach one";
             return Err(Failure::new(codes::NOT_REACHABLE, why)
                 .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
@@ -66,7 +65,7 @@ impl Events {
             )?;
         let mut reader = match &brought {
             Some(brought) => EventReader::of(brought.path()),
-            None => EventReader::new(connection.directory()),
+            None => EventReader::new(operator.directory()),
         };
         let mut others = reader.of_copies();
         // After a change of the tunnel's manager, the next one has the same events again.
@@ -85,7 +84,7 @@ impl Events {
             events.extend(others.new_events()?);
             events.retain(|event| self.all || self.format == Format::Json || !event.is_routine());
             events.sort_by_key(|event| event.at);
-            if connection.route() == Route::ThroughManager {
+            if operator.route() == Route::ThroughManager {
                 events.retain(|event| printed.insert(serde_json::json!(event).to_string()));
             }
             Ok(events)

@@ -7,6 +7,7 @@ use clap::Args;
 use similar::TextDiff;
 
 use crate::input::find_files::{files_of, is_kit};
+use crate::output::color::{GREEN, PLAIN, RED, paint};
 use crate::output::findings::Findings;
 use crate::output::printable::printable;
 use crate::{Console, Exit, Failure, files};
@@ -99,11 +100,6 @@ fn write_difference(
     after: &str,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let (red, green, plain) = if console.color_out() {
-        ("\x1b[31m", "\x1b[32m", "\x1b[0m")
-    } else {
-        ("", "", "")
-    };
     let difference = TextDiff::from_lines(before, after);
     let unified = difference
         .unified_diff()
@@ -111,13 +107,13 @@ fn write_difference(
         .header(&format!("{name} (current)"), &format!("{name} (formatted)"))
         .to_string();
     for line in unified.lines() {
-        let color = match line.as_bytes().first() {
-            Some(b'-') => red,
-            Some(b'+') => green,
-            _ => "",
+        let style = match line.as_bytes().first() {
+            Some(b'-') => RED,
+            Some(b'+') => GREEN,
+            _ => PLAIN,
         };
-        let end = if color.is_empty() { "" } else { plain };
-        writeln!(console.out(), "{color}{}{end}", printable(line))?;
+        let line = paint(console.color_out(), style, &printable(line));
+        writeln!(console.out(), "{line}")?;
     }
     Ok(())
 }

@@ -6,8 +6,6 @@ use std::sync::LazyLock;
 
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
-use kit_compiler::Sources;
-use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
 
 use crate::files::exists;
@@ -74,18 +72,15 @@ impl Init {
             return Err(exists(&self.file));
         }
         let text = named(self.template.text, self.name.as_deref());
-        let (file_name, mut findings) = (files::display_path(&self.file), Findings::default());
-        let root = findings.sources.add(file_name.clone(), text.as_str());
-        let found = kit_compiler::check(&mut findings.sources, root);
-        findings.diagnostics.extend(found.diagnostics);
+        let file_name = files::display_path(&self.file);
         // The templates have no errors, so an error is in the name.
-        findings.fail_on_errors(console)?;
+        check_text(&file_name, &text, console)?;
         if is_output {
             console.out().write_all(text.as_bytes())?;
             return Ok(Exit::Success);
         }
         files::write_new(&self.file, text.as_bytes())?;
-        let options = required_options(&findings.sources, root).concat();
+        let options = required_options(&text).concat();
         let file = files::quoted_path(&self.file);
         // A simulated cluster has its controllers in that command.
         let watch = if text.contains("sim.Provider") {
@@ -99,6 +94,15 @@ impl Init {
         )?;
         Ok(Exit::Success)
     }
+}
+
+/// Fails if the text for a new file has errors, and prints them.
+pub(super) fn check_text(name: &str, text: &str, console: &mut Console) -> Result<(), Failure> {
+    let mut findings = Findings::default();
+    let root = findings.sources.add(name, text);
+    let found = kit_compiler::check(&mut findings.sources, root);
+    findings.add(found);
+    findings.fail_on_errors(console)
 }
 
 /// Sets the cluster name in a template: the default of its parameter `name`.
@@ -122,8 +126,8 @@ pub(super) fn quoted(text: &str) -> String {
 }
 
 /// Returns an option for each parameter without a default, with a space before it.
-fn required_options(sources: &Sources, root: SourceId) -> Vec<String> {
-    let parsed = kit_lang::parse(sources.text(root));
+fn required_options(text: &str) -> Vec<String> {
+    let parsed = kit_lang::parse(text);
     let params = parsed.file().declarations().filter_map(|one| match one {
         Decl::Param(param) if param.default().is_none() => {
             let name = param.name()?.text().to_owned();
@@ -175,11 +179,7 @@ mod tests {
 
     #[test]
     fn required_parameters_are_listed() {
-        let of = |template: Template| {
-            let mut sources = Sources::new();
-            let root = sources.add("cluster.kit", template.text);
-            required_options(&sources, root).concat()
-        };
+        let of = |template: Template| required_options(template.text).concat();
         assert_eq!(
             of(Template::from_str("aws", false).unwrap()),
             " --set ssh_key=… --set admins=…"

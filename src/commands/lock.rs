@@ -6,11 +6,10 @@ use std::path::PathBuf;
 use clap::Args;
 use kit_loader::{COPIES_NAME, Change, Fetcher, Files as _, LOCK_NAME, Limits, Locking, Project};
 
-use crate::failure::{CodedFailure, Failure};
 use crate::output::findings::Findings;
 use crate::output::formats::counted;
 use crate::output::printable::printable;
-use crate::{Console, Exit, codes, files};
+use crate::{Console, Exit, Failure, codes, files};
 
 /// Fetch and pin the remote modules that a file uses
 #[derive(Debug, Args)]
@@ -112,10 +111,8 @@ impl Lock {
 }
 
 fn refused(refusal: kit_loader::Refusal) -> Failure {
-    Failure::Coded(CodedFailure {
-        help: refusal.help,
-        ..CodedFailure::new(refusal.code, refusal.message)
-    })
+    let failure = Failure::new(refusal.code, refusal.message);
+    refusal.help.into_iter().fold(failure, Failure::with_help)
 }
 
 fn report(locking: &Locking, console: &mut Console) -> Result<Exit, Failure> {
@@ -126,7 +123,7 @@ fn report(locking: &Locking, console: &mut Console) -> Result<Exit, Failure> {
         match change {
             Change::Added(pin) => writeln!(out, "added    {address} {pin}")?,
             Change::Updated { from, to } => writeln!(out, "updated  {address} {from} -> {to}")?,
-            Change::Same(_) => same += 1,
+            Change::Same => same += 1,
         }
     }
     match (locking.changes().len(), same) {

@@ -27,38 +27,24 @@ pub(crate) struct Metadata {
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Query all data sources of a file and write a snapshot of the answers, without secrets
-    Snapshot(Write),
-}
-
-/// Options of `snapshot`.
-#[derive(Debug, Args)]
-struct Write {
-    #[command(flatten)]
-    input: Input,
-
-    /// Write to this file instead of standard output
-    #[arg(short, long, value_name = "FILE")]
-    output: Option<PathBuf>,
+    Snapshot {
+        #[command(flatten)]
+        input: Input,
+        /// Write to this file instead of standard output
+        #[arg(short, long, value_name = "FILE")]
+        output: Option<PathBuf>,
+    },
 }
 
 impl Metadata {
-    /// Runs the subcommand.
+    /// Writes the snapshot.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        match self.verb {
-            Verb::Snapshot(write) => write.run(console),
-        }
-    }
-}
-
-impl Write {
-    fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let graph = self.input.graph(console)?;
+        let Verb::Snapshot { input, output } = self.verb;
         let snapshot = Snapshot {
             asked_at: Some(now_rfc3339()),
-            answers: graph.as_written().lookups,
+            answers: input.graph(console)?.as_written().lookups,
         };
-        let text = snapshot.to_text();
-        console.write_output(self.output.as_deref(), text.as_bytes())?;
+        console.write_output(output.as_deref(), snapshot.to_text().as_bytes())?;
         Ok(Exit::Success)
     }
 }

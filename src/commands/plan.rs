@@ -11,12 +11,10 @@ use serde::Serialize;
 
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::{ParameterSource, RefreshArgs};
-use crate::cluster::compile::NewAnswer;
 use crate::cluster::expect::PlanId;
 use crate::input::Input;
 use crate::output::formats::{Format, write_json};
-use crate::output::plan::{json, write, write_list};
-use crate::output::printable::printable_line;
+use crate::output::plan::write;
 use crate::{Console, Exit, Failure};
 
 /// Show the changes that applying a file would make
@@ -66,25 +64,18 @@ impl Plan {
             None => DryRun::of_nothing(&revision),
         };
         compiled.check_base_revision(&plan)?;
-        let new_answers = match plan.base {
-            Some(_) => {
-                self.input
-                    .new_answers(&self.cluster_args, &self.keep, &compiled)
-                    .await
-            }
-            None => Vec::new(),
-        };
         let id = PlanId::new(&compiled, &plan);
         match self.format {
             Format::Human => {
                 write(&plan, &compiled, console)?;
-                Self::write_answers(&new_answers, console)?;
+                if plan.refused.is_none() {
+                    write_next_step(&plan, &id, console)?;
+                }
             }
             Format::Json => {
                 let document = JsonPlan {
                     plan: &plan,
                     parameters: &compiled.parameters,
-                    new_answers: &new_answers,
                     secrets: kit_operator::secret_receivers(&compiled.graph),
                     stored_files: compiled.stored_files(),
                     outputs: match &operator {
@@ -96,48 +87,30 @@ impl Plan {
                 write_json(console.out(), &document)?;
             }
         }
-        let has_changes = plan.refused.is_none() && plan.base.as_ref() != Some(&plan.revision);
-        if has_changes && self.format == Format::Human {
-            // Without the options: a value may be a secret.
-            let consent = if plan.review.needs_consent.is_empty() {
-                ""
-            } else {
-                ", and that consent"
-            };
-            writeln!(
-                console.out(),
-                "To make these changes, run `kitc apply` with the same options{consent}."
-            )?;
-        }
-        // Also without changes: a pipeline always passes the value on.
-        if plan.refused.is_none() && self.format == Format::Human {
-            writeln!(console.out(), "To apply only this plan, use --expect {id}")?;
-        }
         Ok(match (&plan.refused, plan.is_empty()) {
             (Some(_), _) => Exit::Problem,
             (None, false) if self.exit_code => Exit::Attention,
             (None, _) => Exit::Success,
         })
     }
+}
 
-    fn write_answers(answers: &[NewAnswer], console: &mut Console) -> Result<(), Failure> {
-        if answers.is_empty() {
-            return Ok(());
-        }
-        let out = console.out();
+/// Prints how to apply a plan.
+fn write_next_step(plan: &DryRun, id: &PlanId, console: &mut Console) -> std::io::Result<()> {
+    if plan.base.as_ref() != Some(&plan.revision) {
+        // Without the options: a value may be a secret.
+        let consent = if plan.review.needs_consent.is_empty() {
+            ""
+        } else {
+            ", and that consent"
+        };
         writeln!(
-            out,
-            "Data sources with a new answer since the commit (the cluster keeps the old one):"
+            console.out(),
+            "To make these changes, run `kitc apply` with the same options{consent}."
         )?;
-        write_list(out, answers, |answer| {
-            let (before, after) = (json(Some(&answer.committed)), json(Some(&answer.now)));
-            format!(
-                "{} {before} -> {after}",
-                printable_line(&answer.data_source)
-            )
-        })?;
-        Ok(writeln!(out, "  To use the new answers, add --refresh.")?)
     }
+    // Also without changes: a pipeline always passes the value on.
+    writeln!(console.out(), "To apply only this plan, use --expect {id}")
 }
 
 /// A plan for programs.
@@ -147,8 +120,6 @@ struct JsonPlan<'p> {
     plan: &'p DryRun,
     /// The file's parameters, and where their values come from.
     parameters: &'p [ParameterSource],
-    /// Data sources whose answer changed since the commit.
-    new_answers: &'p [NewAnswer],
     /// The values that get each secret.
     secrets: BTreeMap<String, Vec<String>>,
     stored_files: Vec<String>,

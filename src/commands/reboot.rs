@@ -6,8 +6,8 @@ use clap::Args;
 use kit_model::{Address, Consent, Maintenance, RebootPolicy};
 use kit_operator::Order;
 
+use crate::cluster::ClusterOfCommand;
 use crate::cluster::change::ChangeArgs;
-use crate::cluster::{ClusterOfCommand, instead_of_file};
 use crate::{Console, Exit, Failure};
 
 /// Patch and reboot hosts, with the drains and quorum rules of an update
@@ -56,15 +56,11 @@ impl Reboot {
                 RebootPolicy::Always
             },
         });
-        let first = self.targets.first().map(Address::as_str);
         console.moves = operator.moves().await;
         let targets = Vec::from_iter(self.targets.iter().map(|it| it.first(&console.moves)));
         let order = Order::Reboot(targets, work);
         if self.cancel {
-            let changed = operator
-                .order(&order, &Consent::default())
-                .await
-                .map_err(|error| instead_of_file(error.into(), first))?;
+            let changed = operator.order(&order, &Consent::default()).await?;
             let text = if changed.unchanged {
                 "nothing to cancel"
             } else {
@@ -85,13 +81,7 @@ impl Reboot {
         );
         let Some(consent) = self
             .change
-            .confirm_order(
-                &operator,
-                &order,
-                first.unwrap_or_default(),
-                &format!("{effect}."),
-                console,
-            )
+            .confirm_order(&operator, &order, &format!("{effect}."), console)
             .await?
         else {
             return Ok(Exit::Success);

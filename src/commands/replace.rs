@@ -8,7 +8,7 @@ use kit_operator::{Operator, Order};
 
 use self::volume::VolumeArgs;
 use crate::cluster::change::ChangeArgs;
-use crate::cluster::{ClusterOfCommand, first_address, instead_of_file};
+use crate::cluster::{ClusterOfCommand, first_address};
 use crate::output::confirm;
 use crate::{Console, Exit, Failure};
 
@@ -79,7 +79,7 @@ impl Replace {
         let question = format!("{effect}.");
         let Some(consent) = self
             .change
-            .confirm_order(&operator, &order, name, &question, console)
+            .confirm_order(&operator, &order, &question, console)
             .await?
         else {
             return Ok(Exit::Success);
@@ -126,9 +126,7 @@ impl Replace {
             return console.print(&effect).map(|()| Exit::Success);
         }
         confirm::confirm(console, &format!("{effect}."), self.change.consent.yes)?;
-        let changed = operator.resume(None, &approval).await;
-        let changed =
-            changed.map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+        let changed = operator.resume(None, &approval).await?;
         self.change
             .finish(&effect, operator, &changed, console)
             .await

@@ -121,11 +121,9 @@ impl Restore {
 fn open(cluster: &ClusterOfCommand, graph: &Graph) -> Result<Operator, Failure> {
     let clusters = cluster.cluster_args.clusters();
     clusters.check_provider(&graph.cluster.provider.kind)?;
-    let connection = clusters.of_graph(graph)?;
+    let operator = clusters.of_graph(graph)?;
     let why = "a simulated cluster has no backups";
-    Ok(Operator::new(
-        connection.ok_or_else(|| Failure::new(codes::BAD_BACKUP, why))?,
-    ))
+    operator.ok_or_else(|| Failure::new(codes::BAD_BACKUP, why))
 }
 
 /// Checks that the file and `--cluster` name the cluster of the backup, and that its manager keeps

@@ -4,7 +4,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use kit_model::Address;
 
-use crate::cluster::{ClusterOfCommand, instead_of_file, notices};
+use crate::cluster::{ClusterOfCommand, notices};
 use crate::{Console, Exit, Failure};
 
 /// End a pause, or retry after repeated failures
@@ -31,9 +31,7 @@ impl Resume {
             address: self.member.map(|address| address.first(&console.moves)),
             ..kit_planner::Resume::default()
         };
-        let changed = operator.resume(None, &what).await.map_err(|error| {
-            instead_of_file(error.into(), what.address.as_ref().map(Address::as_str))
-        })?;
+        let changed = operator.resume(None, &what).await?;
         let state = &changed.now.value;
         let paused = state.paused_members.keys();
         let paused = paused

@@ -4,7 +4,7 @@ use clap::Args;
 
 use crate::cluster::change::ChangeArgs;
 use crate::cluster::committed::Committed;
-use crate::cluster::{ClusterOfCommand, instead_of_file, notices};
+use crate::cluster::{ClusterOfCommand, notices};
 use crate::output::plan;
 use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
@@ -30,10 +30,7 @@ impl Rollback {
     /// Shows the plan, prompts and commits the revision.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console).await?;
-        let target = operator
-            .rollback_target(self.to.as_deref())
-            .await
-            .map_err(|error| instead_of_file(error.into(), self.to.as_deref()))?;
+        let target = operator.rollback_target(self.to.as_deref()).await?;
         let older = operator.stored_revision(&target).await?;
         let planned = operator.dry_run(&older).await?;
         plan::write(&planned, &Committed::read(&older)?.again(), console)?;

@@ -10,19 +10,12 @@ use kit_operator::SimulatedCloud;
 use kit_sim::CloudFault;
 
 use crate::cluster::ClusterArgs;
-use crate::output::formats::nearest;
 use crate::output::printable::printable;
 use crate::{Console, Exit, Failure};
 
-/// Inject faults into a simulated cluster, or show its actual state
-#[derive(Debug, Args)]
-pub(crate) struct Sim {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
+// Commands for a running simulated cluster.
 #[derive(Debug, Subcommand)]
-enum Verb {
+pub(crate) enum Verb {
     /// Terminate machines, as if their host had failed
     Kill(TargetArgs),
     /// Stop machines
@@ -59,7 +52,7 @@ enum Verb {
 
 /// Targets of a fault.
 #[derive(Debug, Args)]
-struct TargetArgs {
+pub(crate) struct TargetArgs {
     /// Machines, such as managers.m1 or workers.1, or `leader`
     #[arg(required = true, value_name = "ADDRESS")]
     addresses: Vec<String>,
@@ -70,7 +63,7 @@ struct TargetArgs {
 
 /// Options of `kitc simulate status`.
 #[derive(Debug, Args)]
-struct StatusArgs {
+pub(crate) struct StatusArgs {
     #[command(flatten)]
     cluster_args: ClusterArgs,
 
@@ -79,39 +72,39 @@ struct StatusArgs {
     all: bool,
 }
 
-impl Sim {
+impl Verb {
     /// Injects the fault, or prints the state.
     pub(crate) fn run(self, file: Option<PathBuf>, console: &mut Console) -> Result<Exit, Failure> {
         use Target::{Ip, Machine};
-        let (on, done, fault) = match self.verb {
-            Verb::Kill(on) => (on, "killed", Machine(CloudFault::Kill)),
-            Verb::Stop(on) => (on, "stopped", Machine(CloudFault::Stop)),
-            Verb::Start(on) => (on, "started", Machine(CloudFault::Start)),
-            Verb::Reboot(on) => (on, "rebooted", Machine(CloudFault::Reboot)),
-            Verb::Freeze(on) => (on, "frozen", Machine(CloudFault::Freeze)),
-            Verb::Thaw(on) => (on, "thawed", Machine(CloudFault::Thaw)),
-            Verb::Cut(on) => (on, "disconnected", Machine(CloudFault::Cut)),
-            Verb::Mend(on) => (on, "reconnected", Machine(CloudFault::Mend)),
-            Verb::LoseVolume(on) => (on, "volume deleted", Machine(CloudFault::LoseVolume)),
-            Verb::Wipe(on) => (on, "disk erased", Machine(CloudFault::WipeDisk)),
-            Verb::Impersonate(on) => (
+        let (on, done, fault) = match self {
+            Self::Kill(on) => (on, "killed", Machine(CloudFault::Kill)),
+            Self::Stop(on) => (on, "stopped", Machine(CloudFault::Stop)),
+            Self::Start(on) => (on, "started", Machine(CloudFault::Start)),
+            Self::Reboot(on) => (on, "rebooted", Machine(CloudFault::Reboot)),
+            Self::Freeze(on) => (on, "frozen", Machine(CloudFault::Freeze)),
+            Self::Thaw(on) => (on, "thawed", Machine(CloudFault::Thaw)),
+            Self::Cut(on) => (on, "disconnected", Machine(CloudFault::Cut)),
+            Self::Mend(on) => (on, "reconnected", Machine(CloudFault::Mend)),
+            Self::LoseVolume(on) => (on, "volume deleted", Machine(CloudFault::LoseVolume)),
+            Self::Wipe(on) => (on, "disk erased", Machine(CloudFault::WipeDisk)),
+            Self::Impersonate(on) => (
                 on,
                 "impersonated by a worker",
                 Machine(CloudFault::Impersonate),
             ),
-            Verb::FailDocker(on) => (on, "Docker Engine stopped", Machine(CloudFault::FailDocker)),
-            Verb::StartDocker(on) => (
+            Self::FailDocker(on) => (on, "Docker Engine stopped", Machine(CloudFault::FailDocker)),
+            Self::StartDocker(on) => (
                 on,
                 "Docker Engine started",
                 Machine(CloudFault::StartDocker),
             ),
-            Verb::UnmanagedResource(on) => (
+            Self::UnmanagedResource(on) => (
                 on,
                 "used by an unmanaged machine",
                 Ip(CloudFault::UnmanagedResource),
             ),
-            Verb::Leave(on) => (on, "free again", Ip(CloudFault::RemoveUnmanaged)),
-            Verb::Status(seen) => return seen.status(file, console),
+            Self::Leave(on) => (on, "free again", Ip(CloudFault::RemoveUnmanaged)),
+            Self::Status(seen) => return seen.status(file, console),
         };
         let cloud = on.cluster_args.simulated(file, console)?;
         console.moves = cloud.moves()?;
@@ -156,42 +149,15 @@ fn check_targets_exist(
         if text == LEADER || is_ip || known.contains(&address) {
             continue;
         }
-        let of_group: Vec<&str> = known
-            .iter()
-            .filter(|one| one.group() == text)
-            .map(Address::as_str)
-            .collect();
-        let failure = |why: String| Failure::new(kit_system::codes::SIM_REFUSED, why);
-        if !of_group.is_empty() {
-            let listed = &of_group[..of_group.len().min(MAX_NAMED)];
-            let rest = if of_group.len() > MAX_NAMED {
-                " …"
-            } else {
-                ""
-            };
-            return Err(
-                failure(format!("{} is a group, not a machine", printable(text)))
-                    .with_help(format!("its machines are {}{rest}", listed.join(" "))),
-            );
-        }
-        let near = nearest(text, known.iter().map(Address::as_str).chain([LEADER]));
-        let unknown = failure(format!(
-            "the simulated cloud has no machine {}",
-            printable(text)
-        ));
-        return Err(match near {
-            Some(address) => unknown.with_help(format!("did you mean {address}?")),
-            None => unknown.with_help("`kitc simulate status --all` lists all machines"),
-        });
+        let why = format!("the simulated cloud has no machine {}", printable(text));
+        return Err(Failure::new(kit_system::codes::SIM_REFUSED, why)
+            .with_help("`kitc simulate status --all` lists all machines"));
     }
     Ok(())
 }
 
 /// Target for the current Swarm leader.
 const LEADER: &str = "leader";
-
-/// Maximum number of machines that a message lists.
-const MAX_NAMED: usize = 8;
 
 impl StatusArgs {
     fn status(&self, file: Option<PathBuf>, console: &mut Console) -> Result<Exit, Failure> {

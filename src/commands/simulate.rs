@@ -3,24 +3,26 @@
 
 mod search;
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use itertools::Itertools as _;
 use kit_graph::Graph;
 use kit_model::{Policy, Resources};
 use kit_simulator::{
-    FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, StackService, Target,
-    parse_stacks, parse_time, shape_of,
+    FAULTS, Fault, FaultKind, InvariantViolation, Run, Shape, SimulatedCluster, Simulator,
+    StackService, Target, parse_stacks, parse_time,
 };
 use parking_lot::Mutex;
 
-use super::sim::Sim;
+use self::search::Coverage;
+use super::sim::Verb;
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, shell_word};
 use crate::output::formats::{Format, counted};
@@ -36,9 +38,31 @@ const MAX_SHOWN: usize = 10;
 
 /// Simulate a cluster in virtual time, or inject faults into a running simulated one
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
-pub(crate) struct Simulate {
-    /// Cluster file; without one, the seed selects one of several built-in clusters
+#[command(after_help = EXAMPLES, subcommand_negates_reqs = true)]
+#[command(
+    subcommand_help_heading = "Commands for a simulated cluster that `kitc apply` has created"
+)]
+pub(crate) struct SimulateOrInject {
+    #[command(flatten)]
+    simulate: Simulate,
+    #[command(subcommand)]
+    verb: Option<Verb>,
+}
+
+impl SimulateOrInject {
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        match self.verb {
+            Some(verb) => verb.run(self.simulate.file, console),
+            None => self.simulate.run(console),
+        }
+    }
+}
+
+// The options of a simulation.
+#[derive(Debug, Args)]
+struct Simulate {
+    /// Cluster file
+    #[arg(required = true)]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -84,8 +108,8 @@ pub(crate) struct Simulate {
 
     /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs, --dense
     /// and --search, otherwise none]
-    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = choice)]
-    faults: Vec<Choice>,
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = kinds_named)]
+    faults: Vec<BTreeSet<FaultKind>>,
 
     /// Simulate at least this much time after the cluster is ready
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -127,20 +151,17 @@ const COMMON_FAULTS: [FaultKind; 6] = [
     FaultKind::Scale,
 ];
 
-/// Argument of `--faults`.
-#[derive(Clone, Debug)]
-enum Choice {
-    All,
-    None,
-    Kind(FaultKind),
+fn all_kinds() -> BTreeSet<FaultKind> {
+    FAULTS.iter().map(|info| info.kind).collect()
 }
 
-fn choice(word: &str) -> Result<Choice, kit_simulator::FaultError> {
-    match word {
-        "all" => Ok(Choice::All),
-        "none" => Ok(Choice::None),
-        word => word.parse().map(Choice::Kind),
-    }
+/// Parses a word of `--faults`.
+fn kinds_named(word: &str) -> Result<BTreeSet<FaultKind>, kit_simulator::FaultError> {
+    Ok(match word {
+        "all" => all_kinds(),
+        "none" => BTreeSet::new(),
+        word => BTreeSet::from([word.parse()?]),
+    })
 }
 
 fn node_size(text: &str) -> Result<Resources, &'static str> {
@@ -223,133 +244,70 @@ fn capitalised(text: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Arguments of `kitc simulate`: a file, or a command for a running simulated cluster.
-#[derive(Debug)]
-pub(crate) enum SimulateOrInject {
-    Simulate(Box<Simulate>),
-    Inject(Box<Sim>, Option<PathBuf>),
-}
-
-impl Args for SimulateOrInject {
-    fn augment_args(command: Command) -> Command {
-        let faults = Sim::augment_args(Command::new("sim"));
-        Simulate::augment_args(command)
-            .subcommands(faults.get_subcommands().cloned())
-            .subcommand_help_heading(
-                "Commands for a simulated cluster that `kitc apply` has created",
-            )
-            .subcommand_negates_reqs(true)
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
-    }
-}
-
-impl FromArgMatches for SimulateOrInject {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(match matches.subcommand() {
-            Some((name, _)) if let Some(option) = own_option(matches) => {
-                let why = format!(
-                    "`kitc simulate {name}` acts on a running cluster, and takes no {option} of a simulation\n"
-                );
-                return Err(clap::Error::raw(
-                    clap::error::ErrorKind::ArgumentConflict,
-                    why,
-                ));
-            }
-            Some(_) => Self::Inject(
-                Box::new(Sim::from_arg_matches(matches)?),
-                matches.get_one("file").cloned(),
-            ),
-            None => Self::Simulate(Box::new(Simulate::from_arg_matches(matches)?)),
-        })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|parsed| *self = parsed)
-    }
-}
-
-/// Returns an option of [`Simulate`] that is on the command line. clap's own check would count
-/// global options too.
-fn own_option(matches: &ArgMatches) -> Option<String> {
-    let command = Simulate::augment_args(Command::new("simulate"));
-    let is_set = |id: &clap::Id| {
-        matches.value_source(id.as_str()) == Some(clap::parser::ValueSource::CommandLine)
+/// Fails if a command for a running cluster has an option of a simulation. clap's own check would
+/// count the file and global options too.
+pub(crate) fn check_options(matches: &ArgMatches) -> Result<(), clap::Error> {
+    let Some(name) = matches.subcommand_name() else {
+        return Ok(());
     };
-    let mut options = command.get_arguments().filter(|it| is_set(it.get_id()));
-    options.find_map(|option| Some(format!("--{}", option.get_long()?)))
-}
-
-impl SimulateOrInject {
-    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        match self {
-            Self::Simulate(command) => command.run(console),
-            Self::Inject(command, file) => command.run(file, console),
-        }
-    }
+    let command = Simulate::augment_args(Command::new("simulate"));
+    let is_set = |option: &&Arg| {
+        matches.value_source(option.get_id().as_str()) == Some(ValueSource::CommandLine)
+    };
+    let Some(option) = command
+        .get_arguments()
+        .filter(is_set)
+        .find_map(Arg::get_long)
+    else {
+        return Ok(());
+    };
+    let why = format!(
+        "`kitc simulate {name}` acts on a running cluster, and takes no --{option} of a simulation\n"
+    );
+    Err(clap::Error::raw(ErrorKind::ArgumentConflict, why))
 }
 
 impl Simulate {
     /// Runs one simulation and prints it, or many with `--runs` and prints the failures.
-    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+    fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let source = self.source(console)?;
-        let clusters = source.clusters()?;
+        let cluster = source.cluster()?;
+        self.check_targets(&cluster)?;
         match self.runs {
             Some(runs) => {
-                clusters
-                    .iter()
-                    .try_for_each(|cluster| self.check_targets(cluster))?;
-                if let [cluster] = &clusters[..]
-                    && !source.stack.is_empty()
-                {
-                    check_placement(cluster)?;
-                }
-                self.explore(&source, &clusters, runs, console)
+                check_placement(&cluster)?;
+                let shows_progress = console.is_interactive() && self.format == Format::Human;
+                let results = self.run_on_all_cores(&source, runs, shows_progress);
+                self.report(&source, &cluster, &results, &[], console)
             }
-            None if self.search => self.search(&source, &clusters[0], console),
-            None => self.show_one(&source, &clusters, console),
+            None if self.search => self.search(&source, &cluster, console),
+            None => self.show_one(&source, &cluster, console),
         }
     }
 
     fn kinds(&self) -> BTreeSet<FaultKind> {
-        let all = || FAULTS.iter().map(|info| info.kind);
         if self.faults.is_empty() && (self.runs.is_some() || self.search || self.dense) {
-            return all().collect();
+            return all_kinds();
         }
-        let mut kinds = BTreeSet::new();
-        for choice in &self.faults {
-            match choice {
-                Choice::All => kinds.extend(all()),
-                Choice::None => kinds.clear(),
-                Choice::Kind(kind) => {
-                    kinds.insert(*kind);
-                }
-            }
-        }
-        kinds
+        self.faults.iter().flatten().copied().collect()
     }
 
-    /// Compiles the file, if there is one.
+    /// Compiles the file, and reads the stacks.
     fn source(&self, console: &mut Console) -> Result<Source, Failure> {
+        let file = self
+            .file
+            .as_ref()
+            .expect("clap requires a file or a command");
+        let compiled =
+            Input::new(file.clone(), self.input_args.clone()).compile_offline(console)?;
         let mut source = Source {
-            graph: None,
+            command: self
+                .input_args
+                .command("simulate", file, &compiled.parameters),
+            graph: compiled.graph,
             stack: Vec::new(),
             node_size: self.node_size,
-            command: "kitc simulate".to_owned(),
         };
-        if self.file.is_none() {
-            self.input_args.check_unused()?;
-        }
-        if let Some(file) = &self.file {
-            let input = Input::new(file.clone(), self.input_args.clone());
-            let (compiled, _) = input.compile_offline(console)?;
-            source.command = self
-                .input_args
-                .command("simulate", file, &compiled.parameters);
-            source.graph = Some(compiled.graph);
-        }
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let read = |path: &str| std::fs::read_to_string(path);
@@ -377,7 +335,7 @@ impl Simulate {
         } else if source
             .stack
             .iter()
-            .any(|service| service.reserved != Resources::NONE)
+            .any(|service| service.listed.reserved != Resources::NONE)
         {
             let note = "all reservations fit, because the size of the nodes is unknown; add it, as in --node-size 2/4GiB";
             writeln!(console.err(), "note: {note}")?;
@@ -396,7 +354,7 @@ impl Simulate {
             let Some(service) = source
                 .stack
                 .iter_mut()
-                .find(|service| service.name == *name)
+                .find(|service| service.listed.name == *name)
             else {
                 return Err(Failure::wrong_usage(
                     codes::NOT_SIMULATED,
@@ -482,13 +440,9 @@ impl Simulate {
     fn show_one(
         &self,
         source: &Source,
-        clusters: &[SimulatedCluster],
+        cluster: &SimulatedCluster,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        let Some(cluster) = shape_of(self.seed, clusters) else {
-            return Ok(Exit::Success);
-        };
-        self.check_targets(cluster)?;
         let simulator = Simulator::new(cluster.clone(), Policy::default());
         let run = self.run_seed(&simulator, self.seed, &self.kinds(), true);
         match self.format {
@@ -504,43 +458,18 @@ impl Simulate {
         Ok(Exit::problem_if(run.violation.is_some() || !fits))
     }
 
-    fn explore(
+    /// Prints the results of many runs, and the shortest schedules of the first broken ones.
+    fn report(
         &self,
         source: &Source,
-        clusters: &[SimulatedCluster],
-        runs: u64,
+        cluster: &SimulatedCluster,
+        results: &Results,
+        coverage: &[&Coverage],
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        let begun = Instant::now();
-        let results = self.run_on_all_cores(
-            source,
-            runs,
-            console.is_interactive() && self.format == Format::Human,
-        );
-        let findings = self.findings(source, clusters, results.broken.values());
-        match self.format {
-            Format::Human => print_findings(&findings, &results, begun.elapsed(), console)?,
-            Format::Json => {
-                let findings: Vec<serde_json::Value> =
-                    findings.iter().map(Finding::to_json).collect();
-                let all = serde_json::json!({ "runs": runs, "broken": results.broken.len(), "findings": findings });
-                writeln!(console.out(), "{all:#}")?;
-            }
-        }
-        Ok(Exit::problem_if(!results.broken.is_empty()))
-    }
-
-    /// Reduces the first `broken` runs to their shortest schedules.
-    fn findings<'r>(
-        &self,
-        source: &Source,
-        clusters: &[SimulatedCluster],
-        broken: impl Iterator<Item = &'r Run>,
-    ) -> Vec<Finding> {
-        let finding = |run: &Run| {
-            let simulator =
-                Simulator::new(shape_of(run.seed, clusters)?.clone(), Policy::default());
-            let at_least = self.duration.unwrap_or_default();
+        let at_least = self.duration.unwrap_or_default();
+        let reduce = |run: &Run| {
+            let simulator = Simulator::new(cluster.clone(), Policy::default());
             let shortest = simulator.run(
                 run.seed,
                 &simulator.shortest(run, at_least),
@@ -548,26 +477,35 @@ impl Simulate {
                 false,
             );
             Some(Finding {
-                schedule: run.faults.clone(),
+                seed: run.seed,
+                schedule: flags(&run.faults),
+                shortest: flags(&shortest.faults),
                 command: self.command_for(source, &shortest),
-                shortest,
+                breach: shortest.violation?,
             })
         };
-        broken.take(MAX_SHOWN).filter_map(finding).collect()
+        let findings = Vec::from_iter(results.broken.values().take(MAX_SHOWN).filter_map(reduce));
+        match self.format {
+            Format::Human => print_findings(&findings, results, console)?,
+            Format::Json => {
+                let all = serde_json::json!({
+                    "runs": results.runs, "broken": results.broken.len(),
+                    "coverage": coverage, "findings": findings,
+                });
+                writeln!(console.out(), "{all:#}")?;
+            }
+        }
+        Ok(Exit::problem_if(!results.broken.is_empty()))
     }
 
     fn run_on_all_cores(&self, source: &Source, runs: u64, shows_progress: bool) -> Results {
-        let (kinds, results) = (self.kinds(), Mutex::new(Results::default()));
+        let (kinds, results) = (self.kinds(), Mutex::new(Results::new()));
         // Threads that share a cluster wait for each other's reference counts, so each one gets its
         // own. The caller has reported the errors.
-        let simulators = || {
-            let simulator =
-                |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
-            Vec::from_iter(source.clusters().into_iter().flatten().map(simulator))
-        };
-        on_all_cores(runs, simulators, |simulators, index| {
+        let simulator = || Some(Simulator::new(source.cluster().ok()?, Policy::default()));
+        on_all_cores(runs, simulator, |simulator, index| {
             let seed = self.from.saturating_add(index);
-            if let Some(simulator) = shape_of(seed, simulators) {
+            if let Some(simulator) = simulator {
                 let run = self.run_seed(simulator, seed, &kinds, false);
                 results
                     .lock()
@@ -601,6 +539,9 @@ fn on_all_cores<T>(count: u64, state: impl Fn() -> T + Sync, work: impl Fn(&T, u
 
 /// Fails if no node fits a task: its service would seem to survive all faults.
 fn check_placement(cluster: &SimulatedCluster) -> Result<(), Failure> {
+    if cluster.stack().is_empty() {
+        return Ok(());
+    }
     let run = Simulator::new(cluster.clone(), Policy::default()).run(0, &[], Duration::ZERO, false);
     let problem = placement_problems(&run).next();
     problem.map_or(Ok(()), |problem| {
@@ -611,55 +552,39 @@ fn check_placement(cluster: &SimulatedCluster) -> Result<(), Failure> {
     })
 }
 
-/// Source of the simulated clusters.
+/// Source of the simulated cluster.
 struct Source {
-    /// Compiled file, or `None` for the built-in clusters.
-    graph: Option<Graph>,
-    /// Services of each cluster.
+    graph: Graph,
     stack: Vec<StackService>,
     node_size: Option<Resources>,
-    /// Start of a command that simulates the same clusters.
+    /// Start of a command that simulates the same cluster.
     command: String,
 }
 
 impl Source {
-    fn clusters(&self) -> Result<Vec<SimulatedCluster>, Failure> {
+    fn cluster(&self) -> Result<SimulatedCluster, Failure> {
+        let kind = &self.graph.cluster.provider.kind;
         // Without its provider, a cluster would be simulated with the wrong kind of cloud.
         #[cfg(not(feature = "full"))]
-        if let Some(kind) = self
-            .graph
-            .as_ref()
-            .map(|graph| &graph.cluster.provider.kind)
-            && kind != "sim.Provider"
-        {
+        if kind != "sim.Provider" {
             crate::providers::PROVIDERS.definition(kind)?;
         }
-        let clusters =
-            match &self.graph {
-                Some(graph) => SimulatedCluster::new(graph.clone()).map(|cluster| {
-                    match crate::providers::PROVIDERS.definition(&graph.cluster.provider.kind) {
-                        Ok(provider) if !provider.has_tokens => vec![cluster.without_tokens()],
-                        _ => vec![cluster],
-                    }
-                }),
-                None => SimulatedCluster::shapes(),
-            };
-        let clusters = clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error))?;
-        Ok(clusters
-            .into_iter()
-            .map(|cluster| cluster.with_stack(&self.stack))
-            .map(|cluster| {
-                self.node_size
-                    .into_iter()
-                    .fold(cluster, SimulatedCluster::with_node_size)
-            })
-            .collect())
+        let mut cluster = SimulatedCluster::new(self.graph.clone())
+            .map_err(|error| Failure::new(codes::NOT_SIMULATED, error))?;
+        let provider = crate::providers::PROVIDERS.definition(kind);
+        if provider.is_ok_and(|provider| !provider.has_tokens) {
+            cluster = cluster.without_tokens();
+        }
+        if let Some(size) = self.node_size {
+            cluster = cluster.with_node_size(size);
+        }
+        Ok(cluster.with_stack(&self.stack))
     }
 }
 
 /// Results of many runs.
-#[derive(Default)]
 struct Results {
+    begun: Instant,
     runs: u64,
     virtual_time: Duration,
     faults: usize,
@@ -668,6 +593,16 @@ struct Results {
 }
 
 impl Results {
+    fn new() -> Self {
+        Self {
+            begun: Instant::now(),
+            runs: 0,
+            virtual_time: Duration::ZERO,
+            faults: 0,
+            broken: BTreeMap::new(),
+        }
+    }
+
     /// With the `expected` number of runs, it also shows the progress. An error on standard error
     /// has nowhere to be reported.
     fn add(&mut self, number: u64, run: Run, expected: Option<u64>) {
@@ -688,41 +623,33 @@ impl Results {
 }
 
 /// Schedule that violated an invariant.
+#[derive(serde::Serialize)]
 struct Finding {
-    schedule: Vec<Fault>,
-    /// Run with as few of these faults as possible that violates the same invariant.
-    shortest: Run,
+    seed: u64,
+    /// The violation by `shortest`.
+    breach: InvariantViolation,
+    schedule: Vec<String>,
+    /// As few of these faults as possible that violate the same invariant.
+    shortest: Vec<String>,
     /// Command that repeats `shortest`.
     command: String,
-}
-
-impl Finding {
-    fn to_json(&self) -> serde_json::Value {
-        serde_json::json!({
-            "seed": self.shortest.seed,
-            "breach": self.shortest.violation,
-            "schedule": flags(&self.schedule),
-            "shortest": flags(&self.shortest.faults),
-            "command": self.command,
-        })
-    }
 }
 
 fn print_findings(
     findings: &[Finding],
     results: &Results,
-    took: Duration,
+
     console: &mut Console,
 ) -> Result<(), Failure> {
     let out = console.out();
     for Finding {
-        shortest, command, ..
+        seed,
+        breach: violation,
+        command,
+        ..
     } in findings
     {
-        let Some(violation) = &shortest.violation else {
-            continue;
-        };
-        let (invariant, seed) = (violation.invariant, shortest.seed);
+        let invariant = violation.invariant;
         writeln!(
             out,
             "invariant {invariant} violated with seed {seed} after {}",
@@ -746,7 +673,7 @@ fn print_findings(
         counted(results.runs as usize, "run"),
         counted(results.faults, "fault"),
         results.virtual_time.as_secs_f64() / 3600.0,
-        took.as_secs_f64(),
+        results.begun.elapsed().as_secs_f64(),
         match broken {
             0 => "no invariant was violated, and all clusters recovered".to_owned(),
             1 => "1 run violated an invariant".to_owned(),

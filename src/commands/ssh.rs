@@ -77,26 +77,9 @@ impl Ssh {
         }
         let found = hosts.running.into_iter().next();
         found.map(|host| host.access).ok_or_else(|| {
-            if let Some(spec) = hosts
-                .spec
-                .ok()
-                .filter(|spec| !spec.contains(&spec.moves.first(address).as_str().into()))
-            {
-                let examples = spec.groups.values().filter_map(|group| {
-                    Some(group.addresses().next()?.current(&spec.moves).to_string())
-                });
-                return Failure::new(
-                    kit_system::codes::NO_SUCH_MEMBER,
-                    format!("cluster {cluster} has no machine {address}"),
-                )
-                .with_help(format!(
-                    "use a whole address, such as {}",
-                    Vec::from_iter(examples.take(3)).join(" or ")
-                ));
-            }
             Failure::new(
                 kit_system::codes::NO_SUCH_MEMBER,
-                format!("{address} has no running machine"),
+                format!("cluster {cluster} has no running machine {address}"),
             )
             .with_help("`kitc status` lists the machines")
         })

@@ -8,6 +8,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use kit_model::{Address, Role};
 use kit_operator::{Operator, Report, Route};
+use kit_provider::Transport as _;
 use kit_system::codes;
 use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::process::RootCommand;
@@ -49,7 +50,7 @@ impl Upgrade {
         // Kit never replaces a host, so workers on hosts would keep their version.
         let managers = members(
             &report,
-            operator.has_hosts() && operator.connection.manager().is_none(),
+            operator.has_hosts() && operator.manager().is_none(),
         );
         if managers.is_empty() {
             let why = format!("no manager of {} has a machine", report.cluster);
@@ -64,7 +65,7 @@ impl Upgrade {
             for member in members(&report, false) {
                 // A kitc that does not run has no version, and the upgrade repairs it.
                 let version = RootCommand::kitc(&["--version"]);
-                let output = operator.connection.run(member, version).await;
+                let output = operator.run(member, version).await;
                 check_version(
                     member,
                     &String::from_utf8_lossy(&output.unwrap_or_default()),
@@ -125,7 +126,7 @@ async fn prepare<'a>(
 ) -> Result<(Vec<Installation<'a>>, Option<Failure>), Failure> {
     let (mut installations, mut unreachable) = (Vec::new(), None);
     for &member in members {
-        let output = operator.connection.run(member, RootCommand::architecture());
+        let output = operator.run(member, RootCommand::architecture());
         let architecture = match output.await {
             Ok(output) => Architecture::from_output(&output),
             Err(why) => {

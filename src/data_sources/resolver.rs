@@ -1,6 +1,6 @@
 //! Queries the data sources of a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,11 +16,10 @@ use crate::data_sources::{
     query,
 };
 use crate::input::load::cluster_file;
-use crate::output::timestamp::now_rfc3339;
 use crate::providers::PROVIDERS;
 
 /// Answers of data sources by their keys, or an error for each one without an answer.
-type Answers = Result<Vec<(String, Answer)>, Vec<Diagnostic>>;
+pub(crate) type Answers = Result<Vec<(String, Answer)>, Vec<Diagnostic>>;
 
 /// Handling of data sources that this machine cannot query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,19 +32,8 @@ enum Unknown {
     OfATest,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AnswerOrigin {
-    /// Name of the source.
-    pub(crate) by: String,
-    /// Time of the answer, if known.
-    pub(crate) at: Option<String>,
-}
-
 /// Sources that need no network.
 const OFFLINE: [&str; 4] = ["env", "file", "sim", "terraform"];
-
-/// Name of the source of placeholders.
-pub(crate) const PLACEHOLDER: &str = "a placeholder";
 
 /// Queries the data sources that this machine can reach.
 pub(crate) struct DataSourceResolver {
@@ -55,7 +43,8 @@ pub(crate) struct DataSourceResolver {
     directory: PathBuf,
     /// Committed revision and its answers, which are not queried again.
     fixed: (String, BTreeMap<String, Value>),
-    origins: BTreeMap<String, AnswerOrigin>,
+    /// Queries that got a placeholder, such as `meta.aws.region`.
+    pub(crate) placeholders: BTreeSet<String>,
 }
 
 impl DataSourceResolver {
@@ -87,7 +76,7 @@ impl DataSourceResolver {
             unknown: Unknown::Refused,
             directory: directory.to_owned(),
             fixed: (String::new(), BTreeMap::new()),
-            origins: BTreeMap::new(),
+            placeholders: BTreeSet::new(),
         }
     }
 
@@ -107,26 +96,6 @@ impl DataSourceResolver {
         }
     }
 
-    /// Records that a snapshot contains these answers.
-    pub(crate) fn answered_by<'k>(
-        &mut self,
-        keys: impl Iterator<Item = &'k String>,
-        file: &str,
-        at: Option<String>,
-    ) {
-        let origin = AnswerOrigin {
-            by: file.to_owned(),
-            at,
-        };
-        self.origins
-            .extend(keys.map(|key| (key.clone(), origin.clone())));
-    }
-
-    /// Returns the origin of each answer.
-    pub(crate) fn into_origins(self) -> BTreeMap<String, AnswerOrigin> {
-        self.origins
-    }
-
     /// Queries a round of data sources.
     pub(crate) fn answer(&mut self, lookups: &[Lookup]) -> Answers {
         let mut answers = Vec::with_capacity(lookups.len());
@@ -136,22 +105,16 @@ impl DataSourceResolver {
             let (revision, fixed) = &self.fixed;
             let committed = fixed.get(&lookup.key);
             if let Some(value) = committed.filter(|_| !self.reads_project_file(lookup)) {
-                let by = format!("{revision} (committed)");
-                let answer = Answer {
-                    by,
-                    ..Answer::from(value.clone())
-                };
-                answers.push(self.record(lookup, answer, None));
+                let answer = data(value.clone(), format!("{revision} (committed)"));
+                answers.push((lookup.key.clone(), answer));
                 continue;
             }
             match self.source(lookup) {
                 Some(source) => open.push((lookup, source)),
                 None if self.unknown == Unknown::Placeholder => {
-                    let answer = Answer {
-                        by: PLACEHOLDER.to_owned(),
-                        ..Answer::from(lookup.placeholder.clone())
-                    };
-                    answers.push(self.record(lookup, answer, None));
+                    self.placeholders.insert(format!("meta.{}", lookup.key));
+                    let answer = data(lookup.placeholder.clone(), "a placeholder".to_owned());
+                    answers.push((lookup.key.clone(), answer));
                 }
                 None => {
                     let why = match self.unknown {
@@ -166,10 +129,9 @@ impl DataSourceResolver {
             .iter()
             .map(|(lookup, source)| (Arc::clone(source), question(lookup)))
             .collect();
-        let at = now_rfc3339();
         for ((lookup, _), result) in open.iter().zip(query(questions, QUERY_TIMEOUT)) {
             match read(lookup, result) {
-                Ok(answer) => answers.push(self.record(lookup, answer, Some(at.clone()))),
+                Ok(answer) => answers.push((lookup.key.clone(), answer)),
                 Err(found) => unanswered.push(*found),
             }
         }
@@ -190,20 +152,20 @@ impl DataSourceResolver {
                 .is_ok_and(|path| path.is_relative() && self.directory.join(path).is_file())
     }
 
-    /// Records the origin of an answer, and returns the answer with its key.
-    fn record(&mut self, lookup: &Lookup, answer: Answer, at: Option<String>) -> (String, Answer) {
-        let by = answer.by.clone();
-        self.origins
-            .insert(lookup.key.clone(), AnswerOrigin { by, at });
-        (lookup.key.clone(), answer)
-    }
-
     fn source(&self, lookup: &Lookup) -> Option<Arc<dyn MetadataSource>> {
         let root = lookup.path.split('.').next()?;
         self.sources
             .iter()
             .find(|source| source.name() == root)
             .cloned()
+    }
+}
+
+/// Returns an answer with a typed value. `by` names its source in diagnostics.
+fn data(value: Value, by: String) -> Answer {
+    Answer {
+        by,
+        ..Answer::from(value)
     }
 }
 
@@ -231,13 +193,9 @@ fn read(
         MetadataValue::Text(text) => Ok(Answer {
             value: ParamValue::Text(text),
             by,
-            span: None,
-            parts: None,
+            places: None,
         }),
-        MetadataValue::Data(value) => Ok(Answer {
-            by,
-            ..Answer::from(value)
-        }),
+        MetadataValue::Data(value) => Ok(data(value, by)),
         MetadataValue::Secret(text) if lookup.secret => {
             read(lookup, Ok(MetadataAnswer::text(text.expose(), by)))
         }
@@ -245,10 +203,7 @@ fn read(
             "the value is sensitive",
             Some("declare its type as `secret<string>`".to_owned()),
         )),
-        MetadataValue::Absent(why) if lookup.optional => Ok(Answer {
-            by: why,
-            ..Answer::from(Value::Null)
-        }),
+        MetadataValue::Absent(why) if lookup.optional => Ok(data(Value::Null, why)),
         MetadataValue::Absent(why) => Err(failed(&why, suggested_fix(lookup))),
     }
 }

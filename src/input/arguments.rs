@@ -181,11 +181,6 @@ impl InputArgs {
         !self.params.is_empty()
     }
 
-    /// Returns the snapshot of data sources, if one was given.
-    pub(crate) fn snapshot(&self) -> Option<&Path> {
-        self.metadata.as_deref()
-    }
-
     /// Returns a shell command that runs `subcommand` with `file` and these inputs. It repeats the
     /// environment variables that set one of the file's `parameters`, except secret ones.
     pub(crate) fn command(

@@ -1,6 +1,6 @@
 //! Reads source files and their modules.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -10,11 +10,9 @@ use kit_lang::{Diagnostic, MAX_SOURCE_BYTES, SourceId, Span};
 use kit_loader::{Files, Joined, Locked, Project};
 
 use crate::codes;
-use crate::failure::CodedFailure;
 use crate::files::{display_path, is_stdio};
 use crate::input::find_files::is_kit;
 use crate::output::findings::Findings;
-use crate::output::formats;
 
 /// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be
 /// read.
@@ -24,7 +22,7 @@ pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diag
     } else {
         display_path(path)
     };
-    add(name, read(path), sources)
+    add(name, path, read(path), sources)
 }
 
 /// Like [`load`], for a regular file in `files`.
@@ -34,28 +32,20 @@ pub(crate) fn load_from(
     sources: &mut Sources,
 ) -> (SourceId, Option<Diagnostic>) {
     let content = files.identity(path).and_then(|file| files.read(&file));
-    add(
-        display_path(path),
-        content.map_err(|error| unreadable(path, &error)),
-        sources,
-    )
+    add(display_path(path), path, content, sources)
 }
 
 fn add(
     name: String,
-    content: Result<Vec<u8>, CodedFailure>,
+    path: &Path,
+    content: io::Result<Vec<u8>>,
     sources: &mut Sources,
 ) -> (SourceId, Option<Diagnostic>) {
     // ID of the source that is added below.
     let next = sources.next_id();
     let (text, found) = match content {
         Ok(bytes) => kit_lang::decode(&bytes, next),
-        Err(unreadable) => {
-            let span = Span::from_bytes(next, 0..0);
-            let mut found = Diagnostic::error(unreadable.code, span, unreadable.message);
-            found.help = unreadable.help;
-            (String::new(), Some(found))
-        }
+        Err(error) => (String::new(), Some(unreadable(path, &error, next))),
     };
     (sources.add(name, text), found)
 }
@@ -111,7 +101,7 @@ pub(crate) fn load_program(path: &Path, findings: &mut Findings) -> Option<Sourc
         );
         return None;
     }
-    load_modules(path, root, findings);
+    load_modules(&Project::of(path), path, root, findings);
     Some(root)
 }
 
@@ -125,15 +115,9 @@ pub(crate) fn cluster_file(path: &Path) -> PathBuf {
     cluster_file_of(path).unwrap_or_else(|| path.to_owned())
 }
 
-/// Reads a test file and joins it with the file that it tests and all modules. `text` replaces the
-/// content of the test file. Returns the source ID of the joined text. `Joined` is missing if
-/// errors make further checks useless.
-pub(crate) fn load_tests(
-    file: &Path,
-    tests: &Path,
-    text: Option<&str>,
-    findings: &mut Findings,
-) -> (SourceId, Option<Joined>) {
+/// Reads a test file and joins it with the file that it tests and all modules. `None` if errors make
+/// further checks useless.
+pub(crate) fn load_tests(file: &Path, tests: &Path, findings: &mut Findings) -> Option<Joined> {
     let (tested, unreadable) = load(file, &mut findings.sources);
     if let Some(unreadable) = unreadable {
         let is_missing = unreadable.code == codes::NOT_FOUND;
@@ -147,53 +131,43 @@ pub(crate) fn load_tests(
         findings
             .diagnostics
             .push(if is_missing { alone() } else { unreadable });
-        return (findings.sources.next_id(), None);
+        return None;
     }
-    let text = match text {
-        Some(text) => text.to_owned(),
-        None => {
-            let (alone, unreadable) = load(tests, &mut findings.sources);
-            if unreadable.is_some() {
-                findings.diagnostics.extend(unreadable);
-                return (alone, None);
-            }
-            findings.sources.text(alone).to_owned()
-        }
-    };
+    let alone = findings.load(tests)?;
+    let text = findings.sources.text(alone).to_owned();
     let (joined, found) = Joined::new(&mut findings.sources, &display_path(tests), &text, tested);
     let is_whole = !found.has_errors();
     findings.add(found);
     if is_whole {
-        load_modules(file, joined.root, findings);
+        load_modules(&Project::of(file), file, joined.root, findings);
         joined.map_diagnostics(&mut findings.diagnostics);
     }
-    (joined.root, is_whole.then_some(joined))
+    is_whole.then_some(joined)
 }
 
-/// Reads all modules that a file uses.
-pub(crate) fn load_modules(path: &Path, root: SourceId, findings: &mut Findings) {
+/// Reads all modules that a file uses, from `files`.
+pub(crate) fn load_modules(
+    files: &dyn Files,
+    path: &Path,
+    root: SourceId,
+    findings: &mut Findings,
+) {
     let on_disk = Some(path).filter(|path| !is_stdio(path));
-    let project = Project::of(path);
-    let mut remotes = Locked::in_files(&project, on_disk);
-    let found = kit_loader::load(&mut findings.sources, root, on_disk, &project, &mut remotes);
+    let mut remotes = Locked::in_files(files, on_disk);
+    let found = kit_loader::load(&mut findings.sources, root, on_disk, files, &mut remotes);
     findings.add(found);
 }
 
 /// Reads a file, up to one byte more than a source may have, so that `decode` can report a file
 /// that is too large.
-fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
+fn read(path: &Path) -> io::Result<Vec<u8>> {
     let limit = MAX_SOURCE_BYTES as u64 + 1;
-    let failed = |error| unreadable(path, &error);
     let mut bytes = Vec::new();
     if is_stdio(path) {
         // Standard input can be read only once, but a command may compile its file twice.
         static READ: OnceLock<Vec<u8>> = OnceLock::new();
         if READ.get().is_none() {
-            io::stdin()
-                .lock()
-                .take(limit)
-                .read_to_end(&mut bytes)
-                .map_err(failed)?;
+            io::stdin().lock().take(limit).read_to_end(&mut bytes)?;
         }
         return Ok(READ.get_or_init(|| bytes).clone());
     }
@@ -201,51 +175,26 @@ fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
     // passes pipes as links, and Kubernetes mounts files of parameters so.
     let project = Project::of(path);
     if is_kit(path) || project.is_repository() {
-        project.identity(path).map_err(failed)?;
+        project.identity(path)?;
     }
-    let file = File::open(path).map_err(failed)?;
-    let metadata = file.metadata().map_err(failed)?;
-    if metadata.is_dir() {
-        return Err(CodedFailure::new(
-            codes::UNREADABLE,
-            format!("`{}` is a directory", display_path(path)),
-        )
-        .with_help("list the files, for example `*.kit`"));
-    }
-    bytes.reserve_exact(usize::try_from(metadata.len().min(limit)).unwrap_or(0));
-    file.take(limit).read_to_end(&mut bytes).map_err(failed)?;
+    File::open(path)?.take(limit).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> CodedFailure {
+fn unreadable(path: &Path, error: &io::Error, source: SourceId) -> Diagnostic {
+    let (path, span) = (display_path(path), Span::from_bytes(source, 0..0));
     match error.kind() {
-        io::ErrorKind::NotFound => CodedFailure {
-            help: nearest(path).map(|found| format!("did you mean `{}`?", display_path(&found))),
-            ..CodedFailure::new(
-                codes::NOT_FOUND,
-                format!("there is no file `{}`", display_path(path)),
-            )
-        },
-        _ => CodedFailure::new(
+        io::ErrorKind::NotFound => {
+            Diagnostic::error(codes::NOT_FOUND, span, format!("there is no file `{path}`"))
+        }
+        io::ErrorKind::IsADirectory => {
+            Diagnostic::error(codes::UNREADABLE, span, format!("`{path}` is a directory"))
+                .with_help("list the files, for example `*.kit`")
+        }
+        _ => Diagnostic::error(
             codes::UNREADABLE,
-            format!("`{}` cannot be read: {error}", display_path(path)),
+            span,
+            format!("`{path}` cannot be read: {error}"),
         ),
     }
-}
-
-/// Maximum number of directory entries that are compared with a missing name.
-const MAX_ENTRIES_COMPARED: usize = 1000;
-
-/// Returns a file in the same directory with a similar name.
-fn nearest(path: &Path) -> Option<PathBuf> {
-    let wanted = path.file_name()?.to_str()?;
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
-    let entries = fs::read_dir(parent.unwrap_or(Path::new("."))).ok()?;
-    let names = entries
-        .take(MAX_ENTRIES_COMPARED)
-        .flatten()
-        .filter_map(|entry| entry.file_name().into_string().ok());
-    formats::nearest(wanted, names).map(|name| path.with_file_name(name))
 }

@@ -8,6 +8,7 @@ use itertools::Itertools as _;
 use kit_graph::Moves;
 use serde_json::{Value, json};
 
+use crate::output::color::{BOLD_RED, CYAN, paint};
 use crate::output::printable::{printable, printable_line};
 use crate::output::progress::AboveProgress;
 use crate::output::suggestions::Suggestions;
@@ -94,16 +95,16 @@ impl Console {
         let text = error.to_string();
         let message = text.split("\n\n").next().unwrap_or_default();
         self.record_error(
-            codes::WRONG_USAGE,
+            codes::WRONG_USAGE.as_str(),
             message.trim_start_matches("error: "),
             None,
         );
         Err(Failure::Usage)
     }
 
-    fn record_error(&mut self, code: kit_lang::Code, message: &str, help: Option<&str>) {
+    fn record_error(&mut self, code: &str, message: &str, help: Option<&str>) {
         self.errors.push(json!({
-            "code": code.as_str(), "severity": "error", "message": message, "help": help,
+            "code": code, "severity": "error", "message": message, "help": help,
         }));
     }
 
@@ -161,13 +162,8 @@ impl Console {
 
     /// Prints a failure on standard error.
     pub(crate) fn fail(&mut self, failure: &Failure) {
-        let Failure::Coded(failure) = failure else {
+        let Failure::Coded(failure, _) = failure else {
             return;
-        };
-        let (bold, red, cyan, plain) = if self.color_err {
-            ("\x1b[1m", "\x1b[31m", "\x1b[36m", "\x1b[0m")
-        } else {
-            ("", "", "", "")
         };
         let help = failure
             .help
@@ -179,8 +175,12 @@ impl Console {
             .join("\n");
         self.record_error(failure.code, &self.moves.in_text(&message), help.as_deref());
         let mut text = format!(
-            "{bold}{red}error{plain}{bold}[{}]{plain}: {}\n",
-            failure.code,
+            "{}: {}\n",
+            paint(
+                self.color_err,
+                BOLD_RED,
+                &format!("error[{}]", failure.code)
+            ),
             printable_line(&self.moves.in_text(&failure.message))
         );
         for cause in &failure.causes {
@@ -190,7 +190,8 @@ impl Console {
             ));
         }
         if let Some(help) = &help {
-            text.push_str(&format!("  {cyan}help:{plain} {}\n", printable(help)));
+            let label = paint(self.color_err, CYAN, "help:");
+            text.push_str(&format!("  {label} {}\n", printable(help)));
         }
         // An error on standard error has nowhere to be reported.
         let _ = self.err().write_all(text.as_bytes());

@@ -1,5 +1,7 @@
 //! Diagnostics of a run, with the sources that they refer to.
 
+use std::io::Write as _;
+
 use kit_compiler::Sources;
 use kit_lang::{Diagnostic, Severity};
 
@@ -57,6 +59,14 @@ impl Findings {
             console.errors.extend(json_diagnostics::values(self));
             // An error on standard error does not change the result.
             let _ = render(self, console.color_err(), console.err());
+        }
+    }
+
+    /// Like [`Self::show`], with an empty line after the diagnostics.
+    pub(crate) fn show_as_block(&self, console: &mut Console) {
+        if !self.diagnostics.is_empty() {
+            self.show(console);
+            let _ = writeln!(console.err());
         }
     }
 

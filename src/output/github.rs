@@ -2,62 +2,45 @@
 
 use std::io::{self, Write};
 
-use kit_lang::Diagnostic;
-
-use crate::codes;
 use crate::output::findings::Findings;
+use crate::output::json_diagnostics::{Entry, Label, entries};
 
 /// Writes the diagnostics of all files.
 pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
-    for findings in all {
-        for found in &findings.diagnostics {
-            writeln!(out, "{}", command(findings, found))?;
-        }
-        if findings.omitted > 0 {
-            let code = codes::NOT_LISTED;
-            writeln!(
-                out,
-                "::error title={code}::and {} more errors",
-                findings.omitted
-            )?;
-        }
+    for entry in all.iter().flat_map(entries) {
+        writeln!(out, "{}", command(entry))?;
     }
     Ok(())
 }
 
-fn command(findings: &Findings, found: &Diagnostic) -> String {
-    let level = found.severity.as_str();
-    let mut text = found.message.clone();
-    for label in &found.labels {
-        let location = findings
-            .sources
-            .get(label.span.source)
-            .map_or_else(String::new, |source| {
-                let start = source.position(label.span.start);
-                format!("{}:{}:{}: ", source.name, start.line, start.column)
-            });
-        text.push_str(&format!("\n{location}{}", label.message));
-    }
-    if let Some(help) = &found.help {
-        text.push_str(&format!("\nhelp: {help}"));
-    }
-    let mut properties = Vec::new();
-    if let Some(source) = findings.sources.get(found.span.source) {
-        let (start, end) = (
-            source.position(found.span.start),
-            source.position(found.span.end.max(found.span.start)),
+fn command(entry: Entry<'_>) -> String {
+    let mut text = entry.message;
+    for Label { place, message } in entry.labels {
+        text += &format!(
+            "\n{}:{}:{}: {message}",
+            place.file, place.line, place.column
         );
-        properties.push(format!("file={}", property(&source.name)));
-        properties.push(format!("line={},endLine={}", start.line, end.line));
-        // GitHub accepts columns only within one line.
-        if start.line == end.line {
-            // `endColumn` is inclusive.
-            let last = end.column.saturating_sub(1).max(start.column);
-            properties.push(format!("col={},endColumn={last}", start.column));
-        }
     }
-    properties.push(format!("title={}", property(found.code.as_str())));
-    format!("::{level} {}::{}", properties.join(","), data(&text))
+    text.extend(entry.help.map(|help| format!("\nhelp: {help}")));
+    let place = entry.place;
+    let mut properties = format!(
+        "file={},line={},endLine={}",
+        property(place.file),
+        place.line,
+        place.end_line
+    );
+    // GitHub accepts columns only within one line.
+    if place.line == place.end_line {
+        // `endColumn` is inclusive.
+        let last = place.end_column.saturating_sub(1).max(place.column);
+        properties += &format!(",col={},endColumn={last}", place.column);
+    }
+    format!(
+        "::{} {properties},title={}::{}",
+        entry.severity,
+        entry.code,
+        data(&text)
+    )
 }
 
 /// Escapes the message of a command.
@@ -74,9 +57,10 @@ fn property(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kit_lang::Span;
+    use kit_lang::{Diagnostic, Span};
 
     use super::*;
+    use crate::codes;
 
     #[test]
     fn no_text_of_a_file_ends_a_command_or_begins_one() {
@@ -97,7 +81,8 @@ mod tests {
                 "first",
             )
             .with_help("a: b, c");
-        let line = command(&findings, &found);
+        findings.diagnostics.push(found);
+        let line = command(entries(&findings).next().unwrap());
         assert_eq!(
             line,
             "::error file=a%2Cb%3Ac%25.kit,line=2,endLine=2,col=5,endColumn=5,title=KIT0001::\

@@ -10,14 +10,14 @@ use crate::output::findings::Findings;
 use crate::output::formats::write_json;
 
 #[derive(Serialize)]
-struct Entry<'a> {
-    code: &'a str,
-    severity: &'a str,
-    message: String,
+pub(super) struct Entry<'a> {
+    pub(super) code: &'a str,
+    pub(super) severity: &'a str,
+    pub(super) message: String,
     #[serde(flatten)]
-    place: Location<'a>,
-    labels: Vec<Label<'a>>,
-    help: Option<&'a str>,
+    pub(super) place: Location<'a>,
+    pub(super) labels: Vec<Label<'a>>,
+    pub(super) help: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     fix: Option<Fix<'a>>,
 }
@@ -39,19 +39,19 @@ struct Edit<'a> {
 }
 
 #[derive(Serialize)]
-struct Label<'a> {
+pub(super) struct Label<'a> {
     #[serde(flatten)]
-    place: Location<'a>,
-    message: &'a str,
+    pub(super) place: Location<'a>,
+    pub(super) message: &'a str,
 }
 
 #[derive(Serialize)]
-struct Location<'a> {
-    file: &'a str,
-    line: u32,
-    column: u32,
-    end_line: u32,
-    end_column: u32,
+pub(super) struct Location<'a> {
+    pub(super) file: &'a str,
+    pub(super) line: u32,
+    pub(super) column: u32,
+    pub(super) end_line: u32,
+    pub(super) end_column: u32,
 }
 
 /// Writes the diagnostics of all files. Lines and columns start at 1; columns count characters. The
@@ -65,7 +65,8 @@ pub(crate) fn values(findings: &Findings) -> impl Iterator<Item = serde_json::Va
     entries(findings).map(|entry| serde_json::json!(entry))
 }
 
-fn entries(findings: &Findings) -> impl Iterator<Item = Entry<'_>> {
+/// Returns the diagnostics of one file, and an entry for those that are not kept.
+pub(super) fn entries(findings: &Findings) -> impl Iterator<Item = Entry<'_>> {
     let last = findings.diagnostics.last().filter(|_| findings.omitted > 0);
     let rest = last.map(|last| Entry {
         code: codes::NOT_LISTED.as_str(),
@@ -85,10 +86,6 @@ fn entry<'a>(findings: &'a Findings, found: &'a Diagnostic) -> Entry<'a> {
         place: place(findings, label.span),
         message: &label.message,
     };
-    let edit = |edit: &'a kit_lang::Edit| Edit {
-        place: place(findings, edit.span),
-        replacement: &edit.replacement,
-    };
     Entry {
         code: found.code.as_str(),
         severity: found.severity.as_str(),
@@ -99,7 +96,10 @@ fn entry<'a>(findings: &'a Findings, found: &'a Diagnostic) -> Entry<'a> {
         fix: found.fix.as_deref().map(|fix| Fix {
             title: &fix.title,
             safe: fix.safe,
-            edits: fix.edits.iter().map(edit).collect(),
+            edits: vec![Edit {
+                place: place(findings, fix.span),
+                replacement: &fix.replacement,
+            }],
         }),
     }
 }

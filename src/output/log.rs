@@ -11,9 +11,8 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 
-use clap::{Args, ValueEnum};
-use kit_model::{Level, TRACE_TARGET};
-use kit_system::event_log::{EventRecord, EventSink};
+use kit_model::{Address, Level, Report, TRACE_TARGET};
+use kit_system::event_log::{EventLog, EventRecord, EventSink};
 use tracing::field::{Field, Visit};
 use tracing::{Subscriber, debug, error, info, warn};
 use tracing_subscriber::filter::{FilterExt as _, LevelFilter, Targets, filter_fn};
@@ -23,58 +22,31 @@ use tracing_subscriber::layer::{Layer, SubscriberExt as _};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::output::event_text::Line;
+use crate::output::event_text;
 use crate::output::formats::{Format, json_line};
 use crate::output::progress;
 use crate::output::timestamp::now;
 
-/// Options of the log.
-#[derive(Debug, Default, Args)]
-pub(crate) struct LogOptions {
-    /// Format of the log on standard error: text or json. KIT_LOG=debug adds all requests and waits
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        env = "KIT_LOG_FORMAT",
-        hide_env = true,
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
-    log_format: LogFormat,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-enum LogFormat {
-    /// One line of text per event
-    #[default]
-    Text,
-    /// One JSON object per line
-    Json,
-}
-
-impl LogOptions {
-    /// Starts the log of this process.
-    pub(crate) fn start(&self, color: bool) {
-        let filter = std::env::var("KIT_LOG")
-            .ok()
-            .filter(|text| !text.is_empty())
-            .and_then(|text| text.parse::<Targets>().ok())
-            .unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO))
-            .and(filter_fn(|metadata| metadata.target().starts_with("kit")));
-        let output = tracing_subscriber::fmt::layer()
-            .log_internal_errors(false)
-            .with_writer(|| progress::AboveProgress(io::stderr()));
-        let layer = match self.log_format {
-            LogFormat::Text => output.event_format(Text { color }).boxed(),
-            LogFormat::Json => output.json().flatten_event(true).boxed(),
-        };
-        // Fails only if the log was started before.
-        let _ = tracing_subscriber::registry()
-            .with(layer.with_filter(filter))
-            .with(trace_layer())
-            .try_init();
-    }
+/// Starts the log of this process.
+pub(crate) fn start(color: bool) {
+    let filter = std::env::var("KIT_LOG")
+        .ok()
+        .filter(|text| !text.is_empty())
+        .and_then(|text| text.parse::<Targets>().ok())
+        .unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO))
+        .and(filter_fn(|metadata| metadata.target().starts_with("kit")));
+    let output = tracing_subscriber::fmt::layer()
+        .log_internal_errors(false)
+        .with_writer(|| progress::AboveProgress(io::stderr()));
+    let layer = match std::env::var("KIT_LOG_FORMAT").as_deref() {
+        Ok("json") => output.json().flatten_event(true).boxed(),
+        _ => output.event_format(Text { color }).boxed(),
+    };
+    // Fails only if the log was started before.
+    let _ = tracing_subscriber::registry()
+        .with(layer.with_filter(filter))
+        .with(trace_layer())
+        .try_init();
 }
 
 /// Starts the trace of a command without a log.
@@ -109,7 +81,7 @@ fn trace_layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>
 }
 
 /// Adds the events of controllers to the log.
-pub(crate) struct LoggedEvents;
+struct LoggedEvents;
 
 impl EventSink for LoggedEvents {
     fn event(&self, event: &EventRecord) {
@@ -177,21 +149,25 @@ where
         for (name, value) in &fields.0 {
             message.push_str(&format!(" {name}={value}"));
         }
-        let line = Line {
-            at: now(),
-            member: member.as_deref(),
-            kind: kind.as_deref().unwrap_or(span_name),
-            address: address.as_deref(),
-            message: &message,
-            code: code.as_deref(),
+        let report = Report {
             level: match *event.metadata().level() {
                 tracing::Level::ERROR => Level::Error,
                 tracing::Level::WARN => Level::Warn,
                 tracing::Level::INFO => Level::Info,
                 _ => Level::Debug,
             },
+            kind: kind.unwrap_or_else(|| span_name.to_owned()),
+            address: address.map(Address::new),
+            message,
+            reason: None,
         };
-        writeln!(writer, "{}", line.text(self.color))
+        let record = EventRecord {
+            at: now(),
+            controller: member.map(Address::new),
+            code,
+            report,
+        };
+        writeln!(writer, "{}", event_text::line(&record, self.color))
     }
 }
 
@@ -224,5 +200,22 @@ impl EventSink for JsonEvents {
     fn event(&self, event: &EventRecord) {
         // The controller continues without a reader of its events.
         let _ = writeln!(std::io::stdout(), "{}", json_line(event));
+    }
+}
+
+/// Shows events, and adds them to a file of events.
+pub(crate) struct RecordedEvents {
+    /// The manager to whose controller they are attributed. `None` leaves them as they are.
+    pub(crate) manager: Option<Address>,
+    pub(crate) file: EventLog,
+    pub(crate) shown: Arc<dyn EventSink>,
+}
+
+impl EventSink for RecordedEvents {
+    fn event(&self, event: &EventRecord) {
+        let mut event = event.clone();
+        event.controller = self.manager.clone().or(event.controller);
+        self.file.event(&event);
+        self.shown.event(&event);
     }
 }

@@ -4,12 +4,13 @@ use std::io::Write;
 
 use itertools::Itertools as _;
 use kit_graph::{Properties, Value};
-use kit_operator::{ChangeKind, ChangedValue, CostForecast, DryRun, PlannedChange, Review};
+use kit_operator::{ChangeKind, ChangedValue, DryRun, PlannedChange, Review};
 use kit_planner::Move;
 use kit_system::OperatorError;
 use similar::{ChangeTag, TextDiff};
 
 use crate::cluster::committed::{CompiledForCluster, ParameterSource, ValueFrom};
+use crate::output::color::{GREEN, RED, YELLOW, paint};
 use crate::output::formats::json_line;
 use crate::output::printable::printable_line;
 use crate::output::suggestions::Suggestions;
@@ -32,7 +33,7 @@ pub(crate) fn write(
     }
     write_missing_moves(&plan.missing_moves, out)?;
     if let Some(refused) = &plan.refused {
-        return write_refusal("Refused", refused, out);
+        return write_refusal(refused, out);
     }
     if let Some(why @ kit_planner::RESTORE_PAUSE) = plan.paused.as_deref() {
         writeln!(out, "Paused {why}.")?;
@@ -46,9 +47,6 @@ pub(crate) fn write(
     }
     write_values(plan, compiled, out)?;
     write_moves(&plan.moves, out)?;
-    if let Some(cost) = &plan.monthly_cost {
-        writeln!(out, "{}", printable_line(&describe_cost(cost)))?;
-    }
     if plan.changes.is_empty()
         && plan.steps.is_empty()
         && plan.review.forecast.losses().next().is_none()
@@ -69,27 +67,16 @@ pub(crate) fn write(
         )?;
         return Ok(());
     }
-    write_changes(&plan.changes, color, out)?;
+    writeln!(out, "Plan: {}", counts(&plan.changes))?;
+    write_list(out, &plan.changes, |change| change_line(change, color))?;
     write_forecast(plan, &suggestions, out)
 }
 
-fn describe_cost(CostForecast { before, after }: &CostForecast) -> String {
-    let before = before.iter().filter(|before| *before != after);
-    let before: String = before.map(|before| format!("{before} -> ")).collect();
-    format!(
-        "Monthly cost: {before}{after}, without taxes, extra traffic and the volumes of former members"
-    )
-}
-
 /// Prints why a change is refused.
-pub(crate) fn write_refusal(
-    title: &str,
-    why: &OperatorError,
-    out: &mut impl Write,
-) -> Result<(), Failure> {
+pub(crate) fn write_refusal(why: &OperatorError, out: &mut impl Write) -> Result<(), Failure> {
     writeln!(
         out,
-        "{title}: {} [{}]",
+        "Refused: {} [{}]",
         printable_line(&why.message),
         why.code
     )?;
@@ -176,19 +163,9 @@ pub(crate) fn write_changed_values(
     Ok(())
 }
 
-fn write_changes(
-    changes: &[PlannedChange],
-    color: bool,
-    out: &mut impl Write,
-) -> Result<(), Failure> {
-    writeln!(out, "Plan: {}", counts(changes.iter()))?;
-    write_list(out, changes, |change| change_line(change, color))
-}
-
 /// A change with its sign, on one line.
 pub(crate) fn change_line(change: &PlannedChange, color: bool) -> String {
-    let (sign, _, paint) = sign_of(change.change);
-    let (paint, plain) = if color { (paint, "\x1b[0m") } else { ("", "") };
+    let (sign, _, style) = sign_of(change.change);
     let already = if change.under_way {
         " (in progress)"
     } else {
@@ -196,7 +173,8 @@ pub(crate) fn change_line(change: &PlannedChange, color: bool) -> String {
     };
     let address = printable_line(change.address.as_str());
     let why = printable_line(&change.why);
-    format!("{paint}{sign:>3} {address:<16}{plain} {why}{already}")
+    let subject = paint(color, style, &format!("{sign:>3} {address:<16}"));
+    format!("{subject} {why}{already}")
 }
 
 /// Prints what blocks the plan, and its effects on the quorum and on services.
@@ -252,16 +230,16 @@ pub(crate) fn write_review(review: &Review, out: &mut impl Write) -> Result<(), 
 /// Terraform's sign of a change, its verb and its colour.
 const fn sign_of(change: ChangeKind) -> (&'static str, &'static str, &'static str) {
     match change {
-        ChangeKind::Create => ("+", "create", "\x1b[32m"),
-        ChangeKind::Adopt => ("=", "adopt", "\x1b[32m"),
-        ChangeKind::Update => ("~", "update in place", "\x1b[33m"),
-        ChangeKind::Replace => ("-/+", "replace", "\x1b[33m"),
-        ChangeKind::Delete => ("-", "delete", "\x1b[31m"),
+        ChangeKind::Create => ("+", "create", GREEN),
+        ChangeKind::Adopt => ("=", "adopt", GREEN),
+        ChangeKind::Update => ("~", "update in place", YELLOW),
+        ChangeKind::Replace => ("-/+", "replace", YELLOW),
+        ChangeKind::Delete => ("-", "delete", RED),
     }
 }
 
 /// `1 to create, 9 to replace`.
-pub(crate) fn counts<'c>(changes: impl Iterator<Item = &'c PlannedChange> + Clone) -> String {
+pub(crate) fn counts(changes: &[PlannedChange]) -> String {
     let kinds = [
         ChangeKind::Create,
         ChangeKind::Adopt,
@@ -270,7 +248,7 @@ pub(crate) fn counts<'c>(changes: impl Iterator<Item = &'c PlannedChange> + Clon
         ChangeKind::Delete,
     ];
     let text = |kind: ChangeKind| {
-        let count = changes.clone().filter(|it| it.change == kind).count();
+        let count = changes.iter().filter(|it| it.change == kind).count();
         (count > 0).then(|| format!("{count} to {}", sign_of(kind).1))
     };
     let texts: Vec<String> = kinds.into_iter().filter_map(text).collect();
@@ -315,15 +293,7 @@ pub(crate) fn changed(value: &ChangedValue) -> String {
     if value.before == value.after {
         return format!("{address:<16} secret changed");
     }
-    let not_given = value
-        .unset_parameter
-        .as_ref()
-        .map_or_else(String::new, |name| {
-            format!(
-                " (parameter {} was given before and is not now)",
-                printable_line(name)
-            )
-        });
+
     let scripts = match (&value.before, &value.after) {
         (Some(Value::Script(before)), Some(Value::Script(after)))
             if before.variables == after.variables =>
@@ -348,10 +318,10 @@ pub(crate) fn changed(value: &ChangedValue) -> String {
                 printable_line(change.value().trim_end())
             )
         });
-        return format!("{address}:{not_given}{}", lines.collect::<String>());
+        return format!("{address}:{}", lines.collect::<String>());
     }
     format!(
-        "{address:<16} {} -> {}{not_given}",
+        "{address:<16} {} -> {}",
         json(value.before.as_ref()),
         json(value.after.as_ref())
     )

@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, Write};
 use itertools::Itertools as _;
 use kit_operator::{Report, Row};
 
+use crate::output::color::{YELLOW, paint};
 use crate::output::printable::printable_line;
 use crate::{Console, Failure};
 
@@ -176,10 +177,7 @@ fn node_table(rows: &[Row], all: bool, color: bool, out: &mut impl Write) -> Res
     }
     let are_ready = [true].into_iter().chain(rows.iter().map(|row| row.ready));
     for (line, is_ready) in lines_of(&columns).iter().zip(are_ready) {
-        match color && !is_ready {
-            true => writeln!(out, "\x1b[33m{line}\x1b[0m")?,
-            false => writeln!(out, "{line}")?,
-        }
+        writeln!(out, "{}", paint(color && !is_ready, YELLOW, line))?;
     }
     Ok(())
 }

@@ -11,6 +11,9 @@ use kit_simulator::{
 use serde_json::{Value, json};
 
 use crate::Failure;
+use crate::output::color::{
+    BOLD, BOLD_GREEN, BOLD_RED, CYAN, DIM, GREEN, PLAIN, RED, YELLOW, paint,
+};
 use crate::output::formats::counted;
 use crate::output::printable::printable_line;
 
@@ -83,14 +86,6 @@ impl<'a> Page<'a> {
         )
     }
 
-    fn paint(&self, style: &str, text: &str) -> String {
-        if self.color && !style.is_empty() {
-            format!("\x1b[{style}m{text}\x1b[0m")
-        } else {
-            text.to_owned()
-        }
-    }
-
     /// Writes the timeline and a summary.
     pub(crate) fn show(
         &self,
@@ -116,14 +111,14 @@ impl<'a> Page<'a> {
         }
         writeln!(out)?;
         for line in run.lines.iter().filter(|line| verbose || is_notable(line)) {
-            let who = format!("{:<12}", line.who);
+            let who = format!("{:<12}", line.who.to_string());
             let style = match (line.kind.as_str(), line.level) {
-                ("broken", _) | (_, Level::Error) => "1;31",
-                (_, Level::Warn) => "33",
-                ("ready" | "recovered" | "converged", _) => "32",
-                _ if line.who == TimelineActor::Fault => "31",
-                ("leader", _) => "36",
-                _ => "",
+                ("broken", _) | (_, Level::Error) => BOLD_RED,
+                (_, Level::Warn) => YELLOW,
+                ("ready" | "recovered" | "converged", _) => GREEN,
+                _ if line.who == TimelineActor::Fault => RED,
+                ("leader", _) => CYAN,
+                _ => PLAIN,
             };
             let clock = format!("{:>9}", self.clock(line.at));
             let what = match &line.address {
@@ -135,9 +130,9 @@ impl<'a> Page<'a> {
             writeln!(
                 out,
                 "{}  {}  {}",
-                self.paint("2", &clock),
-                self.paint("1", &who),
-                self.paint(style, &what)
+                paint(self.color, DIM, &clock),
+                paint(self.color, BOLD, &who),
+                paint(self.color, style, &what)
             )?;
         }
         writeln!(out)?;
@@ -265,7 +260,7 @@ impl<'a> Page<'a> {
                 writeln!(
                     out,
                     "{} at {}: {}",
-                    self.paint("1;31", "VIOLATED"),
+                    paint(self.color, BOLD_RED, "VIOLATED"),
                     self.clock(violation.at),
                     violation.what
                 )?;
@@ -286,7 +281,7 @@ impl<'a> Page<'a> {
                 writeln!(
                     out,
                     "{}: {}, {}, epoch {}; {} created in all. No invariant was violated.",
-                    self.paint("1;32", &after),
+                    paint(self.color, BOLD_GREEN, &after),
                     counted(census.machines, "machine"),
                     counted(census.voters, "voter"),
                     census.epoch,

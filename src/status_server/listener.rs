@@ -50,29 +50,11 @@ impl Listener {
 }
 
 pub(super) fn cannot(wanted: SocketAddr, error: &io::Error) -> Failure {
-    let (why, help) = match error.kind() {
-        io::ErrorKind::AddrInUse => (
-            "another process uses the port".to_owned(),
-            "to find the process, run `ss -tlnp`; port 0 selects a free port",
-        ),
-        io::ErrorKind::AddrNotAvailable => (
-            "this machine does not have that IP address".to_owned(),
-            "to list its addresses, run `ip address`",
-        ),
-        io::ErrorKind::PermissionDenied => (
-            "ports below 1024 need root".to_owned(),
-            "use a higher port, such as 24864",
-        ),
-        _ => (
-            error.to_string(),
-            "use another address, such as 127.0.0.1:24864",
-        ),
-    };
     Failure::new(
         codes::CANNOT_LISTEN,
-        format!("cannot listen on {wanted}: {why}"),
+        format!("cannot listen on {wanted}: {error}"),
     )
-    .with_help(help)
+    .with_help("use another address or port; port 0 selects a free one")
 }
 
 fn is_loopback(address: SocketAddr) -> bool {
@@ -81,13 +63,12 @@ fn is_loopback(address: SocketAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kit_lang::Code;
 
     use super::*;
 
-    fn bind(text: &str, allow_remote: bool) -> Result<Listener, (Code, String)> {
+    fn bind(text: &str, allow_remote: bool) -> Result<Listener, (&'static str, String)> {
         Listener::bind(text.parse().unwrap(), allow_remote).map_err(|failure| match failure {
-            Failure::Coded(failure) => (failure.code, failure.message),
+            Failure::Coded(failure, _) => (failure.code, failure.message),
             other => panic!("{other:?}"),
         })
     }
@@ -104,7 +85,7 @@ mod tests {
         for remote in ["0.0.0.0:0", "[::]:0", "192.0.2.1:80", "[::ffff:0.0.0.0]:0"] {
             assert_eq!(
                 bind(remote, false).unwrap_err().0,
-                codes::REMOTE_ADDRESS,
+                codes::REMOTE_ADDRESS.as_str(),
                 "{remote}"
             );
         }
@@ -115,15 +96,13 @@ mod tests {
     fn bind_errors_have_a_cause() {
         let first = bind("127.0.0.1:0", false).unwrap();
         let (code, message) = bind(&first.address().to_string(), false).unwrap_err();
-        assert_eq!(code, codes::CANNOT_LISTEN);
-        assert!(
-            message.ends_with("another process uses the port"),
-            "{message}"
-        );
+        assert_eq!(code, codes::CANNOT_LISTEN.as_str());
+        assert!(message.contains("in use"), "{message}");
         let (_, message) = bind("192.0.2.1:24864", true).unwrap_err();
-        assert_eq!(
-            message,
-            "cannot listen on 192.0.2.1:24864: this machine does not have that IP address"
+        assert!(
+            message.starts_with("cannot listen on 192.0.2.1:24864: ")
+                && message.contains("assign requested address"),
+            "{message}"
         );
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
-use kit_model::{DiskFacts, MachineFacts};
+use kit_model::{DiskFacts, Level, MachineFacts};
 use kit_operator::{ControllerStatus, Health, Report};
 
 use super::status_cache::ClusterStatus;
@@ -68,10 +68,14 @@ pub(super) fn text(
         COUNTER,
         "Events of the controllers on this machine, by level.",
     );
-    for level in ["info", "warn", "error"] {
+    for (name, level) in [
+        ("info", Level::Info),
+        ("warn", Level::Warn),
+        ("error", Level::Error),
+    ] {
         out.sample(
-            &[("level", level)],
-            status.counted.get(level).copied().unwrap_or_default(),
+            &[("level", name)],
+            status.counted.get(&level).copied().unwrap_or_default(),
         );
     }
     if let Some((begun, report)) = &status.report {
@@ -237,25 +241,29 @@ fn facts_of(report: &Report, out: &mut Exposition) {
         ];
         out.sample(&labels, 1);
     }
-    let help = "1 if updated packages require a reboot.";
-    out.family("kit_node_reboot_required", GAUGE, help);
-    for (member, facts) in &nodes {
-        out.sample(&[("member", member)], u8::from(facts.reboot_required));
-    }
-    let help = "MTU of the interface through which a node reaches the managers.";
-    out.family("kit_node_mtu_bytes", GAUGE, help);
-    for (member, facts) in &nodes {
-        if let Some(mtu) = facts.mtu {
-            out.sample(&[("member", member)], mtu);
+    let mut of_nodes = |name, help, value: fn(&MachineFacts) -> Option<u64>| {
+        out.family(name, GAUGE, help);
+        for (member, facts) in &nodes {
+            if let Some(value) = value(facts) {
+                out.sample(&[("member", member)], value);
+            }
         }
-    }
-    let help = "Largest packet that arrives at all nodes that a node probes.";
-    out.family("kit_node_path_mtu_bytes", GAUGE, help);
-    for (member, facts) in &nodes {
-        if let Some(path) = facts.network.as_ref().and_then(|it| it.narrowest.as_ref()) {
-            out.sample(&[("member", member)], path.mtu);
-        }
-    }
+    };
+    of_nodes(
+        "kit_node_reboot_required",
+        "1 if updated packages require a reboot.",
+        |facts| Some(facts.reboot_required.into()),
+    );
+    of_nodes(
+        "kit_node_mtu_bytes",
+        "MTU of the interface through which a node reaches the managers.",
+        |facts| Some(facts.mtu?.into()),
+    );
+    of_nodes(
+        "kit_node_path_mtu_bytes",
+        "Largest packet that arrives at all nodes that a node probes.",
+        |facts| Some(facts.network.as_ref()?.narrowest.as_ref()?.mtu.into()),
+    );
     let mut of_disks = |name, help, value: fn(&DiskFacts) -> u64| {
         out.family(name, GAUGE, help);
         for (member, facts) in &nodes {

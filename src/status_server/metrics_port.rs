@@ -26,7 +26,8 @@ pub(crate) async fn serve_metrics(manager: ThisManager) {
             let server = Listener::bind(address, true).and_then(|listener| {
                 let members = vec![manager.member.clone()];
                 Server::start(
-                    (listener, Scope::Metrics),
+                    listener,
+                    Scope::Metrics,
                     manager.operator.clone(),
                     spec,
                     members,
@@ -34,7 +35,7 @@ pub(crate) async fn serve_metrics(manager: ThisManager) {
             });
             match server {
                 Ok(server) => (running, failed) = (Some((address, server)), None),
-                Err(Failure::Coded(failure)) if failed != wanted => {
+                Err(Failure::Coded(failure, _)) if failed != wanted => {
                     failed = wanted;
                     let what = format!("metrics are not served yet: {}", failure.message);
                     manager.emit(Level::Warn, "metrics", what);

@@ -1,28 +1,26 @@
 //! Routes of the HTTP server.
 
-use std::sync::Arc;
+use std::net::IpAddr;
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use hyper::header::{ALLOW, CONTENT_SECURITY_POLICY, HeaderValue};
+use hyper::{Method, StatusCode};
 use kit_model::Address;
 use kit_operator::{ControllerStatus, Operator};
 use serde::Serialize;
 
 use super::live::Live;
-use super::metrics;
 use super::page::Page;
 use super::server::Scope;
 use super::status_cache::{ClusterStatus, StatusCache};
+use super::{host_check, metrics};
 
 const TEXT: &str = "text/plain; charset=utf-8";
-const JSON: &str = "application/json";
+
+type Response = hyper::Response<String>;
 
 /// Data for all answers.
 pub(super) struct ServerState {
+    pub(super) scope: Scope,
     pub(super) operator: Operator,
     /// The managers whose controllers this process runs.
     pub(super) members: Vec<Address>,
@@ -80,95 +78,122 @@ impl ServerState {
             controllers,
         }
     }
-}
 
-/// The routes. `get` answers HEAD, too, and refuses all other methods.
-pub(super) fn routes(scope: Scope, state: Arc<ServerState>) -> Router {
-    let metrics = Router::new()
-        .route("/metrics", get(metrics_text))
-        .route("/healthz", get(healthz));
-    if scope == Scope::Metrics {
-        return metrics.with_state(state);
+    /// Answers a request. `local` is the IP address that the client connected to.
+    pub(super) async fn answer(&self, request: hyper::Request<()>, local: IpAddr) -> Response {
+        let only_metrics = self.scope == Scope::Metrics;
+        if !only_metrics
+            && let Some(why) = host_check::refusal(request.uri(), request.headers(), local)
+        {
+            return response(StatusCode::MISDIRECTED_REQUEST, TEXT, why);
+        }
+        if !matches!(*request.method(), Method::GET | Method::HEAD) {
+            let mut refusal = response(
+                StatusCode::METHOD_NOT_ALLOWED,
+                TEXT,
+                "read-only: use GET or HEAD\n",
+            );
+            refusal
+                .headers_mut()
+                .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return refusal;
+        }
+        match request.uri().path() {
+            "/metrics" => self.metrics().await,
+            "/healthz" => self.healthz().await,
+            _ if only_metrics => response(StatusCode::NOT_FOUND, TEXT, "not found\n"),
+            "/" => self.page(),
+            "/live.json" => self.live_data().await,
+            "/status.json" => self.cluster_status().await,
+            _ => response(
+                StatusCode::NOT_FOUND,
+                TEXT,
+                "not found; there are /, /healthz, /metrics, /status.json and /live.json\n",
+            ),
+        }
     }
-    metrics
-        .route("/", get(page))
-        .route("/live.json", get(live_data))
-        .route("/status.json", get(cluster_status))
-        .fallback(not_found)
-        .with_state(state)
-}
 
-async fn page(State(state): State<Arc<ServerState>>) -> Response {
-    let headers = [
-        (CONTENT_TYPE, "text/html; charset=utf-8".to_owned()),
-        (CONTENT_SECURITY_POLICY, state.page.policy.clone()),
-    ];
-    (headers, state.page.html.clone()).into_response()
-}
+    fn page(&self) -> Response {
+        let mut page = response(StatusCode::OK, "text/html; charset=utf-8", &self.page.html);
+        // Without it, the default policy forbids the script.
+        if let Ok(policy) = self.page.policy.parse() {
+            page.headers_mut().insert(CONTENT_SECURITY_POLICY, policy);
+        }
+        page
+    }
 
-async fn live_data(State(state): State<Arc<ServerState>>) -> Response {
-    let status = state.cache.latest().await;
-    let (controllers, error) = state.controllers();
-    // A process without managers of its own only shows the cluster.
-    let error = error.filter(|_| !state.members.is_empty());
-    json(
-        StatusCode::OK,
-        &Live::of(state.operator.cluster(), &status, &controllers, error),
-    )
-}
+    async fn live_data(&self) -> Response {
+        let status = self.cache.latest().await;
+        let (controllers, error) = self.controllers();
+        // A process without managers of its own only shows the cluster.
+        let error = error.filter(|_| !self.members.is_empty());
+        json(
+            StatusCode::OK,
+            &Live::of(self.operator.cluster(), &status, &controllers, error),
+        )
+    }
 
-async fn cluster_status(State(state): State<Arc<ServerState>>) -> Response {
-    let status = state.cache.latest().await;
-    // Programs ignore the age of an answer, so there is none after a failed observation.
-    match (&status.report, &status.failed) {
-        (Some((_, report)), None) => json(StatusCode::OK, &**report),
-        (_, why) => {
-            let why = why.as_deref().unwrap_or("the cluster was not observed yet");
-            text(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))
+    async fn cluster_status(&self) -> Response {
+        let status = self.cache.latest().await;
+        // Programs ignore the age of an answer, so there is none after a failed observation.
+        match (&status.report, &status.failed) {
+            (Some((_, report)), None) => json(StatusCode::OK, &**report),
+            (_, why) => {
+                let why = why.as_deref().unwrap_or("the cluster was not observed yet");
+                response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{why}\n"))
+            }
+        }
+    }
+
+    async fn metrics(&self) -> Response {
+        let status = self.cache.latest().await;
+        let body = metrics::text(self.operator.cluster(), &status, &self.controllers().0);
+        response(
+            StatusCode::OK,
+            "text/plain; version=0.0.4; charset=utf-8",
+            body,
+        )
+    }
+
+    async fn healthz(&self) -> Response {
+        let health = self.health(&self.cache.latest().await);
+        match health.ok {
+            true => json(StatusCode::OK, &health),
+            false => json(StatusCode::SERVICE_UNAVAILABLE, &health),
         }
     }
 }
 
-async fn metrics_text(State(state): State<Arc<ServerState>>) -> Response {
-    let status = state.cache.latest().await;
-    let body = metrics::text(state.operator.cluster(), &status, &state.controllers().0);
-    (
-        [(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")],
-        body,
-    )
-        .into_response()
-}
-
-async fn healthz(State(state): State<Arc<ServerState>>) -> Response {
-    let health = state.health(&state.cache.latest().await);
-    json(
-        if health.ok {
-            StatusCode::OK
-        } else {
-            StatusCode::SERVICE_UNAVAILABLE
-        },
-        &health,
-    )
-}
-
-async fn not_found() -> Response {
-    text(
-        StatusCode::NOT_FOUND,
-        "not found; there are /, /healthz, /metrics, /status.json and /live.json\n".to_owned(),
-    )
-}
-
-fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
-    match serde_json::to_vec_pretty(value) {
-        Ok(mut body) => {
-            body.push(b'\n');
-            (status, [(CONTENT_TYPE, JSON)], body).into_response()
-        }
-        Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
+fn json(status: StatusCode, value: &impl Serialize) -> Response {
+    match serde_json::to_string_pretty(value) {
+        Ok(body) => response(status, "application/json", body + "\n"),
+        Err(error) => response(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            TEXT,
+            format!("{error}\n"),
+        ),
     }
 }
 
-/// A plain-text answer.
-pub(super) fn text(status: StatusCode, body: String) -> Response {
-    (status, [(CONTENT_TYPE, TEXT)], body).into_response()
+/// Returns an answer with headers that keep it out of caches and away from pages of other origins.
+fn response(status: StatusCode, content_type: &'static str, body: impl Into<String>) -> Response {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    for (name, value) in [
+        ("content-type", content_type),
+        ("cache-control", "no-store"),
+        ("x-content-type-options", "nosniff"),
+        ("referrer-policy", "no-referrer"),
+        ("cross-origin-resource-policy", "same-origin"),
+        ("cross-origin-opener-policy", "same-origin"),
+        (
+            "content-security-policy",
+            "default-src 'none'; frame-ancestors 'none'",
+        ),
+    ] {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
+    }
+    response
 }

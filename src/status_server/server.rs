@@ -6,31 +6,23 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::http::header::{
-    ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, REFERRER_POLICY,
-    X_CONTENT_TYPE_OPTIONS,
-};
-use axum::http::{HeaderValue, Method, StatusCode};
-use axum::response::Response;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::{Service as _, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use kit_model::{Address, Spec};
 use kit_operator::Operator;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-use super::host_check;
 use super::listener::{Listener, cannot};
 use super::page::Page;
-use super::routes::{ServerState, routes, text};
+use super::routes::ServerState;
 use super::status_cache::StatusCache;
 use crate::Failure;
+use crate::output::progress::write_line;
 
 /// Maximum number of concurrent connections. Further ones wait in the kernel's queue.
 const MAX_CONNECTIONS: usize = 32;
@@ -72,7 +64,8 @@ impl Server {
     /// Starts the server. `spec` describes the cluster while nothing is committed; `members` are
     /// the managers whose controllers this process runs.
     pub(super) fn start(
-        (listener, scope): (Listener, Scope),
+        listener: Listener,
+        scope: Scope,
         operator: Operator,
         spec: Arc<Spec>,
         members: Vec<Address>,
@@ -84,14 +77,26 @@ impl Server {
             .enable_all()
             .build();
         let started = runtime.and_then(|runtime| {
-            std::thread::Builder::new().name("status-server".to_owned()).spawn(move || {
-                if let Err(error) = runtime.block_on(serve((listener, scope), operator, spec, members, stopped)) {
-                    super::print_notice(&format!(
-                        "warning: the HTTP server stopped: {error}. The controller continues to run"
-                    ));
-                }
-                runtime.shutdown_background();
-            })
+            std::thread::Builder::new()
+                .name("status-server".to_owned())
+                .spawn(move || {
+                    let served = runtime.block_on(async {
+                        let cache = StatusCache::start(operator.clone(), spec);
+                        let state = ServerState {
+                            scope,
+                            operator,
+                            members,
+                            cache,
+                            page: Page::new(),
+                        };
+                        serve(listener, Arc::new(state), stopped).await
+                    });
+                    if let Err(error) = served {
+                        let why = format!("the HTTP server stopped: {error}");
+                        write_line(&format!("warning: {why}. The controller continues to run"));
+                    }
+                    runtime.shutdown_background();
+                })
         });
         started.map_err(|error| cannot(address, &error))?;
         Ok(Self { _stop: stop })
@@ -99,23 +104,11 @@ impl Server {
 }
 
 async fn serve(
-    (listener, scope): (Listener, Scope),
-    operator: Operator,
-    spec: Arc<Spec>,
-    members: Vec<Address>,
+    listener: Listener,
+    state: Arc<ServerState>,
     mut stopped: watch::Receiver<()>,
 ) -> io::Result<()> {
     let socket = TcpListener::from_std(listener.socket)?;
-    let cache = StatusCache::start(operator.clone(), spec);
-    let routes = routes(
-        scope,
-        Arc::new(ServerState {
-            operator,
-            members,
-            cache,
-            page: Page::new(),
-        }),
-    );
     let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let accepted = async {
@@ -132,7 +125,7 @@ async fn serve(
         };
         match accepted? {
             (Ok((stream, _)), permit) => {
-                tokio::spawn(answer(stream, routes.clone(), scope, permit));
+                tokio::spawn(answer(stream, Arc::clone(&state), permit));
             }
             (Err(_), _) => sleep(AFTER_FAILURE).await,
         }
@@ -140,32 +133,13 @@ async fn serve(
 }
 
 /// Answers one request per connection. Errors of the client are ignored.
-async fn answer(stream: TcpStream, routes: Router, scope: Scope, _permit: OwnedSemaphorePermit) {
+async fn answer(stream: TcpStream, state: Arc<ServerState>, _permit: OwnedSemaphorePermit) {
     let Ok(local) = stream.local_addr() else {
         return;
     };
-    let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |request: Request<Incoming>| {
-        let routes = routes.clone();
-        async move {
-            let refusal = host_check::refusal(request.uri(), request.headers(), local.ip());
-            let mut answer = match refusal.filter(|_| scope == Scope::All) {
-                Some(why) => text(StatusCode::MISDIRECTED_REQUEST, why.to_owned()),
-                None if !matches!(*request.method(), Method::GET | Method::HEAD) => {
-                    let mut answer = text(
-                        StatusCode::METHOD_NOT_ALLOWED,
-                        "read-only: use GET or HEAD\n".to_owned(),
-                    );
-                    answer
-                        .headers_mut()
-                        .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-                    answer
-                }
-                None => routes.call(request).await?,
-            };
-            add_headers(&mut answer);
-            Ok::<_, Infallible>(answer)
-        }
+        let (state, request) = (Arc::clone(&state), request.map(drop));
+        async move { Ok::<_, Infallible>(state.answer(request, local.ip()).await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -176,29 +150,4 @@ async fn answer(stream: TcpStream, routes: Router, scope: Scope, _permit: OwnedS
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service);
     let _ = timeout(CONNECTION_WITHIN, connection).await;
-}
-
-/// Adds headers that keep answers out of caches and away from pages of other origins.
-fn add_headers(answer: &mut Response) {
-    let headers = answer.headers_mut();
-    for (name, value) in [
-        (CACHE_CONTROL, "no-store"),
-        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (REFERRER_POLICY, "no-referrer"),
-        (
-            HeaderName::from_static("cross-origin-resource-policy"),
-            "same-origin",
-        ),
-        (
-            HeaderName::from_static("cross-origin-opener-policy"),
-            "same-origin",
-        ),
-    ] {
-        headers.insert(name, HeaderValue::from_static(value));
-    }
-    headers
-        .entry(CONTENT_SECURITY_POLICY)
-        .or_insert(HeaderValue::from_static(
-            "default-src 'none'; frame-ancestors 'none'",
-        ));
 }

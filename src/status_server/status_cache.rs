@@ -31,7 +31,7 @@ pub(super) struct ClusterStatus {
     /// The newest events, in ascending order.
     pub(super) events: Arc<VecDeque<EventRecord>>,
     /// Number of events by level.
-    pub(super) counted: BTreeMap<&'static str, u64>,
+    pub(super) counted: BTreeMap<Level, u64>,
     /// End of the latest observation.
     ended: Option<Instant>,
 }
@@ -74,7 +74,7 @@ async fn observe(
     sender: watch::Sender<ClusterStatus>,
     wanted: Arc<Notify>,
 ) {
-    let mut reader = EventReader::new(operator.connection.directory());
+    let mut reader = EventReader::new(operator.directory());
     let mut others = reader.of_copies();
     let mut status = ClusterStatus::default();
     let mut events = VecDeque::new();
@@ -100,10 +100,7 @@ async fn observe(
             Ok((own, copied)) if !own.is_empty() || !copied.is_empty() => {
                 // Each manager's metrics count its own events, so that their sum is right.
                 for event in &own {
-                    *status
-                        .counted
-                        .entry(level_name(event.report.level))
-                        .or_insert(0) += 1;
+                    *status.counted.entry(event.report.level).or_insert(0) += 1;
                 }
                 let all = own.into_iter().chain(copied);
                 events.extend(all.filter(|event| !event.is_routine()));
@@ -123,15 +120,5 @@ async fn observe(
             return;
         }
         sleep(MIN_INTERVAL).await;
-    }
-}
-
-/// Returns the name of a level in events.
-const fn level_name(level: Level) -> &'static str {
-    match level {
-        Level::Debug => "debug",
-        Level::Info => "info",
-        Level::Warn => "warn",
-        Level::Error => "error",
     }
 }

@@ -501,9 +501,7 @@ fn commit_scale_update_pause_and_rollback() {
     );
     assert_eq!(apply.status.code(), Some(1), "{printed}");
     assert!(
-        out.contains(
-            "managers.machine.type \"medium\" -> \"small\" (parameter machine_type was given"
-        ),
+        out.contains("managers.machine.type \"medium\" -> \"small\""),
         "{out}"
     );
     assert!(
@@ -1199,8 +1197,7 @@ fn destroy_lists_unused_volumes_and_needs_full_list() {
     let uid = status["uid"].as_str().expect("claimed").into();
     let outcome = event_loop.block_on(async {
         cloud
-            .clone()
-            .connection()
+            .operator()
             .provider()
             .send(&uid, &call, &|| Ok(()))
             .await
@@ -1313,26 +1310,22 @@ fn status_reports_elections_and_a_missing_controller() {
 }
 
 #[test]
-fn typos_change_nothing_and_get_suggestions() {
+fn typos_change_nothing() {
     let cluster = Cluster::applied();
     let error_of = |arguments: &[&str]| {
         let output = cluster.run(arguments);
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    assert!(error_of(&["simulate", "kill", "manager.m1"]).contains("did you mean managers.m1?"));
-    assert!(
-        error_of(&["simulate", "kill", "managers.m1", "leadr"]).contains("did you mean leader?")
-    );
-    let group = error_of(&["simulate", "kill", "managers"]);
-    assert!(
-        group.contains("is a group") && group.contains("managers.m1 managers.m2 managers.m3"),
-        "{group}"
-    );
-    for verb in ["resume", "rollback"] {
-        let error = error_of(&[verb, "missing.kit"]);
-        assert!(error.contains("there is no such file"), "{verb}: {error}");
+    for typo in ["manager.m1", "leadr", "managers"] {
+        let error = error_of(&["simulate", "kill", "managers.m1", typo]);
+        assert!(
+            error.contains(&format!("has no machine {typo}\n")),
+            "{error}"
+        );
     }
+    assert!(error_of(&["resume", "missing.kit"]).contains("missing.kit"));
+    assert!(error_of(&["rollback", "missing.kit"]).contains("KIT8016"));
     assert!(
         error_of(&["apply", FILE, "--pace", "5"]).contains("KIT8019"),
         "the error comes before the confirmation"
@@ -1638,16 +1631,9 @@ fn json_log_has_events_and_requests() {
         directory: tempfile::tempdir().expect("a directory"),
         controllers: Vec::new(),
     };
-    let mut apply = cluster.command(&[
-        "apply",
-        FILE,
-        "--yes",
-        "--pace",
-        "20",
-        "--log-format",
-        "json",
-    ]);
-    let output = apply.env("KIT_LOG", "debug").output().expect("kitc starts");
+    let mut apply = cluster.command(&["apply", FILE, "--yes", "--pace", "20"]);
+    apply.env("KIT_LOG", "debug").env("KIT_LOG_FORMAT", "json");
+    let output = apply.output().expect("kitc starts");
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{text}");
     // The other lines are the progress of the command.
@@ -1817,7 +1803,7 @@ fn change_that_an_older_controller_cannot_read_is_refused() {
 #[test]
 fn every_command_with_json_output_prints_only_json() {
     let cluster = Cluster::applied();
-    let wrong = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/fix.in/wrong.kit");
+    let wrong = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/fixes/wrong.kit");
     std::fs::copy(wrong, cluster.path("wrong.kit")).expect("copied");
     let text = std::fs::read_to_string(FILE).expect("the example");
     std::fs::write(
@@ -1829,8 +1815,7 @@ fn every_command_with_json_output_prints_only_json() {
         &["apply", "tested.kit", "--yes"],
         &["apply", FILE, "--yes", "--no-wait"],
         &["boot", "missing.json"],
-        &["check", "wrong.kit", "--fix"],
-        &["compile", FILE, "-o", "graph.json"],
+        &["check", "wrong.kit"],
         &["diff", FILE, "tested.kit"],
         &["events"],
         &["history"],
@@ -1876,7 +1861,7 @@ fn commands_with_json(cluster: &Cluster, command: &[&str]) -> Vec<String> {
             found.extend(commands_with_json(cluster, &[command, &[name]].concat()));
         }
     }
-    assert!(!command.is_empty() || found.len() >= 10, "{found:?}");
+    assert!(!command.is_empty() || found.len() >= 9, "{found:?}");
     found
 }
 

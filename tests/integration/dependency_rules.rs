@@ -47,13 +47,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     (
         "kit-plugin",
-        &[
-            "kit-graph",
-            "kit-model",
-            "kit-conformance",
-            "kit-system",
-            "kit-provider",
-        ],
+        &["kit-graph", "kit-model", "kit-system", "kit-provider"],
     ),
     (
         "kit-controller",
@@ -140,6 +134,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-agent",
             "kit-operator",
             "kit-plugin",
+            "kit-conformance",
             CLOUD,
             "kit-ssh",
         ],
@@ -205,7 +200,6 @@ const BELONGS_TO: &[(&str, &[&str])] = &[
     ("tokio-rustls", &["kit-join"]),
     ("bollard", &[CLOUD, "kit-swarm"]),
     ("reqwest", &["kit-loader", "kit-controller", CLOUD]),
-    ("axum", &["kitc"]),
     ("hyper", &["kitc", "kit-join", "kit-swarm", "kit-system"]),
     (
         "hyper-util",
@@ -392,6 +386,12 @@ fn runtime_does_not_use_the_language() {
             "{name} uses kit-compiler"
         );
     }
+}
+
+#[test]
+fn kitc_contains_no_conformance_tests() {
+    let reached = &packages()["kitc"].reached;
+    assert_eq!(reached.iter().find(|it| it.contains("conformance")), None);
 }
 
 #[test]

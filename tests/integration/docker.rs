@@ -265,7 +265,6 @@ fn cluster_lifecycle_on_a_real_engine() {
                 providers,
             }
             .create(&graph)
-            .map(kit_operator::Operator::new)
             .expect("a connection")
         };
         assert!(

@@ -31,7 +31,7 @@ fn files() -> Vec<PathBuf> {
         .collect();
     files.sort();
     assert!(files.len() >= 25, "only {} files", files.len());
-    files.push(PathBuf::from("tests/cli/fix.in/wrong.kit"));
+    files.push(PathBuf::from("tests/cli/fixes/wrong.kit"));
     files.push(PathBuf::from("tests/cli/warnings.kit"));
     files.push(PathBuf::from("there is no such file.kit"));
     files
@@ -56,43 +56,52 @@ fn github_format_has_a_line_per_diagnostic() {
     }
 }
 
-/// `kitc fix` applies all safe fixes, and a second run changes nothing.
-#[test]
-fn safe_fixes_are_applied_once() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let listed = json(&kitc(root(), &["check", "--format", "json"], &files()).stdout);
-    let mut names: Vec<&str> = listed
-        .as_array()
-        .expect("an array")
-        .iter()
+/// Returns the diagnostics with a safe fix.
+fn with_safe_fix(directory: &Path, files: &[PathBuf]) -> Vec<Value> {
+    let listed = json(&kitc(directory, &["check", "--format", "json"], files).stdout);
+    let listed = listed.as_array().expect("an array").iter();
+    listed
         .filter(|one| one["fix"]["safe"] == true)
-        .filter_map(|one| one["file"].as_str())
-        .collect();
+        .cloned()
+        .collect()
+}
+
+/// Returns the offset in `text` of the position with these keys.
+fn offset(text: &str, edit: &Value, line: &str, column: &str) -> usize {
+    let before = |key: &str| edit[key].as_u64().expect("a number") as usize - 1;
+    let lines = text.split_inclusive('\n').take(before(line));
+    let start: usize = lines.map(str::len).sum();
+    let characters = text[start..].chars().take(before(column));
+    start + characters.map(char::len_utf8).sum::<usize>()
+}
+
+#[test]
+fn edits_of_safe_fixes_leave_nothing_to_fix() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let copy = [directory.path().join("copy.kit")];
+    let listed = with_safe_fix(root(), &files());
+    let mut names = Vec::from_iter(listed.iter().filter_map(|one| one["file"].as_str()));
     names.dedup();
     assert!(names.len() >= 6, "only {names:?} have safe fixes");
     for name in names {
-        let before = fs::read(root().join(name)).expect("a file");
-        let copy = directory.path().join("copy.kit");
-        fs::write(&copy, &before).expect("a copy");
-        kitc(directory.path(), &["check", "--fix", "copy.kit"], &[]);
-        let once = fs::read(&copy).expect("a copy");
-        assert!(once != before, "{name} was not fixed");
-        let again = kitc(
-            directory.path(),
-            &["check", "--fix", "--format", "json", "copy.kit"],
-            &[],
-        );
-        assert!(
-            fs::read(&copy).expect("a copy") == once,
-            "{name}: the second run changes the file again"
-        );
-        let left = json(&again.stdout);
-        let safe: Vec<&Value> = left
-            .as_array()
-            .expect("an array")
-            .iter()
-            .filter(|one| one["fix"]["safe"] == true)
-            .collect();
-        assert!(safe.is_empty(), "{name}: {safe:?}");
+        let mut text = fs::read_to_string(root().join(name)).expect("a file");
+        for round in 0.. {
+            fs::write(&copy[0], &text).expect("a copy");
+            let left = with_safe_fix(directory.path(), &copy);
+            let Some(first) = left.first() else { break };
+            assert!(round < 50, "{name}: {first}");
+            let edits = first["fix"]["edits"].as_array().expect("an array");
+            for edit in edits.iter().rev() {
+                let start = offset(&text, edit, "line", "column");
+                let end = offset(&text, edit, "end_line", "end_column");
+                text.replace_range(start..end, edit["replacement"].as_str().expect("text"));
+            }
+        }
     }
+}
+
+#[test]
+fn ambiguous_errors_have_no_safe_fix() {
+    let file = PathBuf::from("tests/cli/fixes/doubtful.kit");
+    assert_eq!(with_safe_fix(root(), &[file]), [] as [Value; 0]);
 }

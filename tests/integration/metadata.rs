@@ -333,10 +333,7 @@ fn snapshot_replaces_all_data_sources() {
         "--metadata",
         "snapshot.json",
     ]);
-    assert!(
-        explained.contains("answered by snapshot.json at 2"),
-        "{explained}"
-    );
+    assert!(explained.contains("workers.count = 3"), "{explained}");
     // After an error, the old snapshot is unchanged.
     let failed = project.refused(&["metadata", "snapshot", "c.kit", "-o", "snapshot.json"]);
     assert!(failed.contains("the variable TOKEN is not set"), "{failed}");

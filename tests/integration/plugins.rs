@@ -1,6 +1,8 @@
 //! Tests of provider plugins, with the one in `runtime/plugin/tests/files` and broken variants of
 //! it. Its machines run nothing.
 
+mod conformance;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -13,6 +15,7 @@ use kit_provider::{Cloud as _, CloudError, Credentials};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use self::conformance::Suite;
 use crate::root;
 
 /// First line of the plugin. It avoids wrappers of Python, because the tests start it a thousand
@@ -119,6 +122,13 @@ impl Project {
         (output.status.code().unwrap(), text.unwrap())
     }
 
+    /// Runs the conformance tests with `filter` in their names, and returns the broken promises.
+    async fn broken_promises(&self, filter: &str) -> Vec<String> {
+        let mut compile = self.command(env!("CARGO_BIN_EXE_kitc"));
+        compile.args(["compile", "cluster.kit"]);
+        Suite::new(compile, &self.path("home")).run(filter).await
+    }
+
     /// Returns the client of the plugin.
     fn plugin(&self, caller: Caller, credentials: Credentials) -> Plugin {
         let text = fs::read_to_string(self.path("files.py")).unwrap();
@@ -222,7 +232,6 @@ fn plugin_needs_consent_for_its_hash() {
         "apply cluster.kit --yes",
         "status cluster.kit",
         "destroy cluster.kit",
-        "test --conformance cluster.kit",
     ] {
         let (code, text) = project.kitc_allowing(&first, arguments);
         assert_eq!(code, 1, "{arguments}: {text}");
@@ -450,8 +459,8 @@ try:
     if os.path"#,
 );
 
-#[test]
-fn conformance_names_the_promise_that_a_plugin_breaks() {
+#[tokio::test]
+async fn conformance_names_the_promise_that_a_plugin_breaks() {
     let project = Project::new();
     for (edit, promise) in [
         (
@@ -493,11 +502,8 @@ fn conformance_names_the_promise_that_a_plugin_breaks() {
         (WRONG_IP, "new machine runs with its tags"),
     ] {
         project.set_plugin(&[edit]);
-        let filter = promise.replace(' ', "_");
-        let (code, text) =
-            project.kitc(&format!("test --conformance cluster.kit --filter {filter}"));
-        assert_eq!(code, 1, "{text}");
-        assert_has(&text, &format!("BROKEN {promise}\n"));
+        let broken = project.broken_promises(promise).await;
+        assert!(broken.iter().any(|it| it == promise), "{promise}");
         assert!(
             !project.objects().contains("labels"),
             "{}",
@@ -528,15 +534,13 @@ fn keys(object: &Value) -> Vec<&String> {
 }
 
 /// Also compares the JSON Schema with each request of the run, and so with the types in Rust.
-#[test]
-fn correct_plugin_keeps_all_promises_next_to_a_cluster() {
+#[tokio::test]
+async fn correct_plugin_keeps_all_promises_next_to_a_cluster() {
     let project = Project::with_manager();
     let before: Value = serde_json::from_str(&project.objects()).unwrap();
     let log = "print(json.dumps([request, answer]), file=open(\"log\", \"a\"), flush=True)";
     project.set_plugin(&[(BEFORE_ANSWER, &format!("{log}\n{BEFORE_ANSWER}"))]);
-    let (code, text) = project.kitc("test --conformance cluster.kit");
-    assert_eq!(code, 0, "{text}");
-    assert_has(&text, "kept, 0 broken");
+    assert_eq!(project.broken_promises("").await, [""; 0]);
     let after: Value = serde_json::from_str(&project.objects()).unwrap();
     for kind in ["machines", "volumes", "resources"] {
         assert_eq!(after[kind], before[kind]);

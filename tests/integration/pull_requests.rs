@@ -465,7 +465,7 @@ fn diff_reads_links_and_parameter_files_of_the_revision_from_any_directory() {
 }
 
 #[test]
-fn diff_marks_what_depends_on_a_data_source() {
+fn diff_names_what_it_assumes_about_data_sources() {
     let repository = Repository::new();
     repository.edit("cluster.kit", "base.image", "meta.sim.image(\"debian-13\")");
     repository.commit();
@@ -477,7 +477,10 @@ fn diff_marks_what_depends_on_a_data_source() {
     assert_outcome(repository.kitc("diff main envs/dev.kit"), 0, &same_query);
 
     repository.edit("cluster.kit", "debian-13", "debian-*");
-    let other_query = ["up to 5 to replace", "(depends on a data source)"];
+    let other_query = [
+        "5 to replace",
+        "meta.sim.image(\"debian-*\") has an answer that no other value equals",
+    ];
     assert_outcome(repository.kitc("diff main envs/dev.kit"), 0, &other_query);
     let answers = r#"{"sim.image(\"debian-13\")": "a", "sim.image(\"debian-*\")": "a"}"#;
     repository.write("answers.json", answers);
@@ -491,14 +494,11 @@ fn diff_marks_what_depends_on_a_data_source() {
     );
     assert_outcome(
         repository.kitc("diff main envs/dev.kit"),
-        0,
-        &["may be refused"],
-    );
-    repository.edit("cluster.kit", "10 + n", "20 + n");
-    assert_outcome(
-        repository.kitc("diff main envs/dev.kit"),
         1,
-        &["Refused: managers.m1"],
+        &[
+            "Refused: ",
+            "meta.sim.region has an answer that no other value equals",
+        ],
     );
 }
 
@@ -680,7 +680,7 @@ fn no_command_quotes_or_rewrites_a_file_through_a_link() {
             repository.link(link, &target);
             for command in [
                 "check .",
-                &format!("check {link} --fix"),
+                &format!("check {link}"),
                 "fmt --check .",
                 "fmt .",
                 "test",

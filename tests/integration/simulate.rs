@@ -51,15 +51,6 @@ fn reproduce(directory: &Path, search: &str) -> String {
 }
 
 #[test]
-fn printed_command_simulates_the_same_built_in_cluster() {
-    let timeline = reproduce(
-        crate::root(),
-        &format!("kitc simulate --runs 1 --from 1 {FATAL_FAULTS}"),
-    );
-    assert!(timeline.starts_with("demo: managers 5,"), "{timeline}");
-}
-
-#[test]
 fn printed_command_has_all_inputs_but_no_secret() {
     let directory = tempfile::tempdir().expect("a directory");
     let example =

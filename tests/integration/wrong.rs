@@ -43,7 +43,7 @@ fn kitc(arguments: &[&str]) -> Output {
         if began.elapsed() > TIMEOUT {
             child.kill().expect("a child process");
         }
-        std::thread::sleep(Duration::from_millis(1));
+        std::thread::sleep(Duration::from_millis(10));
     };
     let written = |file: &mut File| {
         let mut bytes = Vec::new();

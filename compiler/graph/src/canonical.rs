@@ -41,13 +41,7 @@ impl Graph {
     /// Returns the hash of everything except `hash` and `provenance`.
     #[must_use]
     pub fn content_hash(&self) -> String {
-        let mut writer = std::io::BufWriter::new(Sha256::new());
-        // Cannot fail: values contain no floats, and all map keys are strings.
-        let _ = serde_json::to_writer(&mut writer, &self.content());
-        let Ok(hasher) = writer.into_inner() else {
-            return String::new();
-        };
-        format!("sha256:{:x}", hasher.finalize())
+        sha256_hex(&to_json(&self.content()))
     }
 
     /// Sets [`Graph::hash`] to the content hash.

@@ -20,7 +20,7 @@ impl Graph {
     /// exist.
     #[must_use]
     pub fn explain(&self, address: &str) -> Vec<Explained> {
-        let address = self.canonical_address(address);
+        let address = canonical_address(address).unwrap_or_else(|| address.to_owned());
         let mut found = Vec::new();
         let mut add = |at: String, value: Value| {
             let below = at
@@ -108,17 +108,13 @@ impl Graph {
             at = &at[..at.rfind('.')?];
         }
     }
+}
 
-    /// Converts `managers.members["m1"].ip` to `managers.m1.ip`.
-    fn canonical_address(&self, address: &str) -> String {
-        let Some((group, rest)) = address.split_once(".members[\"") else {
-            return address.to_owned();
-        };
-        let Some((id, rest)) = rest.split_once("\"]") else {
-            return address.to_owned();
-        };
-        format!("{group}.{id}{rest}")
-    }
+/// Converts `managers.members["m1"].ip` to `managers.m1.ip`.
+fn canonical_address(address: &str) -> Option<String> {
+    let (group, rest) = address.split_once(".members[\"")?;
+    let (id, rest) = rest.split_once("\"]")?;
+    Some(format!("{group}.{id}{rest}"))
 }
 
 /// The part of `at` after `address` and a dot.

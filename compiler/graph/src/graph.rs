@@ -69,7 +69,7 @@ impl Instance {
 }
 
 /// An instance of a type of the standard library or of a plugin.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Instance {
     /// Qualified type name, such as `sim.Machine` or `swarm.Manager`.

@@ -40,8 +40,7 @@ pub use quantity::{
     QuantityError, format_bytes, format_duration, parse_bytes, parse_duration, parse_percent,
 };
 pub use script::{
-    Answers, MAX_SCRIPT_BYTES, Rendered, Script, ScriptError, Shell, check_script, shell_of,
-    why_no_variable,
+    MAX_SCRIPT_BYTES, Rendered, Script, ScriptError, Shell, check_script, shell_of, why_no_variable,
 };
 pub use secret::{InvalidSecrets, SecretText, Secrets};
 pub use value::{Properties, Value};

@@ -36,11 +36,11 @@ fn format_in(amount: u64, units: &[(&str, u64)], smallest: &str) -> String {
     format!("{amount}{smallest}")
 }
 
-fn parse_in(
+fn parse_in<T: TryFrom<u64>>(
     text: &str,
     units: &[(&str, u64)],
     expected: &'static str,
-) -> Result<u64, QuantityError> {
+) -> Result<T, QuantityError> {
     let error = || QuantityError {
         text: text.to_owned(),
         expected,
@@ -54,7 +54,8 @@ fn parse_in(
         .iter()
         .find(|(name, _)| *name == unit)
         .ok_or_else(error)?;
-    number.checked_mul(*factor).ok_or_else(error)
+    let amount = number.checked_mul(*factor).ok_or_else(error)?;
+    T::try_from(amount).map_err(|_| error())
 }
 
 /// Formats a size in bytes with the largest unit that divides it: `20GiB`, `1536MiB`, `10B`.
@@ -91,13 +92,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, QuantityError> {
 /// # Errors
 /// If the text is not an integer followed by `%`.
 pub fn parse_percent(text: &str) -> Result<u32, QuantityError> {
-    text.strip_suffix('%')
-        .filter(|number| !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit()))
-        .and_then(|number| number.parse().ok())
-        .ok_or_else(|| QuantityError {
-            text: text.to_owned(),
-            expected: "percentage, such as 25%",
-        })
+    parse_in(text, &[("%", 1)], "percentage, such as 25%")
 }
 
 #[cfg(test)]

@@ -42,14 +42,6 @@ impl Shell {
     }
 }
 
-/// Source of values that are known only at run time.
-pub trait Answers {
-    /// Returns the runtime field at an address such as `net.id`.
-    fn live(&self, address: &str) -> Option<String>;
-    /// Returns a secret by name.
-    fn secret(&self, name: &str) -> Option<SecretText>;
-}
-
 /// A script that is ready to run, with the secrets in a separate file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rendered {
@@ -265,30 +257,6 @@ pub fn shell_of(text: &str) -> Result<(Shell, usize), ScriptError> {
     Ok((shell, 2 + line.len()))
 }
 
-/// Used on the target machine, where runtime fields are already resolved: see [`Script::resolve`].
-impl Answers for Secrets {
-    fn live(&self, _address: &str) -> Option<String> {
-        None
-    }
-
-    fn secret(&self, name: &str) -> Option<SecretText> {
-        self.get(name).cloned()
-    }
-}
-
-/// Resolves runtime fields with `L`, and every secret as an empty string.
-struct WithoutSecrets<L>(L);
-
-impl<L: Fn(&str) -> Option<String>> Answers for WithoutSecrets<L> {
-    fn live(&self, address: &str) -> Option<String> {
-        (self.0)(address)
-    }
-
-    fn secret(&self, _name: &str) -> Option<SecretText> {
-        Some(SecretText::new(String::new()))
-    }
-}
-
 impl Script {
     /// Returns the names of the secrets in the variables.
     #[must_use]
@@ -304,16 +272,19 @@ impl Script {
     /// # Errors
     /// If [`Script::render`] would fail for any values of the secrets.
     pub fn resolve(&self, live: &dyn Fn(&str) -> Option<String>) -> Result<Self, ScriptError> {
-        self.render("", &WithoutSecrets(live))?;
         let variables = self
             .variables
             .iter()
             .map(|(name, value)| (name.clone(), with_live(value, live)))
             .collect();
-        Ok(Self {
+        let resolved = Self {
             text: self.text.clone(),
             variables,
-        })
+        };
+        let empty = |name: &str| (name.to_owned(), SecretText::new(String::new()));
+        let secrets: Secrets = self.secrets().into_iter().map(empty).collect();
+        resolved.render("", &secrets)?;
+        Ok(resolved)
     }
 
     /// Returns the complete shell script: the `#!` line if there is one, an assignment for each
@@ -321,12 +292,9 @@ impl Script {
     /// code. The variables are not exported to child processes.
     ///
     /// # Errors
-    /// If the shell code or a variable is invalid, or a value is not yet known.
-    pub fn render(
-        &self,
-        secrets_file: &str,
-        answers: &dyn Answers,
-    ) -> Result<Rendered, ScriptError> {
+    /// If the shell code or a variable is invalid, a secret is missing, or a runtime field is not
+    /// resolved.
+    pub fn render(&self, secrets_file: &str, secrets: &Secrets) -> Result<Rendered, ScriptError> {
         let (_, first_line) = shell_of(&self.text)?;
         let (head, body) = self.text.split_at(first_line);
         let body = if head.is_empty() {
@@ -347,7 +315,7 @@ impl Script {
                     why,
                 });
             }
-            let text = filled(name, value, answers)?;
+            let text = filled(name, value, secrets)?;
             if text.as_str().contains('\0') {
                 return Err(ScriptError::Nul { name: name.clone() });
             }
@@ -408,7 +376,7 @@ impl Filled {
     }
 }
 
-fn filled(name: &str, value: &Value, answers: &dyn Answers) -> Result<Filled, ScriptError> {
+fn filled(name: &str, value: &Value, secrets: &Secrets) -> Result<Filled, ScriptError> {
     let not_known = |what: &str| ScriptError::NotKnown {
         name: name.to_owned(),
         what: what.to_owned(),
@@ -417,16 +385,17 @@ fn filled(name: &str, value: &Value, answers: &dyn Answers) -> Result<Filled, Sc
         Value::Bool(truth) => Filled::Open(truth.to_string()),
         Value::Int(number) => Filled::Open(number.to_string()),
         Value::String(text) => Filled::Open(text.clone()),
-        Value::Ref(address) => {
-            Filled::Open(answers.live(address).ok_or_else(|| not_known(address))?)
-        }
-        Value::Secret(secret) => {
-            Filled::Hidden(answers.secret(secret).ok_or_else(|| not_known(secret))?)
-        }
+        Value::Ref(address) => return Err(not_known(address)),
+        Value::Secret(secret) => Filled::Hidden(
+            secrets
+                .get(secret)
+                .ok_or_else(|| not_known(secret))?
+                .clone(),
+        ),
         Value::Concat(parts) => {
             let parts = parts
                 .iter()
-                .map(|part| filled(name, part, answers))
+                .map(|part| filled(name, part, secrets))
                 .collect::<Result<Vec<_>, _>>()?;
             let is_hidden = parts.iter().any(|part| matches!(part, Filled::Hidden(_)));
             let mut whole =
@@ -474,16 +443,12 @@ fn quoted_length(text: &str) -> usize {
 mod tests {
     use super::*;
 
-    struct Known;
+    fn live(address: &str) -> Option<String> {
+        (address == "net.id").then(|| "net-7".to_owned())
+    }
 
-    impl Answers for Known {
-        fn live(&self, address: &str) -> Option<String> {
-            (address == "net.id").then(|| "net-7".to_owned())
-        }
-
-        fn secret(&self, name: &str) -> Option<SecretText> {
-            (name == "token").then(|| SecretText::new("hunt'er".to_owned()))
-        }
+    fn secrets() -> Secrets {
+        Secrets::from_iter([("token".to_owned(), SecretText::new("hunt'er".to_owned()))])
     }
 
     fn script(text: &str, variables: &[(&str, Value)]) -> Script {
@@ -498,7 +463,9 @@ mod tests {
     }
 
     fn rendered(text: &str, variables: &[(&str, Value)]) -> Result<Rendered, ScriptError> {
-        script(text, variables).render("/run/kit/it's", &Known)
+        script(text, variables)
+            .resolve(&live)?
+            .render("/run/kit/it's", &secrets())
     }
 
     #[test]
@@ -546,19 +513,19 @@ mod tests {
     }
 
     #[test]
-    fn resolve_then_render_equals_render() {
+    fn resolve_replaces_runtime_fields_and_keeps_secrets() {
         let bearer = Value::Concat(vec!["Bearer ".into(), Value::Secret("token".to_owned())]);
         let at = Value::Concat(vec!["on ".into(), Value::Ref("net.id".to_owned())]);
         let whole = script("echo", &[("A", at), ("T", bearer)]);
         assert_eq!(whole.secrets(), BTreeSet::from(["token"]));
-        let resolved = whole.resolve(&|address| Known.live(address)).unwrap();
-        let secrets: Secrets = [("token".to_owned(), SecretText::new("hunt'er".to_owned()))]
-            .into_iter()
-            .collect();
-        assert_eq!(
-            resolved.render("/run/kit/s", &secrets),
-            whole.render("/run/kit/s", &Known)
-        );
+        let resolved = whole.resolve(&live).unwrap();
+        assert_eq!(resolved.secrets(), whole.secrets());
+        let done = resolved.render("/s", &secrets()).unwrap();
+        assert_eq!(done.script, "A='on net-7'\n. '/s' || exit 1\necho");
+        assert!(matches!(
+            whole.render("/s", &secrets()),
+            Err(ScriptError::NotKnown { .. })
+        ));
         assert!(matches!(
             whole.resolve(&|_| None),
             Err(ScriptError::NotKnown { .. })

@@ -16,7 +16,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use kit_graph::{Answers, Rendered, Script, ScriptError, SecretText, Value};
+use kit_graph::{Rendered, Script, ScriptError, SecretText, Secrets, Value};
 
 /// Number of values per shell. Half of them are combinations of shell syntax.
 const VALUES: usize = 120_000;
@@ -24,16 +24,8 @@ const VALUES: usize = 120_000;
 /// Number of values per shell process.
 const BATCH: usize = 400;
 
-struct Nothing;
-
-impl Answers for Nothing {
-    fn live(&self, _: &str) -> Option<String> {
-        None
-    }
-
-    fn secret(&self, name: &str) -> Option<SecretText> {
-        (name == "token").then(|| SecretText::new(CANARY.to_owned()))
-    }
+fn secrets() -> Secrets {
+    Secrets::from_iter([("token".to_owned(), SecretText::new(CANARY.to_owned()))])
 }
 
 const CANARY: &str = "c4n4ry'\"$(id)`\\\n<<END \u{e9}";
@@ -295,7 +287,7 @@ fn values_arrive_unchanged() {
             serde_json::from_slice::<Value>(&json).unwrap(),
             Value::Script(Box::new(script.clone()))
         );
-        let rendered = script.render("/nowhere", &Nothing).unwrap();
+        let rendered = script.render("/nowhere", &secrets()).unwrap();
         assert_eq!(rendered.secrets, None);
         for shell in &shells {
             let output = run_in(locale, shell, &directory, &rendered.script);
@@ -322,7 +314,7 @@ fn values_arrive_unchanged() {
 #[test]
 fn nul_character_is_an_error() {
     for value in ["\0", "a\0", "\0a", "a\0b", "'\0'"] {
-        let refused = script_of(&[value.to_owned()]).render("/nowhere", &Nothing);
+        let refused = script_of(&[value.to_owned()]).render("/nowhere", &secrets());
         assert_eq!(
             refused,
             Err(ScriptError::Nul {
@@ -335,7 +327,7 @@ fn nul_character_is_an_error() {
             text: String::new(),
             variables,
         }
-        .render("/nowhere", &Nothing);
+        .render("/nowhere", &secrets());
         assert_eq!(
             refused,
             Err(ScriptError::Nul {
@@ -375,7 +367,7 @@ fn allowed_names_hold_their_values() {
         .iter()
         .for_each(|name| writeln!(text, "printf '%s\\000' \"${name}\"").unwrap());
     let rendered = Script { text, variables }
-        .render("/nowhere", &Nothing)
+        .render("/nowhere", &secrets())
         .unwrap();
     let wanted = printed(
         &names
@@ -404,7 +396,7 @@ fn with_a_secret(text: &str, file: &Path) -> Rendered {
         text: text.to_owned(),
         variables: variables.into_iter().collect(),
     }
-    .render(file.to_str().unwrap(), &Nothing)
+    .render(file.to_str().unwrap(), &secrets())
     .unwrap()
 }
 

@@ -37,7 +37,7 @@ pub fn load(
     load_with_locations(sources, root, path, files, remotes).found
 }
 
-/// Like [`load`], but also returns the files and addresses of the modules.
+/// Like [`load`], but also returns the files of the modules.
 pub fn load_with_locations(
     sources: &mut Sources,
     root: SourceId,
@@ -55,17 +55,6 @@ pub struct Loaded {
     pub found: Findings,
     /// Canonical paths of the sources that are files, including the root.
     pub files: Vec<(SourceId, PathBuf)>,
-    /// Addresses of the remote modules.
-    pub remotes: Vec<(SourceId, String)>,
-}
-
-/// Identity of a module.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Identity {
-    /// Canonical path.
-    File(PathBuf),
-    /// Address in the source, before redirects.
-    Remote(String),
 }
 
 /// A source whose `use` declarations are not yet resolved.
@@ -81,10 +70,10 @@ struct Loader<'a> {
     remotes: &'a mut dyn Remotes,
     /// Directory of the root file: as given by the user, and canonical.
     directory: (PathBuf, PathBuf),
-    /// Loaded modules; `None` for modules that could not be loaded.
-    known: BTreeMap<Identity, Option<SourceId>>,
+    /// Loaded modules by canonical path or address; `None` for modules that could not be loaded.
+    known: BTreeMap<Location, Option<SourceId>>,
     /// The same for the files of `file("…")`, by their paths as written.
-    text_files: BTreeMap<Identity, Option<SourceId>>,
+    text_files: BTreeMap<Location, Option<SourceId>>,
     /// Canonical paths of the local ones.
     text_paths: Vec<(SourceId, PathBuf)>,
     open: VecDeque<Open>,
@@ -129,7 +118,7 @@ impl<'a> Loader<'a> {
             base: Base::Directory(real.clone()),
         }]);
         let known = identity
-            .map(|identity| (Identity::File(identity), Some(root)))
+            .map(|identity| (Location::File(identity), Some(root)))
             .into_iter()
             .collect();
         Self {
@@ -174,23 +163,17 @@ impl<'a> Loader<'a> {
             }
             self.read_files(&open);
         }
-        let omitted = self.found.dropped();
-        let mut loaded = Loaded {
-            found: Findings {
-                diagnostics: self.found.into_sorted(),
-                omitted,
-            },
-            files: self.text_paths,
-            ..Loaded::default()
-        };
-        for (identity, source) in self.known {
-            match (identity, source) {
-                (Identity::File(path), Some(source)) => loaded.files.push((source, path)),
-                (Identity::Remote(url), Some(source)) => loaded.remotes.push((source, url)),
-                (_, None) => {}
+        let mut files = self.text_paths;
+        for (location, source) in self.known {
+            if let (Location::File(path), Some(source)) = (location, source) {
+                files.push((source, path));
             }
         }
-        loaded
+        let found = Findings {
+            omitted: self.found.dropped(),
+            diagnostics: self.found.into_sorted(),
+        };
+        Loaded { found, files }
     }
 
     /// Loads the module at a path.
@@ -214,7 +197,7 @@ impl<'a> Loader<'a> {
             .files
             .identity(file)
             .map_err(|error| self.unreadable(path, file, span, &error))?;
-        if let Some(known) = self.known.get(&Identity::File(identity.clone())) {
+        if let Some(known) = self.known.get(&Location::File(identity.clone())) {
             return Ok(*known);
         }
         if identity
@@ -235,12 +218,12 @@ impl<'a> Loader<'a> {
         let name = display_path(&self.directory.0, &self.directory.1, &identity);
         let base = Base::Directory(identity.parent().unwrap_or(Path::new("/")).to_owned());
         let source = self.add(name, &bytes, base);
-        self.known.insert(Identity::File(identity), source);
+        self.known.insert(Location::File(identity), source);
         Ok(source)
     }
 
     fn remote(&mut self, url: &Url, span: Span) -> Result<Option<SourceId>, Refused> {
-        let identity = Identity::Remote(url.as_str().to_owned());
+        let identity = Location::Remote(url.clone());
         if let Some(known) = self.known.get(&identity) {
             return Ok(*known);
         }

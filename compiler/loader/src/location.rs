@@ -19,12 +19,12 @@ pub(crate) enum Base {
     Remote(Url),
 }
 
-/// Location of a module.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Location of a module or of a file that it reads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Location {
-    /// Path of a local file, not yet canonical.
+    /// Path of a local file.
     File(PathBuf),
-    /// Address of a remote module.
+    /// Address in the source, before redirects.
     Remote(Url),
 }
 
@@ -42,7 +42,7 @@ fn invalid(message: impl Into<String>, help: impl Into<String>) -> InvalidPath {
     }
 }
 
-/// Resolves a module path.
+/// Resolves a module path. The path of a file is not yet canonical.
 pub(crate) fn locate(path: &str, base: &Base) -> Result<Location, InvalidPath> {
     if path.len() > MAX_LENGTH {
         return Err(invalid(

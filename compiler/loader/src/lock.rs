@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{self, Deserializer, MapAccess, Visitor};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
@@ -17,67 +17,54 @@ pub const MAX_LOCK_BYTES: usize = 16 * 1024 * 1024;
 /// Supported format version.
 const VERSION: u64 = 1;
 
-/// SHA-256 hash of a module.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Pin([u8; 32]);
+/// SHA-256 hash of a module: `sha256:` and 64 hexadecimal digits.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Pin(String);
 
 impl Pin {
+    const PREFIX: &str = "sha256:";
+
     /// Computes the hash of a module.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Pin {
-        Pin(Sha256::digest(bytes).into())
+        Pin(format!("{}{:x}", Self::PREFIX, Sha256::digest(bytes)))
     }
 
     /// Returns the 64 hexadecimal digits.
     #[must_use]
-    pub fn digits(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+    pub fn digits(&self) -> &str {
+        &self.0[Self::PREFIX.len()..]
     }
 
     fn read(text: &str) -> Option<Pin> {
-        let digits = text.strip_prefix("sha256:")?.as_bytes();
-        let digit = |at: &u8| match at {
-            b'0'..=b'9' => Some(at - b'0'),
-            b'a'..=b'f' => Some(at - b'a' + 10),
-            _ => None,
-        };
-        if digits.len() != 64 {
-            return None;
-        }
-        let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-            *byte = digit(&pair[0])? << 4 | digit(&pair[1])?;
-        }
-        Some(Pin(bytes))
+        let digits = text.strip_prefix(Self::PREFIX)?;
+        let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        (digits.len() == 64 && digits.bytes().all(is_digit)).then(|| Pin(text.to_owned()))
     }
 }
 
 impl fmt::Display for Pin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "sha256:{}", self.digits())
-    }
-}
-
-impl Serialize for Pin {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        f.write_str(&self.0)
     }
 }
 
 /// Contents of a lock file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Lock {
-    version: Version,
+    version: u64,
     /// Hashes by module address.
+    #[serde(deserialize_with = "pins")]
     pub modules: BTreeMap<String, Pin>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Version;
-
-impl Serialize for Version {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_u64(VERSION)
+impl Default for Lock {
+    fn default() -> Self {
+        Self {
+            version: VERSION,
+            modules: BTreeMap::new(),
+        }
     }
 }
 
@@ -85,15 +72,6 @@ impl Serialize for Version {
 #[derive(Deserialize)]
 struct VersionHeader {
     version: u64,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct LockFile {
-    #[serde(rename = "version")]
-    _version: u64,
-    #[serde(deserialize_with = "pins")]
-    modules: BTreeMap<String, Pin>,
 }
 
 /// Error when parsing a lock file.
@@ -169,12 +147,7 @@ impl Lock {
             );
             return Err(NoLock::new(reason, position(b"\"version\"").unwrap_or(0)));
         }
-        let read: LockFile =
-            serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
-        Ok(Lock {
-            version: Version,
-            modules: read.modules,
-        })
+        serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))
     }
 
     /// Serializes the lock file: sorted, one line per module, so that branches that add modules

@@ -25,7 +25,7 @@ pub enum Change {
         to: Pin,
     },
     /// Unchanged.
-    Same(Pin),
+    Same,
 }
 
 /// A file to write.
@@ -53,9 +53,7 @@ pub struct Locking {
 enum Update {
     /// Download only modules that are not locked.
     Missing,
-    /// Download all modules and accept changes.
-    All,
-    /// Download these modules and accept changes.
+    /// Download these modules, or all if there are none, and accept changes.
     These(BTreeSet<String>),
     /// Download all modules and reject changes.
     Verify,
@@ -84,12 +82,7 @@ impl Locking {
     /// Accepts new versions of the given modules, or of all modules if there are none.
     #[must_use]
     pub fn updating(self, addresses: impl IntoIterator<Item = String>) -> Self {
-        let these: BTreeSet<String> = addresses.into_iter().collect();
-        let update = if these.is_empty() {
-            Update::All
-        } else {
-            Update::These(these)
-        };
+        let update = Update::These(addresses.into_iter().collect());
         Self { update, ..self }
     }
 
@@ -168,60 +161,51 @@ impl Locking {
 impl Remotes for Locking {
     fn get(&mut self, url: &Url) -> Result<Vec<u8>, Refusal> {
         let address = url.as_str().to_owned();
-        let Some(pin) = self.lock.modules.get(&address).copied() else {
-            if matches!(self.update, Update::Verify) {
+        let is_verifying = matches!(self.update, Update::Verify);
+        let take_new = match &self.update {
+            Update::Missing | Update::Verify => false,
+            Update::These(these) => these.is_empty() || these.contains(&address),
+        };
+        let locked = self.lock.modules.get(&address).cloned();
+        let here = match &locked {
+            Some(pin) => read_copy(&Disk, &self.directory, pin),
+            None if is_verifying => {
                 let message = format!("{LOCK_NAME} has no entry for {url}");
                 return Err(Refusal::new(codes::NOT_LOCKED, message)
                     .with_help("run `kitc lock` without --verify"));
             }
-            let bytes = self.fetch(url)?;
-            let pin = Pin::of(&bytes);
-            self.lock.modules.insert(address.clone(), pin);
-            self.changes.insert(address, Change::Added(pin));
-            self.copies.insert(pin, bytes.clone());
-            return Ok(bytes);
+            None => Ok(None),
         };
-        let here = read_copy(&Disk, &self.directory, &pin);
-        let take_new = match &self.update {
-            Update::Missing | Update::Verify => false,
-            Update::All => true,
-            Update::These(these) => these.contains(&address),
+        let bytes = match &here {
+            Ok(Some(bytes)) if !take_new && !is_verifying => bytes.clone(),
+            _ => self.fetch(url)?,
         };
-        if let (Ok(Some(bytes)), Update::Missing | Update::These(_), false) =
-            (&here, &self.update, take_new)
-        {
-            self.changes.insert(address, Change::Same(pin));
-            return Ok(bytes.clone());
-        }
-        let bytes = self.fetch(url)?;
         let found = Pin::of(&bytes);
-        if found != pin && !take_new {
-            let message =
-                format!("{url} has changed: {LOCK_NAME} has {pin}, the server returned {found}");
-            return Err(
-                Refusal::new(codes::LOCK_MISMATCH, message).with_help(format!(
+        let change = match locked {
+            None => Change::Added(found.clone()),
+            Some(pin) if pin == found => Change::Same,
+            Some(from) if take_new => Change::Updated {
+                from,
+                to: found.clone(),
+            },
+            Some(pin) => {
+                let message = format!(
+                    "{url} has changed: {LOCK_NAME} has {pin}, the server returned {found}"
+                );
+                let help = format!(
                     "check the changes, then accept them with `kitc lock FILE --update={url}`"
-                )),
-            );
-        }
-        if matches!(self.update, Update::Verify) {
+                );
+                return Err(Refusal::new(codes::LOCK_MISMATCH, message).with_help(help));
+            }
+        };
+        if is_verifying {
             // Report a damaged copy.
             here?;
-        } else if found != pin || !matches!(here, Ok(Some(_))) {
-            self.copies.insert(found, bytes.clone());
+        } else if change != Change::Same || !matches!(here, Ok(Some(_))) {
+            self.copies.insert(found.clone(), bytes.clone());
         }
         self.lock.modules.insert(address.clone(), found);
-        self.changes.insert(
-            address,
-            if found == pin {
-                Change::Same(pin)
-            } else {
-                Change::Updated {
-                    from: pin,
-                    to: found,
-                }
-            },
-        );
+        self.changes.insert(address, change);
         Ok(bytes)
     }
 }

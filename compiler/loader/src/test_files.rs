@@ -119,8 +119,8 @@ impl Joined {
             for label in &mut diagnostic.labels {
                 label.span = self.original_span(label.span);
             }
-            for edit in diagnostic.fix.iter_mut().flat_map(|fix| &mut fix.edits) {
-                edit.span = self.original_span(edit.span);
+            if let Some(fix) = &mut diagnostic.fix {
+                fix.span = self.original_span(fix.span);
             }
         }
     }

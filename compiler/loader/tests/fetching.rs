@@ -305,9 +305,7 @@ fn locked_modules_need_no_network() {
         .lock(directory.locking(&authority))
         .expect("it is locked");
     assert!(
-        changes
-            .iter()
-            .all(|change| matches!(change, Change::Same(_))),
+        changes.iter().all(|change| matches!(change, Change::Same)),
         "{changes:?}"
     );
     assert_eq!((server.asked(), directory.lock_text()), (2, before));

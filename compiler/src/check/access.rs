@@ -1,12 +1,13 @@
 //! Fields, attributes and indexes.
 
-use kit_lang::Span;
+use kit_lang::{Diagnostic, Span};
 
 use super::secrets::COMPUTED;
 use super::{Checker, MemberInfo, ValueContext};
 use crate::hir::{BuiltIn, DefRef, Expr, ExprId, Target, Ty};
 use crate::names::{Name, own};
-use crate::types::{base as base_of, general, widen};
+use crate::report::suggest;
+use crate::types::{base as base_of, general};
 use crate::{codes, diagnostics};
 
 /// Fields of every member.
@@ -25,17 +26,22 @@ impl Checker<'_> {
                 return self.component_field(base, (*def, inside), is_instance, (name, span));
             }
             Ty::Record(record) => (&**record, "the record".to_owned()),
-            Ty::Config(def) => {
-                let schema = program.schema(*def);
-                if schema.field(name).is_some_and(|field| field.is_runtime) {
-                    let kind = program.path_of(*def);
-                    self.report
-                        .push(|_| diagnostics::runtime_field_of_config(span, text, &kind));
-                    return Ty::Error;
-                }
-                (schema, format!("`{}`", program.path_of(*def)))
+            Ty::Config(def)
+                if program
+                    .schema(*def)
+                    .field(name)
+                    .is_some_and(|field| field.is_runtime) =>
+            {
+                self.report.push(diagnostics::runtime_field_of_config(
+                    span,
+                    text,
+                    &program.path_of(*def),
+                ));
+                return Ty::Error;
             }
-            Ty::Ref(def) => (program.schema(*def), format!("`{}`", program.path_of(*def))),
+            Ty::Config(def) | Ty::Ref(def) => {
+                (program.schema(*def), format!("`{}`", program.path_of(*def)))
+            }
             Ty::Group(def) => return self.group_field(*def, name, span),
             Ty::Member(def) => {
                 let exact = self.named_member(*def, base);
@@ -53,9 +59,14 @@ impl Checker<'_> {
                     attributes_of(&base_of(other)),
                 );
                 let by_key = matches!(base_of(other), Ty::Map(_) | Ty::Members(_));
-                self.report.push(|names| {
-                    diagnostics::unknown_attribute(names, span, &owner, text, known, by_key)
-                });
+                let help = by_key.then(|| format!("use a key: `[\"{text}\"]`"));
+                self.report.push(diagnostics::unknown_field(
+                    span,
+                    &owner,
+                    text,
+                    known.iter().copied(),
+                    help,
+                ));
                 return Ty::Error;
             }
         };
@@ -65,13 +76,9 @@ impl Checker<'_> {
                 field.ty.clone()
             }
             None => {
-                let known = record
-                    .fields
-                    .iter()
-                    .map(|field| program.names.text(field.name));
-                self.report.push(|names| {
-                    diagnostics::unknown_field(names, span, &owner, text, known, None)
-                });
+                let known = program.field_names(record);
+                self.report
+                    .push_with(|| diagnostics::unknown_field(span, &owner, text, known, None));
                 Ty::Error
             }
         }
@@ -79,9 +86,14 @@ impl Checker<'_> {
 
     /// Reports a field or a method of a value that may be `none`, and returns the error type.
     pub(super) fn field_of_none(&mut self, base: ExprId, name: &str) -> Ty {
-        let (span, written) = (self.expr_span(base), self.quoted(base));
-        self.report
-            .push(|_| diagnostics::field_of_none(span, name, written));
+        let written = self.quoted(base).unwrap_or("x");
+        let message = format!("this may be `none`, which has no `{name}`");
+        let help = format!(
+            "use `if {written} != none then {written}.{name} else …`, or a default with `??`"
+        );
+        self.report.push(
+            Diagnostic::error(codes::MAY_BE_NONE, self.expr_span(base), message).with_help(help),
+        );
         Ty::Error
     }
 
@@ -133,7 +145,7 @@ impl Checker<'_> {
         let Some(role) = program.group_role(def) else {
             return Ty::Error;
         };
-        let role_fields = &program.schema(role).fields;
+
         if let Some(field) = program.schema(role).field(name) {
             self.record_field(span, field);
             return field.ty.clone();
@@ -145,14 +157,14 @@ impl Checker<'_> {
                 .keys()
                 .map(|name| program.names.text(*name))
                 .chain(["count", "members", "name", "machine"])
-                .chain(
-                    role_fields
-                        .iter()
-                        .map(|field| program.names.text(field.name)),
-                );
-            let has_generated = info.has_generated;
-            self.report.push(|names| {
-                diagnostics::unknown_member(names, span, &group, text, members, has_generated)
+                .chain(program.field_names(program.schema(role)));
+            let message = format!("the group `{group}` has no member `{text}`");
+            let error = Diagnostic::error(codes::UNKNOWN_FIELD, span, message);
+            self.report.push_with(|| match info.has_generated {
+                true => error.with_help(format!(
+                    "members of a `for` are read by ID: `{group}.members[\"{text}\"]`"
+                )),
+                false => suggest(error, text, members, "members and fields"),
             });
         }
         Ty::Error
@@ -162,9 +174,11 @@ impl Checker<'_> {
     fn machine_of_group(&mut self, def: DefRef, span: Span) -> Ty {
         if self.open_groups.contains(&def) {
             let group = self.program.path_of(def);
-            self.report.error(codes::CYCLE, span, || {
-                format!("`{group}.machine` depends on itself")
-            });
+            self.report.error(
+                codes::CYCLE,
+                span,
+                format!("`{group}.machine` depends on itself"),
+            );
             return Ty::Error;
         }
         let machine = self.group_with_machine(def).machine;
@@ -186,8 +200,8 @@ impl Checker<'_> {
                 is_of_machine.is_some_and(|machine| program.schema(machine).field(name).is_some());
             let help =
                 is_of_machine.then(|| format!("it is a field of the machine: `.machine.{text}`"));
-            self.report.push(|names| {
-                diagnostics::unknown_field(names, span, "a member", text, MEMBER_FIELDS, help)
+            self.report.push_with(|| {
+                diagnostics::unknown_field(span, "a member", text, MEMBER_FIELDS, help)
             });
             return Ty::Error;
         }
@@ -199,8 +213,10 @@ impl Checker<'_> {
         }
         if self.open_groups.contains(&def) {
             let group = program.path_of(def);
+            let message = format!("the machine of `{group}` depends on its members");
+            let help = "it can use only their `id`, and an `ip` that is set in the member";
             self.report
-                .push(|_| diagnostics::machine_uses_members(span, &group));
+                .push(Diagnostic::error(codes::CYCLE, span, message).with_help(help));
             return Ty::Error;
         }
         self.record_built_in(span, BuiltIn::MemberVolume);
@@ -240,11 +256,10 @@ impl Checker<'_> {
                 let span = self.expr_span(base);
                 (Ty::Error, self.secret_used(base, span, COMPUTED))
             }
-            other => {
-                let type_name = self.program.show(&widen(&other));
-                self.reject(base, |span| diagnostics::not_indexable(span, &type_name));
-                (Ty::Error, Ty::Error)
-            }
+            other => (
+                Ty::Error,
+                self.unexpected(base, "", "a list or a map", &other),
+            ),
         };
         self.check(index, &key, ValueContext::Unnamed);
         element
@@ -259,9 +274,13 @@ impl Checker<'_> {
         if !program.fits(&found, &Ty::Int) {
             return self.mismatch(index, &Ty::Str, &found, ValueContext::Unnamed);
         }
-        self.reject(index, |span| {
-            diagnostics::member_by_position(span, &program.path_of(group))
-        });
+        let help = format!("use `{}.members[\"ID\"]`", program.path_of(group));
+        self.fail(
+            codes::MISMATCH,
+            index,
+            "expected the ID of a member, found int",
+            Some(&help),
+        );
     }
 }
 

@@ -2,11 +2,14 @@
 
 use std::rc::Rc;
 
+use kit_lang::Diagnostic;
+
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::hir::{DefRef, Expr, ExprId, FieldTy, ForItem, Item, RecordTy, Target, TextSpan, Ty};
-use crate::names::{Name, own};
+use crate::names::{Name, is_word_char, own};
 use crate::types::{MAX_TYPE_PARTS, general, widen};
+use crate::walk::nested_fields;
+use crate::{codes, diagnostics};
 
 /// The common type of elements or entries.
 #[derive(Debug)]
@@ -60,7 +63,7 @@ impl Checker<'_> {
             _ => true,
         };
         let is_missing = |field: &&FieldTy| {
-            !field.may_be_absent() && !items.iter().any(|item| sets(item, field.name))
+            !field.may_be_absent() && nested_fields(items).all(|(name, ..)| name != field.name)
         };
         let missing: Vec<&FieldTy> = record.fields.iter().filter(is_missing).collect();
         if missing.is_empty() {
@@ -71,31 +74,20 @@ impl Checker<'_> {
         if !items.iter().any(is_unknown) {
             let span = self.expr_span(expr);
             self.report
-                .push(|_| diagnostics::missing_fields(program, span, "", missing));
+                .push(diagnostics::missing_fields(program, span, "", missing));
         }
     }
 
     /// Reports fields that are set twice if the condition of an `if` is true.
     fn set_twice(&mut self, items: &[Item], plain: &[Item]) {
-        for item in items {
-            match item {
-                Item::If(conditional) => self.set_twice(&conditional.items, plain),
-                Item::Field { name, span, .. } => {
-                    let first = plain.iter().find_map(|item| match item {
-                        Item::Field {
-                            name: known, span, ..
-                        } if known == name => Some(*span),
-                        _ => None,
-                    });
-                    let Some(first) = first.filter(|first| first != span) else {
-                        continue;
-                    };
-                    let (span, first) = (self.span(*span), self.span(first));
-                    let name = self.program.names.text(*name);
-                    self.report
-                        .push(|_| diagnostics::field_twice(span, first, name));
-                }
-                _ => {}
+        for (name, span, _) in nested_fields(items) {
+            if let Some(first) = Item::field_span(plain, name) {
+                let name = self.program.names.text(name);
+                self.report.push(diagnostics::field_twice(
+                    self.span(span),
+                    self.span(first),
+                    name,
+                ));
             }
         }
     }
@@ -144,8 +136,11 @@ impl Checker<'_> {
                 self.record_field(at, field);
                 self.check(value, &field.ty, ValueContext::Named(name));
                 if field.is_runtime {
-                    self.report
-                        .push(|_| diagnostics::runtime_field_set(at, text));
+                    self.report.error(
+                        codes::RUNTIME_FIELD_SET,
+                        at,
+                        format!("`{text}` is known only at run time and cannot be set"),
+                    );
                 }
             }
             None => {
@@ -173,9 +168,8 @@ impl Checker<'_> {
                     .copied()
                     .chain(fields.map(|field| program.names.text(field.name)));
                 let help = self.right_owner(owner, name);
-                self.report.push(|names| {
-                    diagnostics::unknown_field(names, at, &owner_name, text, known, help)
-                });
+                self.report
+                    .push_with(|| diagnostics::unknown_field(at, &owner_name, text, known, help));
             }
         }
     }
@@ -195,24 +189,7 @@ impl Checker<'_> {
                         "it is a setting of a member's Swarm node: `node = {{ {text} = … }}`"
                     ));
                 }
-                if is_of_group {
-                    return Some("it is a field of the group".to_owned());
-                }
-                // Such as the subnet of the machine's network.
-                program
-                    .schema(def)
-                    .fields
-                    .iter()
-                    .find_map(|field| match program.strip(&field.ty) {
-                        Ty::Ref(of) if program.schema(*of).field(name).is_some() => {
-                            let (of, field) =
-                                (program.path_of(*of), program.names.text(field.name));
-                            Some(format!(
-                                "it is a field of `{of}`, the `{field}` of the machine"
-                            ))
-                        }
-                        _ => None,
-                    })
+                is_of_group.then(|| "it is a field of the group".to_owned())
             }
             Owner::Group {
                 machine: Some(machine),
@@ -310,10 +287,12 @@ impl Checker<'_> {
         }
         let ty = Ty::record(fields);
         if self.program.parts_of(&ty) > MAX_TYPE_PARTS {
-            self.reject(expr, |span| {
-                diagnostics::record_too_large(span, MAX_TYPE_PARTS)
-            });
-            return Ty::Error;
+            return self.fail(
+                codes::TOO_MUCH,
+                expr,
+                format!("the record has more than {MAX_TYPE_PARTS} parts"),
+                None,
+            );
         }
         ty
     }
@@ -401,17 +380,24 @@ impl Checker<'_> {
             Ty::Members(def) if repeated.pair => (Ty::Str, Some(Ty::Member(*def))),
             Ty::Members(def) => (Ty::Member(*def), None),
             Ty::Error => error,
+            Ty::Secret(_) => {
+                self.secret_used(
+                    repeated.iterated,
+                    self.expr_span(repeated.iterated),
+                    "be iterated",
+                );
+                error
+            }
             other => {
-                let span = self.expr_span(repeated.iterated);
-                self.mark_error(repeated.iterated);
-                match other {
-                    Ty::Secret(_) => drop(self.secret_used(repeated.iterated, span, "be iterated")),
-                    other => {
-                        let found = program.show(&widen(other));
-                        self.report
-                            .push(|_| diagnostics::not_iterable(span, &found, repeated.pair));
-                    }
-                }
+                let expected = if repeated.pair {
+                    "a list or a map"
+                } else {
+                    "a list or a range"
+                };
+                let message = diagnostics::expected("", expected, &program.show(&widen(other)));
+                let help = matches!(other, Ty::Map(_))
+                    .then_some("a map has two variables: `for key, value in …`");
+                self.fail(codes::MISMATCH, repeated.iterated, message, help);
                 error
             }
         };
@@ -445,9 +431,11 @@ impl Checker<'_> {
             Item::Element(value) => (*value, "a value without a name"),
             Item::Member(member) => {
                 let span = self.span(member.span);
-                self.report
-                    .push(|_| diagnostics::misplaced(span, "a member", place));
-                return;
+                return self.report.error(
+                    codes::WRONG_PLACE,
+                    span,
+                    format!("a member is not allowed {place}"),
+                );
             }
             Item::Require(require) => (require.condition, "`require`"),
             Item::For(repeated) => (repeated.iterated, "`for`"),
@@ -459,18 +447,19 @@ impl Checker<'_> {
             _ => self.expr_span(expr),
         };
         self.report
-            .push(|_| match (item, program.expr(self.module, expr)) {
-                (Item::Entry { .. }, Expr::Str(name)) => diagnostics::quoted_field(span, name),
-                _ => diagnostics::misplaced(span, what, place),
+            .push(match (item, program.expr(self.module, expr)) {
+                (Item::Entry { .. }, Expr::Str(name)) => Diagnostic::error(
+                    codes::WRONG_PLACE,
+                    span,
+                    "expected a field name without quotes",
+                )
+                .with_help(format!("remove the quotes: {name}"))
+                .with_fix(span, &**name, name.chars().all(is_word_char)),
+                _ => Diagnostic::error(
+                    codes::WRONG_PLACE,
+                    span,
+                    format!("{what} is not allowed {place}"),
+                ),
             });
-    }
-}
-
-/// True if an item sets a field, also under a condition.
-fn sets(item: &Item, field: Name) -> bool {
-    match item {
-        Item::If(conditional) => conditional.items.iter().any(|item| sets(item, field)),
-        Item::Field { name, .. } => *name == field,
-        _ => false,
     }
 }

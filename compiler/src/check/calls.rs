@@ -1,8 +1,8 @@
 //! Calls of functions and data sources.
 
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::hir::{DefKind, DefRef, ExprId, FnParam, MetaPath, Ty};
+use crate::{codes, diagnostics};
 
 impl Checker<'_> {
     pub(super) fn call(&mut self, expr: ExprId, function: DefRef, args: &[ExprId]) -> Ty {
@@ -33,12 +33,12 @@ impl Checker<'_> {
         }
     }
 
-    fn argument_count(&mut self, call: ExprId, name: &str, params: &[FnParam], found: usize) {
+    fn argument_count(&mut self, call: ExprId, name: &str, params: &[FnParam], found: usize) -> Ty {
         let program = self.program;
         let names = params.iter().map(|param| program.names.text(param.name));
         self.reject(call, |span| {
             diagnostics::argument_count(span, name, names, found)
-        });
+        })
     }
 
     /// Checks the default values of the parameters of a function or a data source.
@@ -64,14 +64,15 @@ impl Checker<'_> {
         match (params, args) {
             (None, None) => {}
             (None, Some(_)) => {
-                self.reject(expr, |span| diagnostics::data_source_called(span, &name));
-                return Ty::Error;
+                return self.fail(
+                    codes::BAD_ARGUMENTS,
+                    expr,
+                    format!("`{name}` has no arguments"),
+                    Some("remove the parentheses"),
+                );
             }
             (Some(params), Some(args)) => self.arguments(expr, &name, params, args),
-            (Some(params), None) => {
-                self.argument_count(expr, &name, params, 0);
-                return Ty::Error;
-            }
+            (Some(params), None) => return self.argument_count(expr, &name, params, 0),
         }
         ty.clone()
     }

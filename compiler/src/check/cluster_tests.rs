@@ -1,9 +1,11 @@
 //! `test` declarations.
 
+use kit_lang::Diagnostic;
+
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::hir::{DefKind, ExprId, Item, Target, TestDecl, TextSpan};
 use crate::names::Name;
+use crate::{codes, diagnostics};
 
 impl Checker<'_> {
     pub(super) fn test(&mut self, test: &TestDecl) {
@@ -26,8 +28,10 @@ impl Checker<'_> {
         {
             program.record_use(span, Target::Def(def));
             if program.is_secret(ty) {
+                let message = format!("a test cannot set the secret `{text}`");
+                let help = "remove it: tests use placeholders for secrets";
                 self.report
-                    .push(|_| diagnostics::secret_in_test(span, text));
+                    .push(Diagnostic::error(codes::MISMATCH, span, message).with_help(help));
             } else {
                 self.check(value, ty, ValueContext::Named(name));
             }
@@ -39,7 +43,7 @@ impl Checker<'_> {
                 .params(self.module)
                 .map(|(_, def)| program.names.text(def.name));
             self.report
-                .push(|names| diagnostics::unknown_parameter(names, span, text, params));
+                .push_with(|| diagnostics::unknown_parameter(span, text, params));
         }
     }
 }

@@ -3,10 +3,9 @@
 use kit_lang::Span;
 
 use super::{Checker, State, ValueContext};
-use crate::cycles::{self, Step};
-use crate::diagnostics;
 use crate::hir::{DefRef, ExprId, Target, Ty};
 use crate::names::Name;
+use crate::{codes, cycles, diagnostics};
 
 impl Checker<'_> {
     /// Checks the body of a component once for all its instances.
@@ -29,18 +28,10 @@ impl Checker<'_> {
     pub(super) fn component_cycle(&mut self, def: DefRef, used: Option<Span>) -> Ty {
         let program = self.program;
         let open = self.open_components.iter().skip_while(|open| **open != def);
-        let mut steps: Vec<Step> = open
-            .map(|open| Step {
-                name: program.path_of(*open),
-                used: None,
-            })
-            .collect();
-        if let Some(first) = steps.first_mut() {
-            first.used = used;
-        }
+        let steps = Vec::from_iter(open.map(|open| (program.path_of(*open), None)));
         let message = format!("the component `{}` contains itself", program.path_of(def));
         self.report
-            .push(|_| cycles::error(&message, program.def_span(def), &steps));
+            .push(cycles::error(&message, &steps, used, program.def_span(def)));
         self.states[def.module as usize][def.index as usize] = State::Done(Ty::Error);
         Ty::Error
     }
@@ -52,8 +43,7 @@ impl Checker<'_> {
         let ty = self.declared_or_inferred(declared, value, place);
         let is_component = program.module(self.module).is_component;
         if !is_component && program.holds_secret(&ty) {
-            self.reject(value, |span| diagnostics::secret_shown(span, "an output"));
-            return Ty::Error;
+            return self.reject(value, |span| diagnostics::secret_shown(span, "an output"));
         }
         let is_data = match program.strip(&ty) {
             Ty::Config(_) => false,
@@ -64,10 +54,13 @@ impl Checker<'_> {
         if is_data {
             return ty;
         }
-        self.reject(value, |span| {
-            diagnostics::invalid_output(span, &program.show(&ty))
-        });
-        Ty::Error
+        let message = format!("expected data, found {}", program.show(&ty));
+        self.fail(
+            codes::MISMATCH,
+            value,
+            message,
+            Some("use one of its fields"),
+        )
     }
 
     /// A parameter or an output of a component, read from an instance or from its configuration.
@@ -90,26 +83,23 @@ impl Checker<'_> {
                 return self.def_type(found, Some(self.expr_span(base)));
             }
             self.report
-                .push(|_| diagnostics::runtime_field_of_config(span, text, &kind));
+                .push(diagnostics::runtime_field_of_config(span, text, &kind));
             return Ty::Error;
         }
         let within = program.module(inside);
         if !within.may_declare(name, text) {
-            let fields = program
-                .schema(component)
-                .fields
-                .iter()
-                .map(|field| field.name);
             let outputs = program
                 .outputs(inside)
-                .map(|output| program.def(output).name);
-            let known = fields.chain(outputs).map(|name| program.names.text(name));
+                .map(|output| program.def_name(output));
+            let known = program
+                .field_names(program.schema(component))
+                .chain(outputs);
             let is_inside = program.find_def(inside, name).is_some();
             let help =
                 is_inside.then(|| format!("add an output to the component: `output … = {text}`"));
             let owner = format!("`{kind}`");
             self.report
-                .push(|names| diagnostics::unknown_field(names, span, &owner, text, known, help));
+                .push_with(|| diagnostics::unknown_field(span, &owner, text, known, help));
         }
         Ty::Error
     }

@@ -104,7 +104,7 @@ impl Decoder<'_> {
         }
         if missing.is_empty() {
             self.check_keys(entries, record)?;
-            return Ok(Data::Record(Rc::new(fields)));
+            return Ok(Data::record(fields));
         }
         let error = diagnostics::missing_fields(self.program, self.span(node), "", missing);
         // The help and the fix are in the syntax of Kit.
@@ -112,12 +112,7 @@ impl Decoder<'_> {
     }
 
     fn check_keys(&self, entries: &[(String, Node)], record: &RecordTy) -> Decoded<()> {
-        let names = || {
-            record
-                .fields
-                .iter()
-                .map(|field| self.program.names.text(field.name))
-        };
+        let names = || self.program.field_names(record);
         let absent = names().find(|name| entries.iter().all(|(key, _)| key != name));
         let is_unknown = |key: &str| !key.starts_with('$') && names().all(|name| name != key);
         let Some((absent, (key, entry))) =
@@ -137,7 +132,7 @@ impl Decoder<'_> {
     /// Scalars have the same notation as in a parameter file.
     fn scalar(&self, node: &Node, ty: &Ty, key: &str, origin: Origin) -> Decoded<Value> {
         let program = self.program;
-        let describe = |data| show_value(program, &Value::new(data, origin));
+
         let scalar = match &node.content {
             Content::Bool(truth) => Some(GraphValue::Bool(*truth)),
             Content::Int(number) => Some(GraphValue::Int(*number)),
@@ -153,7 +148,10 @@ impl Decoder<'_> {
             {
                 return Err(self.error(codes::SCRIPT_TEXT, node, reason.to_string()));
             }
-            (_, Content::Str(text)) => describe(Data::Str(text.as_str().into())),
+            (_, Content::Str(text)) => show_value(
+                program,
+                &Value::new(Data::Str(text.as_str().into()), origin),
+            ),
             (_, Content::Bool(truth)) => truth.to_string(),
             (_, Content::Int(number)) => number.to_string(),
             (_, Content::Null) => "null".to_owned(),

@@ -3,7 +3,7 @@
 use kit_lang::Span;
 
 use super::Checker;
-use crate::diagnostics;
+use crate::codes;
 use crate::hir::{FnParam, MetaEntry, MetaKind, Program, Ty};
 
 /// The form of the entries of a source.
@@ -58,8 +58,7 @@ impl Checker<'_> {
             };
             if let Some(problem) = problem {
                 let message = format!("`{source}` does not support {problem}");
-                self.report
-                    .push(|_| diagnostics::data_source_form(span, message));
+                self.report.error(codes::METADATA_SHAPE, span, message);
             }
         }
     }
@@ -83,8 +82,11 @@ impl Checker<'_> {
             (Form::Flat, Some(_)) => format!("{name}: …"),
             (Form::By(word), _) => format!("{name}({word}: string): …"),
         };
-        self.report
-            .push(|_| diagnostics::data_source_form(span, format!("expected `{expected}`")));
+        self.report.error(
+            codes::METADATA_SHAPE,
+            span,
+            format!("expected `{expected}`"),
+        );
     }
 
     /// The value of a data source is data, or one secret.
@@ -93,8 +95,7 @@ impl Checker<'_> {
         self.secret_type(span, ty);
         if let Some(other) = not_data(program, program.strip_secret(ty)) {
             let message = format!("`{name}` cannot have the type {}", program.show(other));
-            self.report
-                .push(|_| diagnostics::data_source_form(span, message));
+            self.report.error(codes::METADATA_SHAPE, span, message);
         }
     }
 }

@@ -7,8 +7,8 @@ use kit_lang::Diagnostic;
 use super::mismatch::declaration;
 use super::{Checker, ValueContext};
 use crate::hir::{
-    BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FieldTy, FnParam, Item, Program,
-    ROLE_VARIABLES, RecordTy, Refinement, TextSpan, Ty,
+    BuiltIn, Cluster, DefKind, DefRef, ExprId, FieldTy, FnParam, Item, Program, ROLE_VARIABLES,
+    RecordTy, Refinement, TextSpan, Ty,
 };
 use crate::types::widen;
 use crate::{codes, diagnostics};
@@ -102,8 +102,7 @@ impl Checker<'_> {
         for (kind, name, expected) in PLUGIN_FIELDS {
             let def = program.names.find(kind);
             let def = def.and_then(|kind| program.find_def(provider.module, kind));
-            let field = def.zip(program.names.find(name));
-            let field = field.and_then(|(def, name)| program.schema(def).field(name));
+            let field = def.and_then(|def| program.schema(def).field(program.names.find(name)?));
             if field.is_some_and(|field| {
                 let found = program.show(&field.ty).replace(&prefix, "");
                 field.ty == Ty::Error || found == expected && !field.is_runtime
@@ -114,8 +113,7 @@ impl Checker<'_> {
             let message = format!(
                 "the schema of a plugin needs `extern resource {kind}` with the field `{name}: {expected}`"
             );
-            self.report
-                .push(|_| Diagnostic::error(codes::MISSING_FIELD, span, message));
+            self.report.error(codes::MISSING_FIELD, span, message);
         }
     }
 
@@ -141,8 +139,13 @@ impl Checker<'_> {
         match one {
             Ty::Error => Ty::Error,
             Ty::Config(of) if program.schema(*of).is_machine() => {
+                let error = Diagnostic::error(
+                    codes::WRONG_PLACE,
+                    program.def_span(def),
+                    "a machine cannot be a `resource`",
+                );
                 self.report
-                    .push(|_| diagnostics::machine_as_resource(program.def_span(def)));
+                    .push(error.with_help("use `let`, and the name as the `machine` of a group"));
                 Ty::Error
             }
             Ty::Config(of) if is_map => Ty::Map(Rc::new(Ty::Ref(*of))),
@@ -151,18 +154,7 @@ impl Checker<'_> {
                 Ty::optional(Ty::Ref(*of))
             }
             Ty::Config(of) => Ty::Ref(*of),
-            _ => {
-                let found = program.show(&widen(program.strip(&ty)));
-                self.reject(value, |span| {
-                    diagnostics::mismatch(
-                        span,
-                        "",
-                        "a resource configuration or a map of them",
-                        &found,
-                    )
-                });
-                Ty::Error
-            }
+            _ => self.unexpected(value, "", "a resource configuration or a map of them", &ty),
         }
     }
 
@@ -221,36 +213,25 @@ impl Checker<'_> {
                 continue;
             }
             let ty = self.infer(*value);
-            let (is_right, expected) = match (text, program.strip(&ty)) {
-                (_, Ty::Error) => (true, ""),
-                ("provider", Ty::Config(of)) if program.def_name(*of) == "Provider" => (true, ""),
-                ("provider", _) => (false, "a provider such as `aws.Provider { … }`"),
-                ("leader", Ty::Group(_)) => (true, ""),
-                ("leader", _) => (false, "a group"),
+            let (code, expected) = match (text, program.strip(&ty)) {
+                (_, Ty::Error) | ("leader", Ty::Group(_)) => continue,
+                ("provider", Ty::Config(of)) if program.def_name(*of) == "Provider" => continue,
+                ("provider", _) => (codes::MISMATCH, "a provider such as `aws.Provider { … }`"),
+                ("leader", _) => (codes::BAD_LEADER, "a group"),
                 _ => {
                     let known = CLUSTER_FIELDS.into_iter();
-                    self.report.push(|names| {
-                        diagnostics::unknown_field(names, at, "a cluster", text, known, None)
+                    self.report.push_with(|| {
+                        diagnostics::unknown_field(at, "a cluster", text, known, None)
                     });
                     continue;
                 }
             };
-            if !is_right {
-                let found = program.show(&widen(program.strip(&ty)));
-                let (module, expr) = (self.module, self.expr(*value));
-                let label = declaration(program, expr);
-                self.reject(*value, |span| match expr {
-                    Expr::Str(name)
-                        if text == "leader" && program.group_named(module, name).is_some() =>
-                    {
-                        diagnostics::quoted_name(diagnostics::bad_leader(span, "string"), name)
-                    }
-                    _ if text == "leader" => {
-                        diagnostics::bad_leader(span, &found).maybe_label(label)
-                    }
-                    _ => diagnostics::mismatch(span, text, expected, &found).maybe_label(label),
-                });
-            }
+            let message =
+                diagnostics::expected(text, expected, &program.show(&widen(program.strip(&ty))));
+            let label = declaration(program, self.expr(*value));
+            self.reject(*value, |span| {
+                Diagnostic::error(code, span, message).maybe_label(label)
+            });
         }
     }
 }

@@ -1,19 +1,19 @@
 //! Types of expressions: inferred, or checked against an expected type.
 
-use std::rc::Rc;
+use kit_lang::Code;
 
-use super::{Checker, MAX_DEPENDENCY_DEPTH, ValueContext, too_deep};
-use crate::diagnostics;
+use super::json::text_type;
+use super::{Checker, MAX_DEPENDENCY_DEPTH, ValueContext};
 use crate::hir::{Expr, ExprId, Item, Lit, Piece, Ty, UnaryOp};
 use crate::types::general;
+use crate::{codes, diagnostics};
 
 impl Checker<'_> {
     /// Infers the type of an expression. An expression with an error has the error type, which fits
     /// everywhere.
     pub(crate) fn infer(&mut self, expr: ExprId) -> Ty {
         if self.depth >= MAX_DEPENDENCY_DEPTH {
-            self.reject(expr, too_deep);
-            return Ty::Error;
+            return self.reject(expr, diagnostics::too_deep);
         }
         self.depth += 1;
         let ty = self.infer_inner(expr);
@@ -120,7 +120,7 @@ impl Checker<'_> {
     /// Checks an expression against an expected type.
     pub(crate) fn check(&mut self, expr: ExprId, wanted: &Ty, place: ValueContext) {
         if self.depth >= MAX_DEPENDENCY_DEPTH {
-            self.reject(expr, too_deep);
+            self.reject(expr, diagnostics::too_deep);
             return;
         }
         if let Some(recorded) = &mut self.checked.recorded {
@@ -186,22 +186,28 @@ impl Checker<'_> {
             let Piece::Value(value) = piece else { continue };
             let ty = self.infer(*value);
             has_secret |= program.is_secret(&ty);
-            let inner = program.strip_secret(&ty);
-            if matches!(inner, Ty::Error | Ty::Never) || program.is_scalar(inner) {
-                continue;
-            }
-            let written = self.quoted(*value);
-            self.reject(*value, |span| match inner {
-                Ty::Opt(_) | Ty::None => {
-                    diagnostics::may_be_none(span, "", "a scalar value", written)
-                }
-                other => diagnostics::not_scalar(span, "a string", &program.show(&general(other))),
-            });
+            self.expect_scalar(*value, &ty, codes::MISMATCH, "a scalar value in a string");
         }
-        if has_secret {
-            Ty::Secret(Rc::new(Ty::Str))
-        } else {
-            Ty::Str
+        text_type(has_secret)
+    }
+
+    /// Reports an expression whose type `ty` is not scalar, or a scalar secret.
+    pub(super) fn expect_scalar(&mut self, expr: ExprId, ty: &Ty, code: Code, expected: &str) {
+        let (program, written) = (self.program, self.quoted(expr));
+        match program.strip_secret(ty) {
+            Ty::Error | Ty::Never => {}
+            plain if program.is_scalar(plain) => {}
+            Ty::Opt(_) | Ty::None => {
+                self.reject(expr, |span| {
+                    diagnostics::may_be_none(span, "", "a scalar value", written)
+                });
+            }
+            other => {
+                let message = diagnostics::expected("", expected, &program.show(&general(other)));
+                let help = matches!(other, Ty::List(_))
+                    .then(|| format!("use `{}.join(\" \")`", written.unwrap_or("list")));
+                self.fail(code, expr, message, help.as_deref());
+            }
         }
     }
 
@@ -221,7 +227,7 @@ impl Checker<'_> {
         let (first, second) = (self.expr_span(first), self.expr_span(second));
         let (a, b) = (program.show(&general(a)), program.show(&general(b)));
         self.report
-            .push(|_| diagnostics::different_types(second, &b, (first, &a)));
+            .push(diagnostics::mismatch(second, "", &a, &b).with_label(first, format!("{a} here")));
         Ty::Error
     }
 
@@ -244,15 +250,16 @@ impl Checker<'_> {
             }
             other => {
                 self.infer_braces(expr, items);
-                let span = self.expr_span(base);
-                match other {
-                    Ty::Error => {}
-                    Ty::Secret(_) => drop(self.secret_used(base, span, "be changed")),
-                    other => self
-                        .report
-                        .push(|_| diagnostics::invalid_with(span, &program.show(other))),
-                }
-                return Ty::Error;
+                return match other {
+                    Ty::Error => Ty::Error,
+                    Ty::Secret(_) => self.secret_used(base, self.expr_span(base), "be changed"),
+                    other => self.unexpected(
+                        base,
+                        "",
+                        "a record, a map, a script or a resource configuration",
+                        other,
+                    ),
+                };
             }
         }
         let has_conditions = match program.strip(&whole) {

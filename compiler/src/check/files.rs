@@ -4,10 +4,10 @@ use kit_lang::{Diagnostic, Span};
 
 use super::data_files::{Decoded, Decoder};
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::files::TextFile;
 use crate::hir::{ExprId, Ty};
 use crate::value::Value;
+use crate::{codes, diagnostics};
 
 /// The way in which a call of `file` reads its file.
 #[derive(Debug, Clone)]
@@ -39,7 +39,9 @@ impl Checker<'_> {
         let program = self.program;
         match program.strip_optional(wanted) {
             Ty::Script => self.script_file(expr, file),
-            _ if program.holds_secret(wanted) => self.reject(expr, diagnostics::secret_in_file),
+            _ if program.holds_secret(wanted) => {
+                drop(self.reject(expr, diagnostics::secret_in_file))
+            }
             _ if program.fits(&Ty::Str, wanted) => self.use_file(expr, FileUse::Text),
             _ => match self.decoded(file, wanted) {
                 Some(Ok(value)) => self.use_file(expr, FileUse::Data(value, wanted.clone())),
@@ -69,7 +71,10 @@ impl Checker<'_> {
     fn script_file(&mut self, expr: ExprId, file: &TextFile) {
         if let Err(reason) = kit_graph::check_script(&file.text) {
             let start = Span::from_bytes(file.source, 0..0);
-            return self.reject_file(expr, diagnostics::script_text(start, &reason.to_string()));
+            return self.reject_file(
+                expr,
+                Diagnostic::error(codes::SCRIPT_TEXT, start, reason.to_string()),
+            );
         }
         self.checked.script_files.insert(file.source);
         self.use_file(expr, FileUse::Script);

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use kit_lang::Diagnostic;
-
 use super::Checker;
 use crate::codes;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, Ty};
 use crate::types::general;
+use crate::walk::nested;
 
 /// The name of the method.
 pub(crate) const JSON: &str = "json";
@@ -29,7 +28,7 @@ pub(super) fn without_notation<'t>(program: &'t Program, ty: &'t Ty) -> Option<&
     }
 }
 
-/// Returns the type of the JSON text of a value.
+/// Returns the type of a text that is computed from values.
 pub(super) fn text_type(has_secret: bool) -> Ty {
     if has_secret {
         Ty::Secret(Rc::new(Ty::Str))
@@ -64,7 +63,14 @@ fn documents(program: &Program) -> BTreeSet<DefRef> {
     while let Some((module, expr)) = encoded.pop() {
         match program.expr(module, expr) {
             Expr::Record(items) | Expr::List(items) => {
-                each_value(items, &mut |value| encoded.push((module, value)));
+                for item in nested(items) {
+                    if let Item::Field { value, .. }
+                    | Item::Entry { value, .. }
+                    | Item::Element(value) = item
+                    {
+                        encoded.push((module, *value));
+                    }
+                }
             }
             Expr::Def(def)
                 if let DefKind::Let { ty: None, value } = program.def(*def).kind
@@ -81,19 +87,6 @@ fn documents(program: &Program) -> BTreeSet<DefRef> {
         }
     }
     documents
-}
-
-fn each_value(items: &[Item], visit: &mut impl FnMut(ExprId)) {
-    for item in items {
-        match item {
-            Item::Field { value, .. } | Item::Entry { value, .. } | Item::Element(value) => {
-                visit(*value)
-            }
-            Item::For(repeated) => each_value(&repeated.items, visit),
-            Item::If(conditional) => each_value(&conditional.items, visit),
-            _ => {}
-        }
-    }
 }
 
 impl Checker<'_> {
@@ -132,9 +125,7 @@ impl Checker<'_> {
                 if let Some(part) = without_notation(program, &ty) {
                     let message =
                         format!("`json` does not support {}", program.show(&general(part)));
-                    self.reject(expr, |span| {
-                        Diagnostic::error(codes::MISMATCH, span, message)
-                    });
+                    self.fail(codes::MISMATCH, expr, message, None);
                 }
                 return program.holds_secret(&ty);
             }

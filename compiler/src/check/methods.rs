@@ -1,12 +1,15 @@
 //! Methods of built-in types.
 
+use kit_lang::Diagnostic;
+
 use super::json::{JSON, text_type, without_notation};
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::hir::{BuiltIn, ExprId, Program, Ty};
 use crate::names::Name;
+use crate::report::suggest;
 use crate::types::{base, general};
+use crate::{codes, diagnostics};
 
 /// The signature of a method.
 pub(crate) struct Method {
@@ -106,10 +109,14 @@ impl Checker<'_> {
                 _ if uses_secrets => drop(self.secret_used(expr, span, COMPUTED)),
                 Ty::Opt(_) | Ty::None => return self.field_of_none(receiver, text),
                 other => {
-                    let (owner, methods) = (program.show(&general(other)), method_names(other));
-                    let attributes = super::attributes_of(other);
-                    self.report.push(|names| {
-                        diagnostics::unknown_method(names, span, &owner, text, methods, attributes)
+                    let message =
+                        format!("{} has no method `{text}`", program.show(&general(other)));
+                    let error = Diagnostic::error(codes::UNKNOWN_METHOD, span, message);
+                    self.report.push(match super::attribute(other, text) {
+                        Some(_) => error.with_help(format!("use `.{text}` without parentheses")),
+                        None => {
+                            suggest(error, text, method_names(other).iter().copied(), "methods")
+                        }
                     });
                 }
             }
@@ -124,10 +131,9 @@ impl Checker<'_> {
         }
         if method.params.len() != args.len() {
             let (expected, found) = (method.params.len(), args.len());
-            self.reject(expr, |span| {
+            return self.reject(expr, |span| {
                 diagnostics::method_argument_count(span, text, expected, found)
             });
-            return Ty::Error;
         }
         method.result
     }

@@ -1,19 +1,35 @@
 //! Errors for values of the wrong type.
 
-use kit_lang::Span;
+use kit_lang::{Diagnostic, Span};
 
 use super::literals::literal_hint;
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::hir::{Expr, ExprId, Lit, Program, Ty};
+use crate::report::suggest;
 use crate::types::{general, widen};
+use crate::{codes, diagnostics};
 
-impl<'a> Checker<'a> {
+impl Checker<'_> {
+    /// Reports a value of type `found` where `expected` describes the allowed ones, and returns the
+    /// error type.
+    pub(super) fn unexpected(
+        &mut self,
+        expr: ExprId,
+        subject: &str,
+        expected: &str,
+        found: &Ty,
+    ) -> Ty {
+        let found = self.program.show(&widen(self.program.strip(found)));
+        self.reject(expr, |span| {
+            diagnostics::mismatch(span, subject, expected, &found)
+        })
+    }
+
     /// Reports two types that do not fit, without a subject or a hint.
     pub(super) fn report_mismatch(&mut self, span: Span, expected: &Ty, found: &Ty) {
         let (expected, found) = (self.program.show(expected), self.program.show(found));
         self.report
-            .push(|_| diagnostics::mismatch(span, "", &expected, &found));
+            .push(diagnostics::mismatch(span, "", &expected, &found));
     }
 
     /// Reports a value of type `found` where `expected` is needed.
@@ -28,7 +44,7 @@ impl<'a> Checker<'a> {
         let program = self.program;
         let span = self.expr_span(expr);
         if let Some(error) = self.secret_mismatch(expr, expected, found, place) {
-            self.report.push(|_| error);
+            self.report.push(error);
             return;
         }
         let subject = match place {
@@ -42,36 +58,48 @@ impl<'a> Checker<'a> {
             program.show(&widen(expected)),
             program.show(&general(found)),
         );
-        let (written, quoted_name) = (self.quoted(expr), self.quoted_name(expr));
-        self.report.push(|names| match (expected, found) {
+        let written = self.quoted(expr);
+        let label = declaration(program, value);
+        let mixed_up = |expected: String, found: String| {
+            Diagnostic::error(
+                codes::CONFIG_OR_RESOURCE,
+                span,
+                diagnostics::expected(subject, &expected, &found),
+            )
+            .maybe_label(label.clone())
+        };
+        self.report.push_with(|| match (expected, found) {
             (_, Ty::None) => diagnostics::may_be_none(span, subject, &expected_shown, None),
             (_, Ty::Opt(inner)) if program.fits(inner, expected) => {
                 diagnostics::may_be_none(span, subject, &expected_shown, written)
             }
-            (Ty::Ref(def), Ty::Config(other)) if def == other => {
-                diagnostics::config_for_resource(span, subject, &program.path_of(*def))
-                    .maybe_label(declaration(program, value))
-            }
-            (Ty::Config(def), Ty::Ref(other)) if def == other => {
-                diagnostics::resource_for_config(span, subject, &program.path_of(*def))
-                    .maybe_label(declaration(program, value))
-            }
-            (Ty::Ref(_), _) if let Some(name) = quoted_name => diagnostics::quoted_name(
-                diagnostics::mismatch(span, subject, &expected_shown, &found_shown),
-                name,
-            ),
-            (Ty::Lit(_) | Ty::Union(_), Ty::Lit(_) | Ty::Union(_))
-                if only_literals(program, expected) =>
+            (Ty::Ref(def), Ty::Config(other)) if def == other => mixed_up(
+                format!("a declared `{found_shown}`"),
+                format!("a configuration of `{found_shown}`"),
+            )
+            .with_help(format!(
+                "declare it: `resource name = {found_shown} {{ … }}`"
+            )),
+            (Ty::Config(def), Ty::Ref(other)) if def == other => mixed_up(
+                format!("a configuration of `{expected_shown}`"),
+                format!("a declared `{expected_shown}`"),
+            )
+            .with_help("write the fields here: `{ … }`"),
+            (_, Ty::Lit(_) | Ty::Union(_))
+                if let Some(allowed) = program.literals(expected)
+                    && let Some(found) = program.literals(found) =>
             {
-                let allowed = literal_texts(program, expected);
-                let value = literal_texts(program, found)
-                    .into_iter()
-                    .find(|text| !allowed.contains(text));
-                diagnostics::not_allowed(names, span, subject, &value.unwrap_or_default(), &allowed)
+                let value = found
+                    .iter()
+                    .find(|literal| !allowed.contains(literal))
+                    .map_or_else(String::new, Lit::text);
+                let message = format!("{}`{value}` is not allowed", diagnostics::prefix(subject));
+                let error = Diagnostic::error(codes::NOT_ALLOWED, span, message);
+                suggest_literal(error, &value, &allowed, "allowed values")
             }
             _ => {
                 let error = diagnostics::mismatch(span, subject, &expected_shown, &found_shown)
-                    .maybe_label(declaration(program, value));
+                    .maybe_label(label.clone());
                 let interpolated =
                     written.filter(|_| matches!(expected, Ty::Str) && program.is_scalar(found));
                 match (literal_hint(value, expected), interpolated) {
@@ -85,16 +113,6 @@ impl<'a> Checker<'a> {
             }
         });
     }
-
-    /// The text of a string that is a declared name, such as `"net"`.
-    pub(super) fn quoted_name(&self, expr: ExprId) -> Option<&'a str> {
-        let Expr::Str(text) = self.expr(expr) else {
-            return None;
-        };
-        self.program
-            .find_def(self.module, self.program.names.find(text)?)?;
-        Some(text)
-    }
 }
 
 /// Label at the declaration of a named value.
@@ -106,23 +124,13 @@ pub(super) fn declaration(program: &Program, value: &Expr) -> Option<(Span, Stri
     ))
 }
 
-fn only_literals(program: &Program, ty: &Ty) -> bool {
-    match program.strip(ty) {
-        Ty::Lit(_) => true,
-        Ty::Union(alternatives) => alternatives.iter().all(|one| only_literals(program, one)),
-        _ => false,
-    }
-}
-
-/// The literals that a type allows, without quotes.
-pub(crate) fn literal_texts(program: &Program, ty: &Ty) -> Vec<String> {
-    match program.strip(ty) {
-        Ty::Lit(Lit::Str(text)) => vec![text.to_string()],
-        Ty::Lit(Lit::Int(number)) => vec![number.to_string()],
-        Ty::Union(alternatives) => alternatives
-            .iter()
-            .flat_map(|one| literal_texts(program, one))
-            .collect(),
-        _ => Vec::new(),
-    }
+/// Adds the literal that is similar to `text` to an error, or the list of all.
+pub(super) fn suggest_literal(
+    error: Diagnostic,
+    text: &str,
+    allowed: &[Lit],
+    list: &str,
+) -> Diagnostic {
+    let allowed = Vec::from_iter(allowed.iter().map(Lit::text));
+    suggest(error, text, allowed.iter().map(String::as_str), list)
 }

@@ -6,10 +6,10 @@ use kit_lang::Diagnostic;
 
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
+use crate::codes;
 use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item, Lit, Ty, is_comparison};
 use crate::names::own;
 use crate::types::{base, general, widen};
-use crate::{codes, diagnostics};
 
 impl Checker<'_> {
     /// True for a name with fields. Only the type of such an expression may be inferred twice: the
@@ -30,7 +30,13 @@ impl Checker<'_> {
     pub(super) fn binary(&mut self, expr: ExprId, op: BinaryOp, left: ExprId, right: ExprId) -> Ty {
         let program = self.program;
         match op {
-            BinaryOp::And | BinaryOp::Or => return self.logical(expr, op, left, right),
+            BinaryOp::And | BinaryOp::Or => {
+                self.check(left, &Ty::Bool, ValueContext::Computed);
+                self.assuming(left, op == BinaryOp::And, |checker| {
+                    checker.check(right, &Ty::Bool, ValueContext::Computed)
+                });
+                return Ty::Bool;
+            }
             BinaryOp::Range => {
                 let before = self.report.error_count();
                 self.check(left, &Ty::Int, ValueContext::Computed);
@@ -80,13 +86,23 @@ impl Checker<'_> {
         let result = self.result_type(op, (left, &left_ty), (right, &right_ty));
         let Some(result) = result else {
             let (left_name, right_name) = (program.show(&general(&a)), program.show(&general(&b)));
+            let message = format!(
+                "`{}` does not support {left_name} and {right_name}",
+                op.as_str()
+            );
             let hint = super::literal_hint(self.expr(right), &a)
-                .or_else(|| super::literal_hint(self.expr(left), &b));
-            self.reject(expr, |span| {
-                let hint = hint.map(|(help, _)| help);
-                diagnostics::operands(span, op.as_str(), &left_name, &right_name, hint)
-            });
-            return Ty::Error;
+                .or_else(|| super::literal_hint(self.expr(left), &b))
+                .map(|(help, _)| help);
+            let is_sum = op == BinaryOp::Add && a != Ty::Script && b != Ty::Script;
+            let help = match (&a, &b) {
+                (Ty::Str, _) | (_, Ty::Str) if is_sum => Some("use \"${a}${b}\""),
+                (Ty::List(_), _) if is_sum => Some("use [for x in a { x }, for x in b { x }]"),
+                (Ty::Opt(_), _) | (_, Ty::Opt(_)) if hint.is_none() => {
+                    Some("add a default with `??`")
+                }
+                _ => hint.as_deref(),
+            };
+            return self.fail(codes::BAD_OPERANDS, expr, message, help);
         };
         if matches!(op, BinaryOp::Equal | BinaryOp::NotEqual | BinaryOp::In) {
             self.never_equal((left, &left_ty), (right, &right_ty));
@@ -106,9 +122,7 @@ impl Checker<'_> {
                 .any(|it| it.module == self.module)
             {
                 let message = "a parameter file cannot join scripts";
-                self.reject(expr, |span| {
-                    Diagnostic::error(codes::UNSUPPORTED, span, message)
-                });
+                self.fail(codes::UNSUPPORTED, expr, message, None);
             }
             return Some(Ty::Script);
         }
@@ -121,28 +135,6 @@ impl Checker<'_> {
         self.complete(expr, left, &map);
         self.complete(expr, right, &map);
         Some(map)
-    }
-
-    /// Checks `&&` and `||`.
-    fn logical(&mut self, expr: ExprId, op: BinaryOp, left: ExprId, right: ExprId) -> Ty {
-        let program = self.program;
-        if op == BinaryOp::Or && self.is_path(left) {
-            let found = self.infer(left);
-            if let Ty::Opt(_) = program.strip(&found) {
-                let (left, right) = (program.show(&found), self.infer(right));
-                let hint = Some("use `??` for a default value".to_owned());
-                let right = program.show(&general(&right));
-                self.reject(expr, |span| {
-                    diagnostics::operands(span, "||", &left, &right, hint)
-                });
-                return Ty::Error;
-            }
-        }
-        self.check(left, &Ty::Bool, ValueContext::Computed);
-        self.assuming(left, op == BinaryOp::And, |checker| {
-            checker.check(right, &Ty::Bool, ValueContext::Computed);
-        });
-        Ty::Bool
     }
 
     /// Returns the type of arithmetic or a comparison, or none if the operands do not fit.
@@ -284,9 +276,13 @@ impl Checker<'_> {
             other if self.is_optional_identity(left.0) => other.clone(),
             _ => {
                 let span = self.expr_span(left.0);
-                let is_index = matches!(self.expr(left.0), Expr::Index { .. });
+                let help = match self.expr(left.0) {
+                    Expr::Index { .. } => "use `.get(key) ?? …` for a key that may be missing",
+                    _ => "remove `??` and the default",
+                };
+                let message = "this is never `none`, so the default after `??` is not used";
                 self.report
-                    .push(|_| diagnostics::never_none(span, is_index));
+                    .push(Diagnostic::error(codes::BAD_OPERANDS, span, message).with_help(help));
                 return left.1.clone();
             }
         };

@@ -2,7 +2,6 @@
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::DefKind;
 
 impl Checker<'_> {
     /// Checks the values against the types of the parameters.
@@ -11,8 +10,7 @@ impl Checker<'_> {
         for file in &program.params_files {
             self.module = file.module;
             for (name, value) in &file.values {
-                let param = program.module(0).defs.iter().find(|def| def.name == *name);
-                let Some(DefKind::Param { ty, .. }) = param.map(|param| &param.kind) else {
+                let Some((_, ty)) = program.param_named(program.names.text(*name)) else {
                     // Unknown parameters are reported when the values are read.
                     self.infer(*value);
                     continue;

@@ -1,9 +1,10 @@
 //! `match`: types of patterns, unreachable arms and missing values.
 
-use kit_lang::Span;
+use kit_lang::{Diagnostic, Span};
 
+use super::mismatch::suggest_literal;
 use super::{Checker, ValueContext};
-use crate::diagnostics;
+use crate::codes;
 use crate::hir::{Arm, BinaryOp, Expr, ExprId, Lit, Pattern, Program, Ty, UnaryOp};
 use crate::types::widen;
 
@@ -94,9 +95,7 @@ impl<'a> Checker<'a> {
                 has_rest || (arm.patterns.is_empty() && self.missing(value, &matched).is_empty());
             if is_unreachable && !has_error {
                 let span = self.span(arm.span);
-                self.report.push(|_| {
-                    diagnostics::unreachable_arm(span, "the arms above match all values")
-                });
+                self.unreachable(span, "the arms above match all values");
             }
             if arm.patterns.is_empty() {
                 has_rest = true;
@@ -124,7 +123,9 @@ impl<'a> Checker<'a> {
         if !has_rest && !has_error {
             let missing = self.missing(value, &matched);
             if !missing.is_empty() {
-                self.reject(expr, |span| diagnostics::missing_arms(span, &missing));
+                let message = format!("no arm for {}", missing.join(", "));
+                let help = "add the arm, or `_ => …` for all other values";
+                self.fail(codes::MATCH_ARMS, expr, message, Some(help));
             }
         }
         narrowed
@@ -152,20 +153,31 @@ impl<'a> Checker<'a> {
             (None, Ty::Lit(pattern)) => pattern == lit,
             _ => true,
         };
-        let allowed = literals_of(program, value);
+        let allowed = program.literals(value);
         let is_known = matches!(described, Expr::None)
             || allowed.iter().flatten().any(is_matched)
             || allowed.is_none();
         if !program.comparable(&ty, value) {
             self.report_mismatch(span, value, &widen(&ty));
         } else if !is_known {
-            let allowed = super::literal_texts(program, value);
-            let text = super::literal_texts(program, &ty)
-                .into_iter()
-                .next()
-                .unwrap_or_default();
-            self.report
-                .push(|names| diagnostics::impossible_pattern(names, span, &text, &allowed));
+            let text = if let Ty::Lit(literal) = &ty {
+                literal.text()
+            } else {
+                String::new()
+            };
+            let shown = if text.is_empty() {
+                "in this range".to_owned()
+            } else {
+                format!("`{text}`")
+            };
+            let error = Diagnostic::error(
+                codes::MATCH_ARMS,
+                span,
+                format!("unreachable pattern: the value is never {shown}"),
+            );
+            self.report.push_with(|| {
+                suggest_literal(error, &text, &allowed.unwrap_or_default(), "values")
+            });
         } else {
             let is_repeated = matched.iter().any(|known| match known {
                 Matched::Type(of) => **of == widen(&ty),
@@ -177,12 +189,7 @@ impl<'a> Checker<'a> {
                     numbers.first > numbers.last || are_matched(numbers, matched)
                 })
             {
-                self.report.push(|_| {
-                    diagnostics::unreachable_arm(
-                        span,
-                        "the range is empty, or the arms above match it",
-                    )
-                });
+                self.unreachable(span, "the range is empty, or the arms above match it");
             }
             matched.push(numbers.map_or(Matched::Value(described), Matched::Numbers));
             return match (numbers, allowed) {
@@ -198,6 +205,14 @@ impl<'a> Checker<'a> {
         }
         self.mark_error(pattern);
         Ty::Error
+    }
+
+    fn unreachable(&mut self, span: Span, reason: &str) {
+        self.report.error(
+            codes::MATCH_ARMS,
+            span,
+            format!("unreachable pattern: {reason}"),
+        );
     }
 
     /// The numbers of a pattern that is a number or a range.
@@ -239,8 +254,7 @@ impl<'a> Checker<'a> {
             .iter()
             .any(|known| matches!(known, Matched::Type(known) if *known == ty))
         {
-            self.report
-                .push(|_| diagnostics::unreachable_arm(span, "the arms above match it"));
+            self.unreachable(span, "the arms above match it");
         }
         matched.push(Matched::Type(ty));
         either(
@@ -293,25 +307,6 @@ impl<'a> Checker<'a> {
             value.clone()
         } else {
             either(left)
-        }
-    }
-}
-
-impl Program {
-    /// The alternatives of a type, including `none`.
-    fn alternatives(&self, ty: &Ty) -> Vec<Ty> {
-        match self.strip(ty) {
-            Ty::Union(alternatives) => alternatives
-                .iter()
-                .flat_map(|one| self.alternatives(one))
-                .collect(),
-            Ty::Opt(inner) => {
-                let mut all = self.alternatives(inner);
-                all.push(Ty::None);
-                all
-            }
-            // A named type keeps its name, and so its condition.
-            _ => vec![ty.clone()],
         }
     }
 }
@@ -372,26 +367,12 @@ fn are_matched(numbers: Numbers, matched: &[Matched<'_>]) -> bool {
     false
 }
 
-/// The literals of a type that allows only literals.
-fn literals_of(program: &Program, ty: &Ty) -> Option<Vec<Lit>> {
-    match program.strip(ty) {
-        Ty::Lit(lit) => Some(vec![lit.clone()]),
-        Ty::Opt(inner) => literals_of(program, inner),
-        Ty::Union(alternatives) => {
-            let literals = alternatives.iter().map(|one| literals_of(program, one));
-            Some(literals.collect::<Option<Vec<_>>>()?.concat())
-        }
-        _ => None,
-    }
-}
-
 fn same_literal(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::None, Expr::None) => true,
         (Expr::Bool(a), Expr::Bool(b)) => a == b,
         (Expr::Str(a), Expr::Str(b)) => a == b,
-        (Expr::Int(a), Expr::Int(b))
-        | (Expr::Bytes(a), Expr::Bytes(b))
+        (Expr::Bytes(a), Expr::Bytes(b))
         | (Expr::Duration(a), Expr::Duration(b))
         | (Expr::Percent(a), Expr::Percent(b)) => a == b,
         (Expr::Ip(a), Expr::Ip(b)) => a == b,

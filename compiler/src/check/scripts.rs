@@ -1,9 +1,8 @@
 //! Variables of scripts.
 
 use super::{Checker, ValueContext};
-use crate::diagnostics;
 use crate::hir::{Expr, ExprId, Item, Ty};
-use crate::types::general;
+use crate::{codes, diagnostics};
 
 impl Checker<'_> {
     /// Checks the items after the `with` of a script.
@@ -31,7 +30,7 @@ impl Checker<'_> {
                 if let Some(error) =
                     name.and_then(|name| diagnostics::script_variable_name(name, span))
                 {
-                    checker.report.push(|_| error);
+                    checker.report.push(error);
                     checker.mark_error(value);
                 }
                 true
@@ -41,19 +40,15 @@ impl Checker<'_> {
 
     /// Checks that a value is scalar, or a scalar secret.
     fn script_variable(&mut self, value: ExprId) {
-        let program = self.program;
         if matches!(self.expr(value), Expr::File(_)) {
             return self.check(value, &Ty::Str, ValueContext::Unnamed);
         }
         let ty = self.infer(value);
-        let plain = program.strip_secret(&ty);
-        if matches!(plain, Ty::Error) || program.is_scalar(plain) {
-            return;
-        }
-        let written = self.quoted(value);
-        self.reject(value, |span| match plain {
-            Ty::None | Ty::Opt(_) => diagnostics::may_be_none(span, "", "a scalar value", written),
-            _ => diagnostics::script_variable_value(span, &program.show(&general(plain)), written),
-        });
+        self.expect_scalar(
+            value,
+            &ty,
+            codes::SCRIPT_VALUE,
+            "a scalar value for a script variable",
+        );
     }
 }

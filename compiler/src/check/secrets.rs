@@ -29,7 +29,7 @@ impl Checker<'_> {
     /// Reports that a secret cannot `action`, and returns the error type.
     pub(super) fn secret_used(&mut self, expr: ExprId, span: Span, action: &str) -> Ty {
         self.mark_error(expr);
-        self.report.push(|_| diagnostics::secret_used(span, action));
+        self.report.push(diagnostics::secret_used(span, action));
         Ty::Error
     }
 
@@ -64,7 +64,7 @@ impl Checker<'_> {
     /// Reports a secret that is not a single value.
     pub(super) fn secret_type(&mut self, span: Span, ty: &Ty) {
         if self.program.secret_of_many(ty) {
-            self.report.push(|_| diagnostics::secret_type(span));
+            self.report.push(diagnostics::secret_type(span));
         }
     }
 }

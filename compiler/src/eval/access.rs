@@ -6,9 +6,14 @@ use kit_lang::Diagnostic;
 
 use super::Evaluator;
 use crate::codes;
-use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program};
+use crate::hir::{DefKind, DefRef, ExprId, Program};
 use crate::names::Name;
-use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, RuntimeValue, Value};
+use crate::report::suggest;
+use crate::value::{
+    Data, Origin, Resource, ResourceConfig, ResourceKind, RuntimeValue, Value, ValueMap,
+    range_length,
+};
+use crate::walk::all_parts;
 
 impl<'a> Evaluator<'a> {
     /// The value of a name. A declared resource is a reference, not its configuration.
@@ -117,7 +122,7 @@ impl<'a> Evaluator<'a> {
             }
         }
         let (kind, name) = (program.path_of(config.def), program.names.text(name));
-        let message = || format!("this configuration of `{kind}` does not set `{name}`");
+        let message = format!("this configuration of `{kind}` does not set `{name}`");
         let help = "set it there, or read it from the declared resource";
         self.fail(codes::MISSING_FIELD, module, expr, message, Some(help))
     }
@@ -141,20 +146,30 @@ impl<'a> Evaluator<'a> {
                 let offered = instance.and_then(|instance| program.offered(instance, name));
                 offered.map_or(error, |offered| self.def_value(offered))
             }
-            Data::Config(config) => {
-                let schema = program.schema(config.def);
-                match schema.position(name) {
-                    Some(position) if schema.fields[position].is_runtime => {
-                        self.runtime_field(resource, name, origin)
-                    }
-                    Some(position) if !config.fields[position].is_missing() => {
-                        config.fields[position].clone()
-                    }
-                    _ => error,
-                }
-            }
+            Data::Config(config) => match self.config_value(resource, config, name, origin) {
+                value if value.is_missing() => error,
+                value => value,
+            },
             Data::Unknown(unknown) => Value::new(Data::Unknown(*unknown), origin),
             _ => error,
+        }
+    }
+
+    /// A field of `resource`, whose configuration is `config`.
+    pub(super) fn config_value(
+        &mut self,
+        resource: Resource,
+        config: &ResourceConfig,
+        name: Name,
+        origin: Origin,
+    ) -> Value {
+        let schema = self.program.schema(config.def);
+        match schema.position(name) {
+            Some(position) if schema.fields[position].is_runtime => {
+                self.runtime_field(resource, name, origin)
+            }
+            Some(position) => config.fields[position].clone(),
+            None => self.lacking_field(config.def, name, origin),
         }
     }
 
@@ -205,7 +220,7 @@ impl<'a> Evaluator<'a> {
         }
         let out_of_range = |evaluator: &mut Self, position: i64, count: usize| {
             let message =
-                || format!("index {position} is out of range: the list has {count} elements");
+                format!("index {position} is out of range: the list has {count} elements");
             evaluator.fail(
                 codes::NO_ENTRY,
                 module,
@@ -228,40 +243,12 @@ impl<'a> Evaluator<'a> {
                     .filter(|number| *position >= 0 && number <= last)
                 {
                     Some(number) => Value::new(Data::Int(number), origin),
-                    None => {
-                        let count = last
-                            .checked_sub(*first)
-                            .map_or(0, |count| count.saturating_add(1).max(0));
-                        out_of_range(
-                            self,
-                            *position,
-                            usize::try_from(count).unwrap_or(usize::MAX),
-                        )
-                    }
+                    None => out_of_range(self, *position, range_length(*first, *last)),
                 }
             }
-            (Data::Map(entries), Data::Str(wanted)) => match entries.get(wanted) {
-                Some(entry) => entry.clone(),
-                None => self.unknown_key(
-                    module,
-                    index,
-                    wanted,
-                    entries.keys().map(|key| &**key),
-                    "the map has no key",
-                ),
-            },
+            (Data::Map(entries), Data::Str(wanted)) => self.entry(module, index, entries, wanted),
             (Data::Record(fields), Data::Str(wanted)) => {
-                let program = self.program;
-                match fields
-                    .iter()
-                    .find(|(name, _)| program.names.text(*name) == &**wanted)
-                {
-                    Some((_, value)) => value.clone(),
-                    None => {
-                        let names = fields.iter().map(|(name, _)| program.names.text(*name));
-                        self.unknown_key(module, index, wanted, names, "the map has no key")
-                    }
-                }
+                self.entry(module, index, &self.as_entries(fields), wanted)
             }
             (Data::Resource(resource), Data::Str(wanted))
                 if resource.kind == ResourceKind::Members =>
@@ -272,36 +259,32 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// The entry of a map with the key `wanted`, which is the value of `key`.
+    fn entry(&mut self, module: u16, key: ExprId, entries: &ValueMap, wanted: &str) -> Value {
+        let keys = entries.keys().map(|key| &**key);
+        entries
+            .get(wanted)
+            .cloned()
+            .unwrap_or_else(|| self.unknown_key(module, key, wanted, keys, "the map has no key"))
+    }
+
     pub(crate) fn unknown_key<'k>(
         &mut self,
         module: u16,
         key: ExprId,
         wanted: &str,
-        keys: impl Iterator<Item = &'k str> + Clone,
+        keys: impl Iterator<Item = &'k str>,
         message: &str,
     ) -> Value {
-        let span = self.program.expr_span(module, key);
-        self.report
-            .push_of(self.cause(module, key), codes::NO_ENTRY, span, |names| {
-                let error =
-                    Diagnostic::error(codes::NO_ENTRY, span, format!("{message} \"{wanted}\""));
-                names.suggest(error, wanted, keys, "keys")
-            });
-        Value::error(Origin::expr(module, key))
+        self.reject(codes::NO_ENTRY, module, key, |span| {
+            let error = Diagnostic::error(codes::NO_ENTRY, span, format!("{message} \"{wanted}\""));
+            suggest(error, wanted, keys, "keys")
+        })
     }
 }
 
 /// True for a literal, and a list, record or configuration of literals.
 pub(super) fn is_constant(program: &Program, module: u16, expr: ExprId) -> bool {
-    let is_constant = |expr: &ExprId| is_constant(program, module, *expr);
-    match program.expr(module, expr) {
-        Expr::Record(items) | Expr::List(items) | Expr::Construct { items, .. } => {
-            items.iter().all(|item| match item {
-                Item::Field { value, .. } | Item::Element(value) => is_constant(value),
-                Item::Entry { key, value } => is_constant(key) && is_constant(value),
-                _ => false,
-            })
-        }
-        other => other.is_literal(),
-    }
+    let expr = program.expr(module, expr);
+    expr.is_literal() && all_parts(expr, |part| is_constant(program, module, part))
 }

@@ -1,58 +1,43 @@
 //! Conversion of values to a type: default values are added, records become maps or resource
 //! configurations, conditions are checked.
 
-use std::borrow::Cow;
-use std::rc::Rc;
-
-use kit_lang::{Code, Diagnostic, Span};
+use kit_lang::{Code, Span};
 
 use super::{Evaluator, Mode};
 use crate::hir::{DefKind, DefRef, ExprId, FieldTy, Lit, Program, RecordTy, Ty};
-use crate::json_spans::{self, JsonSpans};
+use crate::places::{self, Places};
 use crate::value::{Data, Origin, OriginKind, ResourceConfig, Value, ValueMap, show_value};
 use crate::{codes, diagnostics};
 
-/// Codes and place of errors in a converted value.
+/// The code and the place of failed conditions in a converted value.
 #[derive(Debug, Clone)]
 pub(crate) struct ErrorSite {
-    pub(crate) mismatch: Code,
-    pub(crate) refinement: Code,
+    pub(crate) code: Code,
     /// The place of a value from outside of the file. None for the origin of the value.
-    pub(crate) span: Option<Span>,
-    /// The places of its parts.
-    pub(crate) parts: Option<Rc<JsonSpans>>,
-    /// The declaration of the type.
-    pub(crate) declared: Option<Span>,
+    pub(crate) places: Option<Places>,
 }
 
 impl Default for ErrorSite {
     fn default() -> Self {
-        Self::new(codes::MISMATCH, codes::REFINEMENT, None)
+        Self {
+            code: codes::REFINEMENT,
+            places: None,
+        }
     }
 }
 
 impl ErrorSite {
-    /// The site of a value whose errors have these codes.
-    pub(super) fn new(mismatch: Code, refinement: Code, span: Option<Span>) -> Self {
+    pub(super) fn at(code: Code, span: Span) -> Self {
         Self {
-            mismatch,
-            refinement,
-            span,
-            parts: None,
-            declared: None,
+            code,
+            places: Some(Places::at(span)),
         }
     }
 
     /// The site of a part of the value.
-    pub(super) fn inside(&self, step: impl FnOnce() -> String) -> Cow<'_, Self> {
-        let Some(parts) = self.parts.as_ref().and_then(|parts| parts.step(&step())) else {
-            return Cow::Borrowed(self);
-        };
-        Cow::Owned(Self {
-            span: Some(parts.span),
-            parts: Some(Rc::clone(parts)),
-            ..self.clone()
-        })
+    pub(super) fn inside(&self, step: &str) -> Self {
+        let places = self.places.as_ref().map(|places| places.step(step).clone());
+        Self { places, ..*self }
     }
 }
 
@@ -83,7 +68,9 @@ impl Evaluator<'_> {
 
     /// The place of an error in the value with this origin.
     pub(super) fn error_span(&self, site: &ErrorSite, origin: Origin) -> Span {
-        site.span.unwrap_or_else(|| self.origin_span(origin))
+        site.places
+            .as_ref()
+            .map_or_else(|| self.origin_span(origin), |places| places.span)
     }
 
     /// Converts a value to a type.
@@ -101,7 +88,7 @@ impl Evaluator<'_> {
         }
         let program = self.program;
         // From a file in the language, not from JSON.
-        let is_written = site.span.is_none() || value.origin.kind == OriginKind::Expr;
+        let is_written = site.places.is_none() || value.origin.kind == OriginKind::Expr;
         match (ty, &value.data) {
             (Ty::Alias(def), _) => {
                 let DefKind::Type { ty, refinement } = &program.def(*def).kind else {
@@ -121,15 +108,11 @@ impl Evaluator<'_> {
             }
             (Ty::List(element), Data::List(items)) => {
                 // The checker has checked the values of the file.
-                if site.span.is_none() && !program.needs_coercion(element) {
+                if site.places.is_none() && !program.needs_coercion(element) {
                     return value;
                 }
                 let coerced = |(index, item): (usize, &Value)| {
-                    self.coerce(
-                        item.clone(),
-                        element,
-                        &site.inside(|| json_spans::element(index)),
-                    )
+                    self.coerce(item.clone(), element, &site.inside(&places::element(index)))
                 };
                 Value::new(
                     Data::list(items.iter().enumerate().map(coerced)),
@@ -142,17 +125,15 @@ impl Evaluator<'_> {
             (Ty::List(_), Data::Range(first, last)) => {
                 self.coerce_range(*first, *last, value.origin, ty, site)
             }
-            (Ty::Map(of), Data::Record(fields)) => {
-                let entries = fields
-                    .iter()
-                    .map(|(name, field)| (program.names.shared(*name), field));
-                Value::new(self.coerce_entries(entries, of, site), value.origin)
-            }
+            (Ty::Map(of), Data::Record(fields)) => Value::new(
+                self.coerce_entries(&self.as_entries(fields), of, site),
+                value.origin,
+            ),
             (Ty::Map(of), Data::Map(entries)) => {
-                if site.span.is_none() && !program.needs_coercion(of) {
+                if site.places.is_none() && !program.needs_coercion(of) {
                     return value;
                 }
-                let entries = entries.iter().map(|(key, entry)| (key.clone(), entry));
+
                 Value::new(self.coerce_entries(entries, of, site), value.origin)
             }
             (Ty::Record(record), Data::Record(_)) => self.coerce_record(value, record, site),
@@ -199,7 +180,7 @@ impl Evaluator<'_> {
     ) -> Value {
         if last.saturating_sub(first) >= super::MAX_ELEMENTS as i64 {
             let span = self.error_span(site, origin);
-            let message = || format!("more than {} elements", super::MAX_ELEMENTS);
+            let message = format!("more than {} elements", super::MAX_ELEMENTS);
             self.report.error(codes::TOO_MUCH, span, message);
             return Value::error(origin);
         }
@@ -208,17 +189,13 @@ impl Evaluator<'_> {
     }
 
     /// Returns a map of `entries`, each converted to the type `of`.
-    fn coerce_entries<'v>(
-        &mut self,
-        entries: impl Iterator<Item = (Rc<str>, &'v Value)>,
-        of: &Ty,
-        site: &ErrorSite,
-    ) -> Data {
-        let coerced = entries.map(|(key, entry)| {
-            let entry = self.coerce(entry.clone(), of, &site.inside(|| key.to_string()));
-            (key, entry)
-        });
-        Data::map(coerced)
+    fn coerce_entries(&mut self, entries: &ValueMap, of: &Ty, site: &ErrorSite) -> Data {
+        Data::map(entries.iter().map(|(key, entry)| {
+            (
+                key.clone(),
+                self.coerce(entry.clone(), of, &site.inside(key)),
+            )
+        }))
     }
 
     /// True if a scalar value has a type. Conditions are not checked.
@@ -239,20 +216,13 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Reports a value of the wrong type. It is from outside of the file, because the checker has
-    /// checked the file.
+    /// Reports a value of the wrong type, of which the checker knew only the type in `std/any`.
     fn not_of_type(&mut self, value: &Value, ty: &Ty, site: &ErrorSite) -> Value {
         let program = self.program;
         let span = self.error_span(site, value.origin);
         let (expected, found) = (program.show(ty), show_value(program, value));
-        self.report.push(|_| {
-            let error = diagnostics::mismatch(span, "", &expected, &found)
-                .maybe_label(site.declared.map(|declared| (declared, "declared here")));
-            Diagnostic {
-                code: site.mismatch,
-                ..error
-            }
-        });
+        self.report
+            .push(diagnostics::mismatch(span, "", &expected, &found));
         Value::error(value.origin)
     }
 
@@ -272,7 +242,7 @@ impl Evaluator<'_> {
             let coerced = match (found, field.default) {
                 (Some(found), _) => {
                     let name = program.names.text(field.name);
-                    let site = &*site.inside(|| name.to_owned());
+                    let site = &site.inside(name);
                     let found = self.coerce(found, &field.ty, site);
                     self.refined(found, field.refinement.as_ref(), site, name)
                 }
@@ -290,9 +260,9 @@ impl Evaluator<'_> {
         if !missing.is_empty() {
             let span = self.error_span(site, value.origin);
             self.report
-                .push(|_| diagnostics::missing_fields(program, span, "", missing));
+                .push(diagnostics::missing_fields(program, span, "", missing));
         }
-        Value::new(Data::Record(Rc::new(fields)), value.origin)
+        Value::new(Data::record(fields), value.origin)
     }
 
     /// Converts a record to a resource configuration.
@@ -334,9 +304,7 @@ fn set_fields_of(program: &Program, config: &ResourceConfig) -> Data {
         .iter()
         .map(|field| field.name);
     let fields = names.zip(config.fields.iter().cloned());
-    Data::Record(Rc::new(
-        fields.filter(|(_, value)| !value.is_none()).collect(),
-    ))
+    Data::record(fields.filter(|(_, value)| !value.is_none()))
 }
 
 /// The entries of a map as the fields of a record.
@@ -347,5 +315,5 @@ fn named(program: &Program, record: &RecordTy, entries: &ValueMap) -> Data {
             entries.get(program.names.text(field.name))?.clone(),
         ))
     };
-    Data::Record(Rc::new(record.fields.iter().filter_map(field).collect()))
+    Data::record(record.fields.iter().filter_map(field))
 }

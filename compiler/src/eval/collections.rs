@@ -5,24 +5,42 @@ use std::rc::Rc;
 use super::resource_configs::with_data;
 use super::{Evaluator, Flow, Invariants, MAX_ELEMENTS};
 use crate::hir::{ExprId, ForItem, Item};
-use crate::value::{Data, Origin, Value, ValueMap};
+use crate::value::{Data, Origin, Value, ValueMap, range_length};
 use crate::{codes, diagnostics};
 
 impl<'a> Evaluator<'a> {
     /// `{ … }`: a record, or a map if it has keys or a `for`.
     pub(super) fn braces(&mut self, module: u16, items: &'a [Item], origin: Origin) -> Value {
         if items.iter().all(|item| matches!(item, Item::Field { .. })) {
-            let mut fields = Vec::with_capacity(items.len());
-            for item in items {
-                if let Item::Field { name, value, .. } = item {
-                    fields.push((*name, self.eval(module, *value)));
-                }
-            }
-            return Value::new(Data::Record(Rc::new(fields)), origin);
+            let fields = items.iter().filter_map(Item::as_field);
+            let fields = fields.map(|(name, _, value)| (name, self.eval(module, value)));
+            return Value::new(Data::record(fields), origin);
         }
         let mut entries = ValueMap::default();
         let flow = self.entries(module, items, &mut entries);
         with_data(flow, origin, || Data::Map(Rc::new(entries)))
+    }
+
+    /// Calls `visit` with each item, also those in the iterations of a `for` and in a true `if`.
+    pub(super) fn each_item(
+        &mut self,
+        module: u16,
+        items: &'a [Item],
+        visit: &mut dyn FnMut(&mut Self, &'a Item) -> Flow,
+    ) -> Flow {
+        for item in items {
+            match item {
+                Item::For(repeated) => self.repeat(module, repeated, |evaluator| {
+                    evaluator.each_item(module, &repeated.items, visit)
+                })?,
+                Item::If(conditional) if self.holds(module, conditional.condition)? => {
+                    self.each_item(module, &conditional.items, visit)?
+                }
+                Item::If(_) => {}
+                _ => visit(self, item)?,
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn entries(
@@ -31,81 +49,48 @@ impl<'a> Evaluator<'a> {
         items: &'a [Item],
         entries: &mut ValueMap,
     ) -> Flow {
-        for item in items {
-            match item {
-                Item::Field {
-                    name,
-                    span: written,
+        let program = self.program;
+        self.each_item(module, items, &mut |evaluator, item| {
+            let (key, span, expr) = match *item {
+                Item::Field { name, span, value } => (
+                    program.names.shared(name),
+                    program.span(module, span),
                     value,
-                } => {
-                    let (key, span) = (
-                        self.program.names.shared(*name),
-                        self.program.span(module, *written),
-                    );
-                    let value = self.eval(module, *value);
-                    if let Some(first) = entries.get(&key) {
-                        let first = self.origin_span(first.origin);
-                        // `for tier in … { tier = 1 }` has the key "tier" each time.
-                        let is_variable =
-                            self.program.module(module).variable_keys.contains(written);
-                        self.report.push(|_| {
-                            let error = diagnostics::field_twice(span, first, &key);
-                            let help =
-                                format!("the key is \"{key}\"; use `\"${{{key}}}\" = …` for the value of the variable");
-                            error.maybe_help(is_variable.then_some(help))
-                        });
-                        return Err(Value::error(value.origin));
-                    }
-                    entries.insert(key, value);
-                }
-                Item::Entry { key, value } => {
-                    let key_value = self.eval(module, *key);
-                    let Data::Str(text) = &key_value.data else {
-                        return Err(self.undecided(
-                            module,
-                            *key,
-                            key_value,
-                            Origin::expr(module, *key),
-                        ));
-                    };
-                    let value = self.eval(module, *value);
-                    if text.starts_with('$') {
-                        let message = || {
-                            format!("invalid key {text:?}: keys with `$` are reserved in the graph")
-                        };
-                        return Err(self.fail(codes::BAD_NAME, module, *key, message, None));
-                    }
-                    if let Some(first) = entries.get(text) {
-                        let (span, first) = (
-                            self.program.expr_span(module, *key),
-                            self.origin_span(first.origin),
-                        );
-                        self.report
-                            .push(|_| diagnostics::field_twice(span, first, text));
-                        return Err(Value::error(value.origin));
-                    }
-                    if entries.len() >= MAX_ELEMENTS {
-                        return Err(self.too_many(module, *key));
-                    }
-                    entries.insert(text.clone(), value);
-                }
-                Item::For(repeated) => {
-                    self.repeat(module, repeated, |evaluator| {
-                        evaluator.entries(module, &repeated.items, entries)
-                    })?;
-                }
-                Item::If(conditional) => {
-                    if self.holds(module, conditional.condition)? {
-                        self.entries(module, &conditional.items, entries)?;
-                    }
-                }
-                Item::Error => {
-                    return Err(Value::error(Origin::expr(module, ExprId(0))));
-                }
-                Item::Element(_) | Item::Member(_) | Item::Require(_) => {}
+                ),
+                Item::Entry { key, value } if entries.len() < MAX_ELEMENTS => (
+                    evaluator.key(module, key)?,
+                    program.expr_span(module, key),
+                    value,
+                ),
+                Item::Entry { key, .. } => return Err(evaluator.too_many(module, key)),
+                Item::Error => return Err(Value::error(Origin::expr(module, ExprId(0)))),
+                _ => return Ok(()),
+            };
+            let value = evaluator.eval(module, expr);
+            if let Some(first) = entries.get(&key) {
+                let first = evaluator.origin_span(first.origin);
+                evaluator
+                    .report
+                    .push(diagnostics::field_twice(span, first, &key));
+                return Err(Value::error(value.origin));
             }
+            entries.insert(key, value);
+            Ok(())
+        })
+    }
+
+    /// Evaluates the key of an entry.
+    fn key(&mut self, module: u16, key: ExprId) -> Result<Rc<str>, Value> {
+        let value = self.eval(module, key);
+        match value.data {
+            Data::Str(text) if text.starts_with('$') => {
+                let message =
+                    format!("invalid key {text:?}: keys with `$` are reserved in the graph");
+                Err(self.fail(codes::BAD_NAME, module, key, message, None))
+            }
+            Data::Str(text) => Ok(text),
+            _ => Err(self.undecided(module, key, value, Origin::expr(module, key))),
         }
-        Ok(())
     }
 
     pub(super) fn too_many(&mut self, module: u16, at: ExprId) -> Value {
@@ -113,7 +98,7 @@ impl<'a> Evaluator<'a> {
             codes::TOO_MUCH,
             module,
             at,
-            || format!("more than {MAX_ELEMENTS} elements"),
+            format!("more than {MAX_ELEMENTS} elements"),
             None,
         )
     }
@@ -126,38 +111,16 @@ impl<'a> Evaluator<'a> {
         origin: Origin,
     ) -> Value {
         let mut elements = Vec::with_capacity(items.len());
-        let flow = self.elements(module, expr, items, &mut elements);
-        with_data(flow, origin, || Data::List(Rc::new(elements)))
-    }
-
-    fn elements(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        items: &'a [Item],
-        elements: &mut Vec<Value>,
-    ) -> Flow {
-        for item in items {
-            match item {
-                Item::Element(value) => {
-                    if elements.len() >= MAX_ELEMENTS {
-                        return Err(self.too_many(module, expr));
-                    }
-                    let value = self.eval(module, *value);
-                    elements.push(value);
-                }
-                Item::For(repeated) => {
-                    self.repeat(module, repeated, |evaluator| {
-                        evaluator.elements(module, expr, &repeated.items, elements)
-                    })?;
-                }
-                Item::If(conditional) if self.holds(module, conditional.condition)? => {
-                    self.elements(module, expr, &conditional.items, elements)?;
-                }
-                _ => {}
+        let flow = self.each_item(module, items, &mut |evaluator, item| {
+            if elements.len() >= MAX_ELEMENTS {
+                return Err(evaluator.too_many(module, expr));
             }
-        }
-        Ok(())
+            if let Item::Element(value) = item {
+                elements.push(evaluator.eval(module, *value));
+            }
+            Ok(())
+        });
+        with_data(flow, origin, || Data::List(Rc::new(elements)))
     }
 
     /// The value of a condition. An unknown value or an error stops the evaluation of the items.
@@ -184,101 +147,60 @@ impl<'a> Evaluator<'a> {
             iterated = self.convert(iterated, ty);
         }
         let origin = Origin::expr(module, repeated.iterated);
-        let count = match &iterated.data {
-            Data::Range(first, last) => last
-                .checked_sub(*first)
-                .and_then(|difference| difference.checked_add(1))
-                .map_or(usize::MAX, |count| usize::try_from(count).unwrap_or(0)),
-            Data::List(items) => items.len(),
-            Data::Map(entries) => entries.len(),
-            Data::Record(fields) => fields.len(),
-            Data::Resource(_) => 0,
-            _ => return Err(self.undecided(module, repeated.iterated, iterated, origin)),
+        let integer = move |number| Value::new(Data::Int(number), origin);
+        let indexes = (0..).map(integer);
+        let with_key =
+            |(key, value): (Rc<str>, Value)| (Value::new(Data::Str(key), value.origin), value);
+        // Each value, with its index or its key.
+        let (count, mut pairs): (usize, Box<dyn Iterator<Item = (Value, Value)>>) = match &iterated
+            .data
+        {
+            Data::Range(first, last) => (
+                range_length(*first, *last),
+                Box::new(indexes.zip((*first..=*last).map(integer))),
+            ),
+            Data::List(items) => (items.len(), Box::new(indexes.zip(items.iter().cloned()))),
+            Data::Map(entries) => (
+                entries.len(),
+                Box::new(
+                    entries
+                        .iter()
+                        .map(|(key, value)| with_key((key.clone(), value.clone()))),
+                ),
+            ),
+            Data::Record(fields) => (
+                fields.len(),
+                Box::new(self.as_entries(fields).into_iter().map(with_key)),
+            ),
+            Data::Resource(resource) => (
+                0,
+                Box::new(self.member_resources(*resource, origin)?.into_iter()),
+            ),
+            _ => return Err(self.undecided(module, repeated.iterated, iterated.clone(), origin)),
         };
         if count > MAX_ELEMENTS {
-            let message = || format!("the `for` has more than {MAX_ELEMENTS} iterations");
+            let message = format!("the `for` has more than {MAX_ELEMENTS} iterations");
             return Err(self.fail(codes::TOO_MUCH, module, repeated.iterated, message, None));
         }
-        let mut iteration = |evaluator: &mut Self, first: Value, second: Option<Value>| -> Flow {
-            evaluator.next_iteration(module, repeated.iterated)?;
-            let depth = evaluator.stack.len();
-            debug_assert_eq!(
-                depth - evaluator.base,
-                repeated.slot as usize,
-                "slots are numbered by depth"
-            );
-            evaluator.stack.push(first);
-            evaluator.stack.extend(second);
-            let result = match repeated
-                .condition
-                .map(|condition| evaluator.holds(module, condition))
-            {
-                None | Some(Ok(true)) => work(evaluator),
-                Some(Ok(false)) => Ok(()),
-                Some(Err(other)) => Err(other),
-            };
-            evaluator.stack.truncate(depth);
-            result
-        };
+        let depth = self.stack.len();
+        debug_assert_eq!(
+            depth - self.base,
+            repeated.slot as usize,
+            "slots are numbered by depth"
+        );
         let outer = self.begin_loop(self.base, Invariants::before(repeated.slot));
-        let flow = self.iterate(&iterated.data, repeated.pair, origin, &mut iteration);
+        let flow = pairs.try_for_each(|(key, value)| {
+            self.next_iteration(module, repeated.iterated)?;
+            self.stack.truncate(depth);
+            self.stack.extend(repeated.pair.then_some(key));
+            self.stack.push(value);
+            match repeated.condition {
+                Some(condition) if !self.holds(module, condition)? => Ok(()),
+                _ => work(self),
+            }
+        });
+        self.stack.truncate(depth);
         self.end_loop(outer);
         flow
-    }
-
-    /// Calls `iteration` with each value, or with each key or index and its value.
-    fn iterate(
-        &mut self,
-        iterated: &Data,
-        pair: bool,
-        origin: Origin,
-        iteration: &mut impl FnMut(&mut Self, Value, Option<Value>) -> Flow,
-    ) -> Flow {
-        let mut element = |evaluator: &mut Self, index: i64, value: Value| match pair {
-            true => iteration(evaluator, Value::new(Data::Int(index), origin), Some(value)),
-            false => iteration(evaluator, value, None),
-        };
-        match iterated {
-            Data::Range(first, last) => {
-                for (index, number) in (0..).zip(*first..=*last) {
-                    element(self, index, Value::new(Data::Int(number), origin))?;
-                }
-            }
-            Data::List(items) => {
-                for (index, item) in (0..).zip(items.iter()) {
-                    element(self, index, item.clone())?;
-                }
-            }
-            Data::Map(entries) => {
-                for (key, value) in entries.iter() {
-                    iteration(
-                        self,
-                        Value::new(Data::Str(key.clone()), value.origin),
-                        Some(value.clone()),
-                    )?;
-                }
-            }
-            Data::Record(fields) => {
-                for (name, value) in fields.iter() {
-                    let key = self.program.names.shared(*name);
-                    iteration(
-                        self,
-                        Value::new(Data::Str(key), value.origin),
-                        Some(value.clone()),
-                    )?;
-                }
-            }
-            Data::Resource(resource) => {
-                for (id, member) in self.member_resources(*resource, origin)? {
-                    if pair {
-                        iteration(self, id, Some(member))?;
-                    } else {
-                        iteration(self, member, None)?;
-                    }
-                }
-            }
-            _ => {}
-        }
-        Ok(())
     }
 }

@@ -4,29 +4,23 @@ use std::rc::Rc;
 
 use kit_lang::Diagnostic;
 
-use super::{ErrorSite, Evaluator, InputValue, Mode, ParamBinding, Slot, Task};
-use crate::hir::{DefKind, DefRef, Expr, ExprId, ExprRef, FieldTy, Refinement, Ty};
+use super::{ErrorSite, Evaluator, InputValue, Mode, ParamBinding, Task};
+use crate::codes;
+use crate::hir::{DefKind, DefRef, ExprId, ExprRef, FieldTy, Refinement, Ty};
 use crate::value::{Data, Origin, OriginKind, Unknown, Value, show_value};
-use crate::{codes, diagnostics};
 
 impl Evaluator<'_> {
     /// The value of a parameter, constant or output. The value of a resource is its configuration,
     /// or a map of configurations.
     pub(crate) fn def_value(&mut self, def: DefRef) -> Value {
-        match &self.slots[def.module as usize][def.index as usize] {
-            Slot::Done(value) => return value.clone(),
-            Slot::Open => {
-                self.cycle(Task::Def(def));
-                return Value::error(Origin::def(def));
-            }
-            Slot::New => {}
+        let (module, index) = (def.module as usize, def.index as usize);
+        if let Some(value) = &self.slots[module][index] {
+            return value.clone();
         }
-        self.slots[def.module as usize][def.index as usize] = Slot::Open;
-        let outer = self.begin(Task::Def(def));
-        let value = self.compute_def(def);
-        self.end(outer);
-        self.slots[def.module as usize][def.index as usize] = Slot::Done(value.clone());
-        value
+        match self.run(Task::Def(def), |evaluator| evaluator.compute_def(def)) {
+            Ok(value) => self.slots[module][index].insert(value).clone(),
+            Err(error) => error,
+        }
     }
 
     fn compute_def(&mut self, def: DefRef) -> Value {
@@ -41,16 +35,16 @@ impl Evaluator<'_> {
                 if let Some(index) = program.instance_index(def.module) {
                     return self.instance_param(index, def, *default, ty, refinement);
                 }
-                if let Some(test_value) = self
-                    .given_by_test
-                    .get(&def.index)
-                    .copied()
-                    .filter(|_| def.module == 0)
+                if def.module == 0
+                    && let Some(&given) = self.given_by_test.get(&def.index)
                 {
-                    return self.param_of_test(def, test_value, ty, refinement);
+                    let site = ErrorSite::at(codes::PARAM_REFINED, program.expr_span(0, given));
+                    let value = self.eval(0, given);
+                    let value = self.coerce(value, ty, &site);
+                    return self.refined(value, refinement, &site, program.def_name(def));
                 }
                 if let Some(binding) = self.params.get(&def.index).filter(|_| def.module == 0) {
-                    return self.param_of_input(def, binding, ty, refinement);
+                    return self.param_of_input(def, binding.clone(), ty, refinement);
                 }
                 if self.mode != Mode::Check && program.policies.contains(&def.module) {
                     return self.selected(def, ty);
@@ -78,7 +72,7 @@ impl Evaluator<'_> {
     fn param_of_input(
         &mut self,
         def: DefRef,
-        binding: &ParamBinding,
+        binding: ParamBinding,
         ty: &Ty,
         refinement: Option<&Refinement>,
     ) -> Value {
@@ -86,18 +80,15 @@ impl Evaluator<'_> {
         // Values of a parameter file have origins of their own.
         let is_written = matches!(binding.value, InputValue::Written(..));
         let site = ErrorSite {
-            mismatch: codes::PARAM_TYPE,
-            refinement: codes::PARAM_REFINED,
-            span: (!is_written).then_some(binding.span),
-            parts: binding.parts.clone(),
-            declared: Some(program.def_span(def)),
+            code: codes::PARAM_REFINED,
+            places: (!is_written).then_some(binding.places),
         };
         let name = program.def_name(def);
-        let value = match &binding.value {
-            InputValue::Known(value) => value.clone(),
+        let value = match binding.value {
+            InputValue::Known(value) => value,
             InputValue::Written(module, value) => Value {
                 origin: Origin::param(def),
-                ..self.eval(*module, *value)
+                ..self.eval(module, value)
             },
         };
         let value = self.hide_secrets(value, ty, name, &site);
@@ -115,15 +106,14 @@ impl Evaluator<'_> {
     ) -> Value {
         let program = self.program;
         let (name, origin) = (program.def_name(def), Origin::def(def));
+        let unknown = Value::new(Data::Unknown(Unknown::Param(def)), origin);
         // A check has no secrets, but the apply may have this one.
         if self.mode == Mode::Policy && program.is_optional(ty) && program.holds_secret(ty) {
-            return Value::new(Data::Unknown(Unknown::Param(def)), origin);
+            return unknown;
         }
         let value = match default {
             Some(default) => self.eval_as(def.module, default, Some(ty)),
-            None if self.mode == Mode::Check => {
-                return Value::new(Data::Unknown(Unknown::Param(def)), origin);
-            }
+            None if self.mode == Mode::Check => return unknown,
             // No value depends on a secret, so tests and policies use placeholders.
             None if program.is_secret(ty)
                 && (self.test_body.is_some() || self.mode == Mode::Policy) =>
@@ -131,21 +121,20 @@ impl Evaluator<'_> {
                 return Value::new(Data::secret(name), origin);
             }
             None if program.is_optional(ty) => Value::new(Data::None, origin),
-            None if self.mode == Mode::Policy => {
-                return Value::new(Data::Unknown(Unknown::Param(def)), origin);
-            }
+            None if self.mode == Mode::Policy => return unknown,
             None => {
-                self.report.push(|_| {
-                    let help = if program.is_secret(ty) {
-                        format!("use --secret {name}=@FILE")
-                    } else {
-                        format!(
-                            "use --set {name}=… ({}), or --params FILE",
-                            program.show(ty)
-                        )
-                    };
-                    diagnostics::missing_parameter(program.def_span(def), name).with_help(help)
-                });
+                let help = match program.is_secret(ty) {
+                    true => format!("use --secret {name}=@FILE"),
+                    false => format!(
+                        "use --set {name}=… ({}), or --params FILE",
+                        program.show(ty)
+                    ),
+                };
+                let message = format!("missing parameter `{name}`");
+                self.report.push(
+                    Diagnostic::error(codes::PARAM_MISSING, program.def_span(def), message)
+                        .with_help(help),
+                );
                 return Value::error(origin);
             }
         };
@@ -184,9 +173,9 @@ impl Evaluator<'_> {
         if let Some(value) = self.defaults.get(&key) {
             return value.clone();
         }
-        let outer_context = self.isolate(module);
-        let value = self.eval_as(module, default, Some(ty));
-        self.restore(outer_context);
+        let value = self.isolated(module, |evaluator| {
+            evaluator.eval_as(module, default, Some(ty))
+        });
         let value = self.as_default(value);
         self.defaults.insert(key, value.clone());
         value
@@ -203,54 +192,51 @@ impl Evaluator<'_> {
         let Some(refinement) = refinement else {
             return value;
         };
-        let is_policy_rule = self.is_policy_rule(refinement);
-        if !is_policy_rule
+        if !self.is_policy_rule(refinement)
             && (value.first_unresolved().is_some() || matches!(value.data, Data::Runtime(_)))
         {
             return value;
         }
-        let outer = self.enter_body();
-        self.stack.push(value.clone());
-        let home = self.home(refinement.module);
+        let Some(message) = self.with_variables([value.clone()], |evaluator| {
+            evaluator.violation(&value, refinement)
+        }) else {
+            return value;
+        };
+        let value_text = show_value(self.program, &value);
+        let message = match subject {
+            "" if message.contains(&value_text) => message.to_string(),
+            "" => format!("{value_text}: {message}"),
+            subject => format!("`{subject}` is {value_text}: {message}"),
+        };
+        let condition = self.program.span(refinement.module, refinement.span);
+        let is_own = !self.program.module(refinement.module).is_std;
+        let error = Diagnostic::error(site.code, self.error_span(site, value.origin), message);
+        self.report
+            .push(error.maybe_label(is_own.then_some((condition, "condition"))));
+        Value::error(value.origin)
+    }
+
+    /// Returns the message of a condition that `value` does not meet. The value is on the stack.
+    fn violation(&mut self, value: &Value, refinement: &Refinement) -> Option<Rc<str>> {
+        let (home, is_policy_rule) = (
+            self.home(refinement.module),
+            self.is_policy_rule(refinement),
+        );
         let outer_quiet = self.is_quiet;
         self.is_quiet |= !is_policy_rule && value.has_runtime_value();
         let verdict = self.eval(home, refinement.condition);
         if is_policy_rule && verdict.is_opaque() {
             self.report_undecided(&verdict, (home, refinement.condition));
         }
-        let is_met = !matches!(verdict.data, Data::Bool(false));
         self.is_quiet = outer_quiet;
-        let message = match refinement
-            .message
-            .filter(|_| !is_met)
-            .map(|message| self.eval(home, message).data)
-        {
-            Some(Data::Str(text)) => text,
-            _ => "the condition is not met".into(),
-        };
-        self.leave_body(outer);
-        if is_met {
-            return value;
-        }
-        let span = self.error_span(site, value.origin);
-        let condition = self.program.span(refinement.module, refinement.span);
-        let is_own = !self.program.module(refinement.module).is_std;
-        let value_text = show_value(self.program, &value);
-        let is_computed = value.origin.as_expr().is_some_and(|(module, expr)| {
-            matches!(self.program.expr(module, expr), Expr::Binary { .. })
-        });
-        self.report.push(|_| {
-            let text = match subject {
-                "" if is_computed => {
-                    format!("the result of this calculation is {value_text}: {message}")
-                }
-                "" if message.contains(&value_text) => message.to_string(),
-                "" => format!("{value_text}: {message}"),
-                subject => format!("`{subject}` is {value_text}: {message}"),
-            };
-            Diagnostic::error(site.refinement, span, text)
-                .maybe_label(is_own.then_some((condition, "condition")))
-        });
-        Value::error(value.origin)
+        (verdict.data == Data::Bool(false)).then(|| {
+            match refinement
+                .message
+                .map(|message| self.eval(home, message).data)
+            {
+                Some(Data::Str(text)) => text,
+                _ => "the condition is not met".into(),
+            }
+        })
     }
 }

@@ -1,11 +1,10 @@
 //! Evaluation stack, to find and report dependency cycles.
 
 use super::Evaluator;
-use super::instances::OuterContext;
-use crate::cycles::{self, Step};
+use crate::cycles;
 use crate::hir::{DefKind, DefRef, ExprId};
 use crate::names::Name;
-use crate::value::{Resource, ResourceKind};
+use crate::value::{Origin, Resource, ResourceKind, Value};
 
 /// A value that is evaluated once.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -44,43 +43,36 @@ pub(crate) struct Frame {
 }
 
 impl Evaluator<'_> {
-    /// Begins a task. Its value is kept, so it is evaluated in isolation.
-    pub(crate) fn begin(&mut self, task: Task) -> OuterContext {
-        self.frames.push(Frame {
-            task,
-            used: self.at.take(),
-        });
-        self.isolate(task.def().module)
-    }
-
-    pub(crate) fn end(&mut self, outer: OuterContext) {
-        self.restore(outer);
-        self.at = self.frames.pop().and_then(|frame| frame.used);
+    /// Evaluates a task. Its value is kept, so it is evaluated in isolation. Returns the error
+    /// value if the task depends on itself, which is reported.
+    pub(crate) fn run<T>(
+        &mut self,
+        task: Task,
+        evaluate: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, Value> {
+        if let Some(begins) = self.frames.iter().position(|frame| frame.task == task) {
+            self.cycle(task, begins);
+            return Err(Value::error(Origin::def(task.def())));
+        }
+        let used = self.at.take();
+        self.frames.push(Frame { task, used });
+        let result = self.isolated(task.def().module, evaluate);
+        self.frames.pop();
+        self.at = used;
+        Ok(result)
     }
 
     pub(crate) fn is_open(&self, task: Task) -> bool {
         self.frames.iter().any(|frame| frame.task == task)
     }
 
-    /// Reports a task that depends on itself.
-    pub(crate) fn cycle(&mut self, task: Task) {
+    /// Reports a task that depends on itself. `begins` is the index of its frame.
+    fn cycle(&mut self, task: Task, begins: usize) {
         let program = self.program;
-        let begins = self
-            .frames
-            .iter()
-            .rposition(|frame| frame.task == task)
-            .unwrap_or_default();
         let place =
             |at: Option<(u16, ExprId)>| at.map(|(module, expr)| program.expr_span(module, expr));
-        let step = |frame: &Frame| Step {
-            name: self.task_name(frame.task),
-            used: place(frame.used),
-        };
-        let mut steps: Vec<Step> = self.frames[begins..].iter().map(step).collect();
-        let Some(first) = steps.first_mut() else {
-            return;
-        };
-        first.used = place(self.at);
+        let step = |frame: &Frame| (self.task_name(frame.task), place(frame.used));
+        let steps = Vec::from_iter(self.frames[begins..].iter().map(step));
         let declared = match task {
             Task::Member(def, index) | Task::Ip(def, index) => self.member_span(def, index),
             Task::Def(_) | Task::Group(_) | Task::Machine(_) | Task::RoleField(..) => None,
@@ -88,8 +80,9 @@ impl Evaluator<'_> {
         let declared = declared.unwrap_or_else(|| program.def_span(task.def()));
         let mut error = cycles::error(
             &format!("`{}` depends on itself", self.task_name(task)),
-            declared,
             &steps,
+            place(self.at),
+            declared,
         );
         if let (Task::Def(def), [_]) = (task, steps.as_slice())
             && matches!(program.def(def).kind, DefKind::Param { .. })
@@ -99,9 +92,9 @@ impl Evaluator<'_> {
         match self.at {
             Some((module, expr)) => {
                 self.report
-                    .push_of(self.cause(module, expr), error.code, error.span, |_| error)
+                    .push_of(self.cause(module, expr), error.code, error.span, || error)
             }
-            None => self.report.push(|_| error),
+            None => self.report.push(error),
         }
     }
 

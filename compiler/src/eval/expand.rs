@@ -20,31 +20,28 @@ use std::rc::Rc;
 use kit_lang::{Diagnostic, Span, to_u32};
 
 use self::groups::{MAX_ID_BYTES, is_label};
-use super::{Evaluator, LeaderGroup, Mode, RecordedValues, Slot};
+use super::{Evaluator, LeaderGroup, Mode, RecordedValues};
 use crate::codes;
-use crate::hir::{DefKind, DefRef, ExprId, MemberDecl};
-use crate::names::{FxIndexMap, Name};
-use crate::value::{
-    Data, Origin, OriginKind, Resource, ResourceConfig, ResourceKind, Unknown, Value,
-};
+use crate::hir::{DefKind, DefRef, ExprId, MemberDecl, Program};
+use crate::names::{FxIndexMap, Name, own};
+use crate::value::{Data, Origin, OriginKind, Resource, ResourceConfig, Unknown, Value};
 
 /// Evaluated parts of a group.
 #[derive(Debug, Default)]
 pub(crate) struct GroupState<'a> {
     machine: Option<Value>,
-    machine_is_open: bool,
+
     count: Option<Value>,
     /// The minimum of a `count` that is a range. `count` has its maximum.
     pub(crate) min_count: Option<i64>,
     population: Option<Result<Rc<Population<'a>>, Value>>,
-    population_is_open: bool,
-    members: Vec<Slot<Rc<MemberValue>>>,
+
+    members: Vec<Option<Rc<MemberValue>>>,
     /// IPs that were needed before the rest of their member.
     ips: FxIndexMap<u32, Value>,
     is_checked: bool,
     has_duplicate: bool,
-    /// The record of the first machine, for the rules of roles.
-    first_machine: Option<Value>,
+
     /// Fields of the role, in the order of its schema.
     pub(crate) role: Vec<Value>,
 }
@@ -61,7 +58,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) id: Rc<str>,
     pub(crate) decl: &'a MemberDecl,
     /// Variables of the `for`s around the member.
-    env: Option<Box<[Value]>>,
+    env: Box<[Value]>,
 }
 
 /// The fields of a member.
@@ -74,6 +71,21 @@ pub(crate) struct MemberValue {
 }
 
 impl MemberValue {
+    /// The configuration of the member's machine: its own fields over those of the group's machine.
+    fn machine(&self, program: &Program, of_group: &ResourceConfig) -> ResourceConfig {
+        let ResourceConfig { def, fields } = of_group;
+        let fields = program.schema(*def).fields.iter().zip(fields).enumerate();
+        let fields = fields.map(|(position, (field, inherited))| match field.name {
+            own::IP => &self.ip,
+            own::VOLUME => &self.volume,
+            _ => self.override_at(position).unwrap_or(inherited),
+        });
+        ResourceConfig {
+            def: *def,
+            fields: fields.cloned().collect(),
+        }
+    }
+
     /// The value of the field at a position of the schema, if the member sets it.
     fn override_at(&self, position: usize) -> Option<&Value> {
         self.overrides
@@ -145,33 +157,25 @@ impl<'a> Evaluator<'a> {
     }
 
     fn resource(&mut self, def: DefRef, provider: Option<&Value>, kind: Kind) {
-        let value = self.def_value(def);
-        match &value.data {
-            Data::Config(config) if self.is_of_kind(config, kind) => {
-                let resource = Resource::new(ResourceKind::Resource, def, 0);
-                self.declared_resource(resource, config, value.origin, provider);
+        let declared = self.def_value(def);
+        if let (Kind::ProviderResource, Data::Map(entries)) = (kind, &declared.data) {
+            for (key, entry) in entries.iter() {
+                self.check_label(
+                    key,
+                    MAX_ID_BYTES,
+                    self.origin_span(entry.origin),
+                    "key of a resource",
+                );
             }
-            Data::Map(entries) => {
-                for (index, (key, entry)) in (0..).zip(entries.iter()) {
-                    if kind == Kind::ProviderResource {
-                        self.check_label(
-                            key,
-                            MAX_ID_BYTES,
-                            self.origin_span(entry.origin),
-                            "key of a resource",
-                        );
-                        self.resource_known(def, entry);
-                    }
-                    if let Data::Config(config) = &entry.data
-                        && self.is_of_kind(config, kind)
-                    {
-                        let resource = Resource::new(ResourceKind::Entry, def, index);
-                        self.declared_resource(resource, config, entry.origin, provider);
-                    }
+        }
+        for (resource, value) in declared.resources(def) {
+            match &value.data {
+                Data::Config(config) if self.is_of_kind(config, kind) => {
+                    self.declared_resource(resource, config, value.origin, provider)
                 }
+                _ if kind == Kind::ProviderResource => self.resource_known(def, value),
+                _ => {}
             }
-            _ if kind == Kind::ProviderResource => self.resource_known(def, &value),
-            _ => {}
         }
     }
 
@@ -214,12 +218,17 @@ impl<'a> Evaluator<'a> {
     }
 
     fn expand_instance(&mut self, instance: u16, provider: Option<&Value>) {
-        let outer = self.enter_module(instance);
-        self.resources(instance, provider, Kind::ProviderResource);
-        self.declarations(instance, provider);
-        self.requires(instance, &self.program.module(instance).requires, &[], None);
-        self.outputs(instance);
-        self.leave_module(outer);
+        self.in_module(instance, |evaluator| {
+            evaluator.resources(instance, provider, Kind::ProviderResource);
+            evaluator.declarations(instance, provider);
+            evaluator.requires(
+                instance,
+                &evaluator.program.module(instance).requires,
+                &[],
+                None,
+            );
+            evaluator.outputs(instance);
+        });
     }
 
     /// Evaluates the outputs of a module or an instance.
@@ -276,11 +285,12 @@ impl<'a> Evaluator<'a> {
     fn check_label(&mut self, text: &str, max_bytes: usize, span: Span, what: &str) -> bool {
         let is_valid = is_label(text, max_bytes);
         if !is_valid {
-            self.report.push(|_| {
-                Diagnostic::error(codes::BAD_NAME, span, format!("{text:?} cannot be the {what}")).with_help(format!(
-                    "use up to {max_bytes} lower-case letters, digits, `-` and `_`, beginning with a letter"
-                ))
-            });
+            let help = format!(
+                "use up to {max_bytes} lower-case letters, digits, `-` and `_`, beginning with a letter"
+            );
+            let message = format!("{text:?} cannot be the {what}");
+            self.report
+                .push(Diagnostic::error(codes::BAD_NAME, span, message).with_help(help));
         }
         is_valid
     }
@@ -289,9 +299,11 @@ impl<'a> Evaluator<'a> {
     fn same_provider(&mut self, def: DefRef, origin: Origin, provider: Option<&Value>) {
         if self.program.is_any(def) {
             let kind = self.program.path_of(def);
-            self.fail_at(codes::FOREIGN_PROVIDER, origin, || {
-                format!("`{kind}` belongs to no provider: it is only a type for parameters")
-            });
+            self.fail_at(
+                codes::FOREIGN_PROVIDER,
+                origin,
+                format!("`{kind}` belongs to no provider: it is only a type for parameters"),
+            );
             return;
         }
         // An unused component may be for another cluster.
@@ -309,12 +321,12 @@ impl<'a> Evaluator<'a> {
         let span = self.user_span(origin);
         let provider = self.origin_span(*provider);
         let (resource, cluster) = (self.program.path_of(def), self.program.path_of(config.def));
-        self.report.push(|_| {
-            let message =
-                format!("`{resource}` does not belong to the provider of the cluster, `{cluster}`");
+        let message =
+            format!("`{resource}` does not belong to the provider of the cluster, `{cluster}`");
+        self.report.push(
             Diagnostic::error(codes::FOREIGN_PROVIDER, span, message)
-                .with_label(provider, "provider of the cluster")
-        });
+                .with_label(provider, "provider of the cluster"),
+        );
     }
 
     /// The place of a value in the user's files: in a component of the standard library, that is
@@ -345,19 +357,13 @@ impl<'a> Evaluator<'a> {
             ),
             Some(_) => return None,
         };
-        let span = self.program.expr_span(module, expr);
-        self.report.push_of(
-            self.cause(module, expr),
-            codes::NEEDED_EARLIER,
-            span,
-            |_| {
-                let message = format!("{what} cannot depend on {source}");
-                let label = label.filter(|label| *label != span);
-                Diagnostic::error(codes::NEEDED_EARLIER, span, message)
-                    .with_help("use a parameter or a constant")
-                    .maybe_label(label.map(|label| (label, "data source")))
-            },
-        );
+        self.reject(codes::NEEDED_EARLIER, module, expr, |span| {
+            let message = format!("{what} cannot depend on {source}");
+            let label = label.filter(|label| *label != span);
+            Diagnostic::error(codes::NEEDED_EARLIER, span, message)
+                .with_help("use a parameter or a constant")
+                .maybe_label(label.map(|label| (label, "data source")))
+        });
         None
     }
 
@@ -368,7 +374,7 @@ impl<'a> Evaluator<'a> {
         };
         for (module, slots) in (0..).zip(&self.slots).take(self.program.modules.len()) {
             for (index, slot) in (0..).zip(slots) {
-                if let Slot::Done(value) = slot {
+                if let Some(value) = slot {
                     recorded
                         .definitions
                         .insert(DefRef { module, index }, value.clone());

@@ -4,10 +4,10 @@ use std::rc::Rc;
 
 use kit_lang::Span;
 
-use super::{ErrorSite, Evaluator, Slot};
+use super::{ErrorSite, Evaluator};
 use crate::codes;
 use crate::hir::{DefRef, ExprId, Refinement, Ty};
-use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, Unknown, Value};
+use crate::value::{Data, Origin, Resource, ResourceConfig, Unknown, Value};
 
 /// The maximum number of instances in a file.
 const MAX_INSTANCES: usize = 10_000;
@@ -26,63 +26,23 @@ pub(crate) struct Instance {
     is_unused: bool,
 }
 
-/// The module that was evaluated before `enter_module`.
-pub(crate) struct OuterModule {
-    module: u16,
-    /// The context of the report. None if it did not change.
-    context: Option<Option<(Span, String)>>,
-}
-
-/// State of the evaluator before `isolate`.
-pub(crate) struct OuterContext {
-    module: OuterModule,
-    base: usize,
-    is_quiet: bool,
-    is_presence_test: bool,
-}
-
 impl Evaluator<'_> {
-    /// Begins the evaluation of definitions of a module or an instance.
-    pub(crate) fn enter_module(&mut self, module: u16) -> OuterModule {
-        if module == self.current {
-            return OuterModule {
-                module,
-                context: None,
-            };
-        }
-        let context = self
-            .created_at(module)
-            .map(|span| (span, "in this instance".to_owned()));
-        let context = Some(std::mem::replace(&mut self.report.context, context));
-        OuterModule {
-            module: std::mem::replace(&mut self.current, module),
-            context,
-        }
+    /// Evaluates definitions of a module or an instance.
+    pub(crate) fn in_module<T>(&mut self, module: u16, evaluate: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = (self.current, self.report.instance);
+        (self.current, self.report.instance) = (module, self.created_at(module));
+        let result = evaluate(self);
+        (self.current, self.report.instance) = outer;
+        result
     }
 
-    pub(crate) fn leave_module(&mut self, outer: OuterModule) {
-        self.current = outer.module;
-        if let Some(context) = outer.context {
-            self.report.context = context;
-        }
-    }
-
-    /// Begins the evaluation of a value that is kept. It must not depend on the expression that
-    /// needs it first.
-    pub(crate) fn isolate(&mut self, module: u16) -> OuterContext {
-        OuterContext {
-            module: self.enter_module(module),
-            base: self.enter_body(),
-            is_quiet: std::mem::take(&mut self.is_quiet),
-            is_presence_test: std::mem::take(&mut self.is_presence_test),
-        }
-    }
-
-    pub(crate) fn restore(&mut self, outer: OuterContext) {
-        self.leave_body(outer.base);
-        self.is_quiet = outer.is_quiet;
-        self.is_presence_test = outer.is_presence_test;
-        self.leave_module(outer.module);
+    /// Evaluates a value that is kept. It must not depend on the expression that needs it first.
+    pub(crate) fn isolated<T>(&mut self, module: u16, evaluate: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = (self.is_quiet, self.is_presence_test);
+        (self.is_quiet, self.is_presence_test) = (false, false);
+        let result = self.with_variables([], |evaluator| evaluator.in_module(module, evaluate));
+        (self.is_quiet, self.is_presence_test) = outer;
+        result
     }
 
     /// A definition of a component in the current instance.
@@ -122,12 +82,7 @@ impl Evaluator<'_> {
         config: &Rc<ResourceConfig>,
         origin: Origin,
     ) -> Option<u16> {
-        let entry = if resource.kind == ResourceKind::Entry {
-            resource.index
-        } else {
-            u32::MAX
-        };
-        if let Some(known) = self.instance_of.get(&(resource.def, entry)) {
+        if let Some(known) = self.instance_of.get(&resource) {
             return Some(*known);
         }
         let depth = self
@@ -135,13 +90,14 @@ impl Evaluator<'_> {
             .map_or(1, |outer| outer.depth + 1);
         let address = self.address(resource);
         if depth > MAX_INSTANCE_DEPTH || self.instances.len() >= MAX_INSTANCES {
-            self.fail_at(codes::TOO_MUCH, origin, || {
-                format!("more than {MAX_INSTANCE_DEPTH} nested instances, or more than {MAX_INSTANCES} in total")
-            });
+            let message = format!(
+                "more than {MAX_INSTANCE_DEPTH} nested instances, or more than {MAX_INSTANCES} in total"
+            );
+            self.fail_at(codes::TOO_MUCH, origin, message);
             return None;
         }
         let module = self.add_instance(config.clone(), origin, depth, address, false)?;
-        self.instance_of.insert((resource.def, entry), module);
+        self.instance_of.insert(resource, module);
         Some(module)
     }
 
@@ -164,7 +120,7 @@ impl Evaluator<'_> {
         let component = self.program.component(config.def)?;
         let module = self.program.add_instance(component, address.into())?;
         self.slots
-            .push(vec![Slot::New; self.program.module(component).defs.len()]);
+            .push(vec![None; self.program.module(component).defs.len()]);
         self.instances.push(Instance {
             config,
             origin,
@@ -186,7 +142,7 @@ impl Evaluator<'_> {
         self.program.component(config.def)?;
         let instance = self.instance(resource, config, described.origin)?;
         let outputs = self.outputs(instance);
-        Some(Value::new(Data::Record(Rc::new(outputs)), described.origin))
+        Some(Value::new(Data::record(outputs), described.origin))
     }
 
     /// True if the file has no instance of a component.
@@ -214,11 +170,9 @@ impl Evaluator<'_> {
         let name = program.def(def).name;
         let is_unused = instance.is_unused;
         let position = program.schema(instance.config.def).position(name);
-        let argument = position
-            .and_then(|position| instance.config.fields.get(position))
-            .cloned();
+        let argument = position.and_then(|position| instance.config.fields.get(position));
+        let argument = argument.filter(|argument| !argument.is_missing()).cloned();
         let site = ErrorSite::default();
-        let argument = argument.filter(|argument| !argument.is_missing());
         let value = match (argument, default) {
             (Some(argument), _) => self.coerce(argument, ty, &site),
             (None, Some(default)) => {

@@ -56,7 +56,7 @@ impl Evaluator<'_> {
                 self.count_parts(script.text.len());
                 script_value(Rc::new(script), module, expr)
             }
-            Err(error) => self.fail(codes::SCRIPT_TEXT, module, expr, || error.to_string(), None),
+            Err(error) => self.fail(codes::SCRIPT_TEXT, module, expr, error.to_string(), None),
         }
     }
 }

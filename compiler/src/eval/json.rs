@@ -71,14 +71,11 @@ impl Evaluator<'_> {
             Ok(()) => encoded.into_value(origin),
             Err(NotEncoded::RuntimeField(address)) => {
                 let message =
-                    || format!("`json` cannot encode `{address}`, which is known only at run time");
+                    format!("`json` cannot encode `{address}`, which is known only at run time");
                 self.fail(codes::RUNTIME_VALUE_USED, module, base, message, None)
             }
             Err(NotEncoded::Unresolved(part)) => self.undecided(module, base, part, origin),
-            Err(NotEncoded::TooLong) => {
-                let message = || format!("the string has more than {MAX_TEXT_BYTES} bytes");
-                self.fail(codes::TOO_MUCH, module, expr, message, None)
-            }
+            Err(NotEncoded::TooLong) => self.too_long(module, expr),
         }
     }
 

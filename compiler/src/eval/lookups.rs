@@ -7,8 +7,9 @@ use kit_lang::{Diagnostic, Span};
 
 use super::{ErrorSite, Evaluator};
 use crate::disclosure::{is_local, is_sent, refused};
-use crate::hir::{Expr, ExprId, FnParam, MetaKind, MetaPath};
+use crate::hir::{Expr, ExprId, FnParam, MetaPath, Ty};
 use crate::inputs::Answer;
+use crate::places::Places;
 use crate::value::{Data, Origin, OriginKind, Unknown, Value};
 use crate::{codes, convert};
 
@@ -48,21 +49,22 @@ impl Evaluator<'_> {
         };
         let answer = self.answers.and_then(|answers| answers.get(&key));
         let is_secret = program.is_secret(ty);
-        if is_secret && answer.is_some_and(|answer| answer.span.is_some()) {
+        if is_secret && answer.is_some_and(|answer| answer.places.is_some()) {
             let help = "remove it: snapshots can be shared, and no value depends on a secret";
-            let message = || format!("the snapshot has the secret `{key}`");
+            let message = format!("the snapshot has the secret `{key}`");
             return self.fail(codes::SECRET_IN_SNAPSHOT, module, expr, message, Some(help));
         }
-        let value = answer.map(|answer| self.read_answer(module, expr, path, &key, answer, origin));
+        let span = program.expr_span(module, expr);
+        let places = answer.and_then(|answer| answer.places.clone());
+        let value = answer.map(|answer| self.read_answer(answer, (path, ty), &key, span, origin));
         let data = match &value {
             Some(value) if !is_secret => value
                 .first_unresolved()
                 .is_none()
-                .then(|| convert::to_stored(program, value, ty, &|value| self.to_graph(value))),
+                .then(|| self.to_stored(value, ty)),
             _ => None,
         };
         self.lookup_keys.insert((module, expr.0), key.clone());
-        let span = program.expr_span(module, expr);
         self.lookups
             .entry(key.clone())
             .or_insert_with(|| PendingLookup {
@@ -72,27 +74,21 @@ impl Evaluator<'_> {
                 answered: value.is_some(),
                 data,
             });
-        let site_at = |span| ErrorSite::new(codes::METADATA_TYPE, codes::METADATA_TYPE, Some(span));
+        let site = ErrorSite {
+            code: codes::METADATA_TYPE,
+            places: places.or(Some(Places::at(span))),
+        };
         if is_secret {
             let name = format!("meta.{key}");
             return match value {
-                Some(value) => self.hide_secrets(value, ty, &name, &site_at(span)),
+                Some(value) => self.hide_secrets(value, ty, &name, &site),
                 None => Value::new(Data::secret(name), origin),
             };
         }
         let Some(value) = value else {
             return Value::new(Data::Unknown(Unknown::Lookup(module, expr)), origin);
         };
-        let span = answer.and_then(|answer| answer.span).unwrap_or(span);
-        let declared = program
-            .meta_entry(path)
-            .map(|entry| program.span(path.module, entry.span));
-        let parts = answer.and_then(|answer| answer.parts.clone());
-        let site = ErrorSite {
-            parts,
-            declared,
-            ..site_at(span)
-        };
+
         self.coerce(value, ty, &site)
     }
 
@@ -127,14 +123,15 @@ impl Evaluator<'_> {
             };
             if let Some(open) = value.first_unresolved() {
                 let open = open.clone();
-                if let Some(found) =
-                    self.sends_local_data(path, &open, program.expr_span(module, expr))
-                {
-                    self.report
-                        .push_of(self.cause(module, expr), found.code, found.span, |_| found);
-                    return Err(Value::error(origin));
-                }
-                return Err(self.undecided(module, expr, open, origin));
+                let source = program.meta_name(path);
+                return Err(
+                    match self.local_source(&open).filter(|_| is_sent(&source)) {
+                        Some(local) => self.reject(codes::LOCAL_DATA_SENT, module, expr, |span| {
+                            refused(&source, &format!("`meta.{local}`"), span)
+                        }),
+                        None => self.undecided(module, expr, open, origin),
+                    },
+                );
             }
             if value.has_runtime_value() {
                 return Err(self.runtime_value_used(module, *args.get(index).unwrap_or(&expr)));
@@ -156,72 +153,57 @@ impl Evaluator<'_> {
         Ok((key, argument_values))
     }
 
-    /// The error of a request with an argument that depends on local data.
-    fn sends_local_data(
-        &self,
-        path: &MetaPath,
-        argument: &Value,
-        span: Span,
-    ) -> Option<Diagnostic> {
+    /// The data source of this machine that an unknown argument depends on.
+    fn local_source(&self, argument: &Value) -> Option<String> {
         let Data::Unknown(Unknown::Lookup(module, expr)) = argument.data else {
             return None;
         };
-        let Expr::Meta(unknown, _) = self.program.expr(module, expr) else {
+        let Expr::Meta(path, _) = self.program.expr(module, expr) else {
             return None;
         };
-        let (path, unknown) = (
-            self.program.meta_name(path),
-            self.program.meta_name(unknown),
-        );
-        (is_sent(&path) && is_local(&unknown))
-            .then(|| refused(&path, &format!("`meta.{unknown}`"), span))
+        Some(self.program.meta_name(path)).filter(|source| is_local(source))
     }
 
-    /// Converts an answer to the declared type.
+    /// Converts an answer to the type of its data source. `query` is the place of the lookup.
     fn read_answer(
         &mut self,
-        module: u16,
-        expr: ExprId,
-        path: &MetaPath,
-        key: &str,
         answer: &Answer,
+        (path, ty): (&MetaPath, &Ty),
+        key: &str,
+        query: Span,
         origin: Origin,
     ) -> Value {
         let program = self.program;
-        let Some((entry, MetaKind::Value { ty, .. })) =
-            program.meta_entry(path).map(|entry| (entry, &entry.kind))
-        else {
-            return Value::error(origin);
-        };
         let problems = match convert::from_input(program, &answer.value, ty, origin, false) {
             Ok(value) => return value,
             Err(problems) => problems,
         };
-        let query_span = program.expr_span(module, expr);
-        let declared = program.span(path.module, entry.span);
-        let type_name = program.show(ty);
+        let declared = program
+            .meta_entry(path)
+            .map(|entry| program.span(path.module, entry.span));
         let subject = format!("meta.{key}");
-        let at = answer.span.unwrap_or(query_span);
-        let found = if program.is_secret(ty) {
+        let places = answer.places.clone().unwrap_or(Places::at(query));
+        let errors = if program.is_secret(ty) {
             // A secret is not shown.
+            let message = format!("`{subject}`: expected {}", program.show(ty));
             vec![Diagnostic::error(
                 codes::METADATA_TYPE,
-                at,
-                format!("`{subject}`: expected {type_name}"),
+                places.span,
+                message,
             )]
         } else {
-            problems.into_diagnostics(codes::METADATA_TYPE, answer.parts.as_ref(), at, &subject)
+            problems.into_diagnostics(codes::METADATA_TYPE, &places, &subject)
         };
-        for mut found in found {
-            if answer.span.is_none() && !answer.by.is_empty() {
-                found.message.push_str(&format!(" (from {})", answer.by));
+        for mut error in errors {
+            if answer.places.is_none() && !answer.by.is_empty() {
+                error.message.push_str(&format!(" (from {})", answer.by));
             }
-            let at = found.span;
-            self.report.push(|_| {
-                found
-                    .with_label(declared, "declared here")
-                    .maybe_label((at != query_span).then_some((query_span, "used here")))
-            });
+            let used = (error.span != query).then_some((query, "used here"));
+            self.report.push(
+                error
+                    .maybe_label(declared.map(|span| (span, "declared here")))
+                    .maybe_label(used),
+            );
         }
         Value::error(origin)
     }

@@ -1,9 +1,10 @@
 //! Cache for loops: expressions that use no changing variable are evaluated once.
 
 use super::Evaluator;
-use crate::hir::{Expr, ExprId, FieldTy, Item, Program};
+use crate::hir::{Expr, ExprId, FieldTy, Program};
 use crate::names::FxIndexMap;
 use crate::value::{Origin, Value};
+use crate::walk::all_parts;
 
 /// Values of invariant expressions. None for expressions that change.
 type Cache = FxIndexMap<(u16, ExprId), Option<Value>>;
@@ -114,31 +115,15 @@ impl Evaluator<'_> {
 /// True if an expression uses only invariant variables. False for some rare kinds of expressions,
 /// which is always correct.
 fn is_invariant(program: &Program, module: u16, expr: ExprId, invariants: Invariants) -> bool {
-    let all = |exprs: &[ExprId]| {
-        exprs
-            .iter()
-            .all(|expr| is_invariant(program, module, *expr, invariants))
-    };
     match program.expr(module, expr) {
         Expr::Local(slot) => invariants.has(*slot),
-        Expr::Field { base, .. } => all(&[*base]),
-        Expr::Index { base, index } => all(&[*base, *index]),
-        Expr::Unary { operand, .. } => all(&[*operand]),
-        Expr::Binary { left, right, .. } => all(&[*left, *right]),
-        Expr::CallFn { args, .. } => all(args),
-        Expr::CallMethod { base, args, .. } => all(&[*base]) && all(args),
-        Expr::Record(items) | Expr::Construct { items, .. } | Expr::List(items) => {
-            items.iter().all(|item| match item {
-                Item::Field { value, .. } | Item::Element(value) => all(&[*value]),
-                Item::Entry { key, value } => all(&[*key, *value]),
-                _ => false,
-            })
-        }
         Expr::Interpolation(_)
         | Expr::Meta(..)
         | Expr::With { .. }
         | Expr::If { .. }
         | Expr::Match { .. } => false,
-        _ => true,
+        other => all_parts(other, |part| {
+            is_invariant(program, module, part, invariants)
+        }),
     }
 }

@@ -85,15 +85,13 @@ impl Evaluator<'_> {
         if value.is_opaque() {
             return self.undecided(module, base, value, origin);
         }
-        // Methods have at most two arguments.
-        let first = args.first().map(|arg| self.eval(module, *arg));
-        let second = args.get(1).map(|arg| self.eval(module, *arg));
-        for (operand, at) in [(&first, args.first()), (&second, args.get(1))] {
-            if let (Some(operand), Some(at)) = (operand, at)
-                && operand.is_opaque()
-            {
-                return self.undecided(module, *at, operand.clone(), origin);
-            }
+        let values = Vec::from_iter(args.iter().map(|arg| self.eval(module, *arg)));
+        if let Some((operand, at)) = values
+            .iter()
+            .zip(args)
+            .find(|(operand, _)| operand.is_opaque())
+        {
+            return self.undecided(module, *at, operand.clone(), origin);
         }
         // `distinct` compares all pairs of elements.
         let parts = match &value.data {
@@ -114,14 +112,11 @@ impl Evaluator<'_> {
             }
             _ => value,
         };
-        let (first, second) = (
-            first.map(|value| value.data),
-            second.map(|value| value.data),
-        );
-        match apply(&value, text, first.as_ref(), second.as_ref(), origin) {
+        let args = Vec::from_iter(values.into_iter().map(|value| value.data));
+        match apply(&value, text, &args, origin) {
             Ok(data) => Value::new(data, origin),
             Err(Failure::None(message)) => {
-                self.fail(codes::ARITHMETIC, module, expr, || message, None)
+                self.fail(codes::ARITHMETIC, module, expr, message, None)
             }
             Err(Failure::Overflow) => self.overflow(module, expr),
             Err(Failure::NotApplicable) => match value.first_unresolved() {
@@ -133,13 +128,7 @@ impl Evaluator<'_> {
     }
 }
 
-fn apply(
-    value: &Value,
-    name: &str,
-    first: Option<&Data>,
-    second: Option<&Data>,
-    origin: Origin,
-) -> Result<Data, Failure> {
+fn apply(value: &Value, name: &str, args: &[Data], origin: Origin) -> Result<Data, Failure> {
     let base = &value.data;
     let divide = |a: &i64, b: &i64| {
         let result = if name == "div" {
@@ -149,16 +138,17 @@ fn apply(
         };
         result.ok_or(Failure::Overflow)
     };
-    Ok(match (base, name, first) {
-        (_, "div" | "mod", Some(Data::Int(0) | Data::Bytes(0) | Data::Duration(0))) => {
+    Ok(match (base, name, args) {
+        (_, "div" | "mod", [Data::Int(0) | Data::Bytes(0) | Data::Duration(0)]) => {
             return Err(Failure::None("division by zero".to_owned()));
         }
-        (Data::Int(a), "div" | "mod", Some(Data::Int(b))) => Data::Int(divide(a, b)?),
-        (Data::Bytes(a), "div", Some(Data::Int(b)))
-        | (Data::Bytes(a), "mod", Some(Data::Bytes(b))) => Data::Bytes(divide(a, b)?),
-        (Data::Duration(a), "div", Some(Data::Int(b)))
-        | (Data::Duration(a), "mod", Some(Data::Duration(b))) => Data::Duration(divide(a, b)?),
-        (_, "min" | "max", Some(other)) => {
+        (Data::Int(a), "div" | "mod", [Data::Int(b)]) => Data::Int(divide(a, b)?),
+        (Data::Bytes(a), "div", [Data::Int(b)]) | (Data::Bytes(a), "mod", [Data::Bytes(b)]) => {
+            Data::Bytes(divide(a, b)?)
+        }
+        (Data::Duration(a), "div", [Data::Int(b)])
+        | (Data::Duration(a), "mod", [Data::Duration(b)]) => Data::Duration(divide(a, b)?),
+        (_, "min" | "max", [other]) => {
             let order = compare(base, other).ok_or(Failure::NotApplicable)?;
             let keep = if name == "min" {
                 order.is_le()
@@ -167,52 +157,38 @@ fn apply(
             };
             if keep { base.clone() } else { other.clone() }
         }
-        (Data::Percent(percent), "of", Some(Data::Int(whole))) => {
+        (Data::Percent(percent), "of", [Data::Int(whole)]) => {
             let part = i128::from(*percent) * i128::from(*whole) / 100;
             Data::Int(i64::try_from(part).map_err(|_| Failure::Overflow)?)
         }
-        (Data::Cidr(net), "contains", Some(Data::Ip(ip))) => Data::Bool(net.contains(ip)),
-        (Data::Cidr(net), "contains", Some(Data::Cidr(inner))) => Data::Bool(net.contains(inner)),
-        (Data::Cidr(net), "overlaps", Some(Data::Cidr(other))) => {
+        (Data::Cidr(net), "contains", [Data::Ip(ip)]) => Data::Bool(net.contains(ip)),
+        (Data::Cidr(net), "contains", [Data::Cidr(inner)]) => Data::Bool(net.contains(inner)),
+        (Data::Cidr(net), "overlaps", [Data::Cidr(other)]) => {
             Data::Bool(net.contains(other) || other.contains(net))
         }
-        (Data::Cidr(net), "host", Some(Data::Int(number))) => Data::Ip(host(net, *number)?),
-        (Data::Cidr(net), "subnet", Some(Data::Int(prefix))) => {
-            let Some(Data::Int(number)) = second else {
-                return Err(Failure::NotApplicable);
-            };
+        (Data::Cidr(net), "host", [Data::Int(number)]) => Data::Ip(host(net, *number)?),
+        (Data::Cidr(net), "subnet", [Data::Int(prefix), Data::Int(number)]) => {
             Data::Cidr(subnet(net, *prefix, *number)?)
         }
-        (Data::Str(text), ..) => apply_to_string(text, name, first, second, origin)?,
-        (Data::List(items), ..) => apply_to_list(value, items, name, first)?,
-        (Data::Map(entries), "get", Some(Data::Str(key))) => entries
+        (Data::Str(text), ..) => apply_to_string(text, name, args, origin)?,
+        (Data::List(items), ..) => apply_to_list(value, items, name, args)?,
+        (Data::Map(entries), "get", [Data::Str(key)]) => entries
             .get(key)
             .map_or(Data::None, |value| value.data.clone()),
         _ => return Err(Failure::NotApplicable),
     })
 }
 
-fn apply_to_string(
-    text: &str,
-    name: &str,
-    first: Option<&Data>,
-    second: Option<&Data>,
-    origin: Origin,
-) -> Result<Data, Failure> {
-    Ok(match (name, first) {
-        ("contains", Some(Data::Str(part))) => Data::Bool(text.contains(&**part)),
-        ("starts_with", Some(Data::Str(part))) => Data::Bool(text.starts_with(&**part)),
-        ("ends_with", Some(Data::Str(part))) => Data::Bool(text.ends_with(&**part)),
-        ("is_time_zone", None) => {
-            Data::Bool(jiff::tz::TimeZoneDatabase::bundled().get(text).is_ok())
-        }
-        ("lower", None) => Data::Str(text.to_lowercase().into()),
-        ("upper", None) => Data::Str(text.to_uppercase().into()),
-        ("trim", None) => Data::Str(text.trim().into()),
-        ("replace", Some(Data::Str(from))) => {
-            let Some(Data::Str(to)) = second else {
-                return Err(Failure::NotApplicable);
-            };
+fn apply_to_string(text: &str, name: &str, args: &[Data], origin: Origin) -> Result<Data, Failure> {
+    Ok(match (name, args) {
+        ("contains", [Data::Str(part)]) => Data::Bool(text.contains(&**part)),
+        ("starts_with", [Data::Str(part)]) => Data::Bool(text.starts_with(&**part)),
+        ("ends_with", [Data::Str(part)]) => Data::Bool(text.ends_with(&**part)),
+        ("is_time_zone", []) => Data::Bool(jiff::tz::TimeZoneDatabase::bundled().get(text).is_ok()),
+        ("lower", []) => Data::Str(text.to_lowercase().into()),
+        ("upper", []) => Data::Str(text.to_uppercase().into()),
+        ("trim", []) => Data::Str(text.trim().into()),
+        ("replace", [Data::Str(from), Data::Str(to)]) => {
             if from.is_empty() {
                 return Err(Failure::None(
                     "an empty string cannot be replaced".to_owned(),
@@ -224,7 +200,7 @@ fn apply_to_string(
             }
             Data::Str(text.replace(&**from, to).into())
         }
-        ("split", Some(Data::Str(separator))) => {
+        ("split", [Data::Str(separator)]) => {
             if separator.is_empty() {
                 return Err(Failure::None(
                     "a string cannot be split at an empty string".to_owned(),
@@ -244,18 +220,18 @@ fn apply_to_list(
     value: &Value,
     items: &[Value],
     name: &str,
-    first: Option<&Data>,
+    args: &[Data],
 ) -> Result<Data, Failure> {
-    Ok(match (name, first) {
-        ("reverse", None) => Data::list(items.iter().rev().cloned()),
-        ("sum", None) => {
+    Ok(match (name, args) {
+        ("reverse", []) => Data::list(items.iter().rev().cloned()),
+        ("sum", []) => {
             let add = |sum: i64, item: &Value| match item.data {
                 Data::Int(number) => sum.checked_add(number).ok_or(Failure::Overflow),
                 _ => Err(Failure::NotApplicable),
             };
             Data::Int(items.iter().try_fold(0, add)?)
         }
-        ("distinct", None) => {
+        ("distinct", []) => {
             /// Longer lists take seconds.
             const MAX_COMPARED: usize = 5_000;
             if items.len() > MAX_COMPARED {
@@ -274,7 +250,7 @@ fn apply_to_list(
             }
             Data::List(Rc::new(unique))
         }
-        ("join", Some(Data::Str(separator))) => {
+        ("join", [Data::Str(separator)]) => {
             let mut text = String::new();
             for (index, item) in items.iter().enumerate() {
                 if index > 0 {

@@ -5,9 +5,10 @@ use std::rc::Rc;
 
 use super::{Evaluator, MAX_ELEMENTS};
 use crate::codes;
-use crate::hir::{BinaryOp, Expr, ExprId, Item, Piece, Program};
+use crate::hir::{BinaryOp, Expr, ExprId, Program};
 use crate::names::own;
 use crate::value::{Data, Origin, Value, ValueMap};
+use crate::walk::all_parts;
 
 impl Evaluator<'_> {
     pub(super) fn overflow(&mut self, module: u16, expr: ExprId) -> Value {
@@ -15,7 +16,7 @@ impl Evaluator<'_> {
             codes::ARITHMETIC,
             module,
             expr,
-            || "the result exceeds 64 bits".to_owned(),
+            "the result exceeds 64 bits",
             None,
         )
     }
@@ -252,37 +253,26 @@ impl Evaluator<'_> {
 
 /// True if the evaluation of an expression cannot fail.
 fn is_total(program: &Program, module: u16, expr: ExprId) -> bool {
-    let each = |parts: &[ExprId]| parts.iter().all(|part| is_total(program, module, *part));
-    match program.expr(module, expr) {
-        Expr::Index { .. } | Expr::CallFn { .. } | Expr::Match { .. } | Expr::With { .. } => false,
-        Expr::Field { base, .. } => each(&[*base]),
-        Expr::Unary { operand, .. } => each(&[*operand]),
-        Expr::Binary { left, right, .. } => each(&[*left, *right]),
-        Expr::If {
-            condition,
-            then,
-            otherwise,
-        } => each(&[*condition, *then, *otherwise]),
-        Expr::CallMethod {
-            base, name, args, ..
-        } => {
-            let divides = matches!(program.names.text(*name), "div" | "mod");
-            let is_total = !matches!(program.names.text(*name), "host" | "subnet")
-                && (!divides
-                    || args
-                        .iter()
-                        .all(|arg| matches!(program.expr(module, *arg), Expr::Int(1..))));
-            is_total && each(&[*base]) && each(args)
-        }
-        Expr::List(items) => items
-            .iter()
-            .all(|item| matches!(item, Item::Element(element) if each(&[*element]))),
-        Expr::Interpolation(pieces) => pieces.iter().all(
-            |piece| !matches!(piece, Piece::Value(value) if !is_total(program, module, *value)),
-        ),
-        Expr::Record(_) | Expr::Construct { .. } | Expr::Meta(_, Some(_)) | Expr::Error => false,
-        _ => true,
-    }
+    let expr = program.expr(module, expr);
+    let may_fail = match expr {
+        Expr::CallMethod { name, args, .. } => match program.names.text(*name) {
+            "host" | "subnet" => true,
+            "div" | "mod" => !args
+                .iter()
+                .all(|arg| matches!(program.expr(module, *arg), Expr::Int(1..))),
+            _ => false,
+        },
+        Expr::Index { .. }
+        | Expr::CallFn { .. }
+        | Expr::Match { .. }
+        | Expr::With { .. }
+        | Expr::Record(_)
+        | Expr::Construct { .. }
+        | Expr::Meta(_, Some(_))
+        | Expr::Error => true,
+        _ => false,
+    };
+    !may_fail && all_parts(expr, |part| is_total(program, module, part))
 }
 
 /// Compares two values of one type.

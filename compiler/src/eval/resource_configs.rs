@@ -4,9 +4,10 @@ use std::rc::Rc;
 
 use super::{Evaluator, Flow};
 use crate::diagnostics;
-use crate::hir::{DefRef, ExprId, FieldTy, Item, RecordTy, TextSpan, Ty};
-use crate::names::Name;
+use crate::hir::{DefRef, ExprId, FieldTy, Item, TextSpan, Ty};
+use crate::names::{FxIndexMap, Name};
 use crate::value::{Data, Origin, Value, ValueMap};
+use crate::walk::{nested, nested_fields};
 
 impl<'a> Evaluator<'a> {
     /// `aws.Machine { … }`. Fields that are not set stay missing, because a member can set them.
@@ -70,7 +71,11 @@ impl<'a> Evaluator<'a> {
                     Ok(true) => self.set_fields(module, def, &conditional.items, fields)?,
                     Ok(false) => {}
                     Err(unknown) if matches!(unknown.data, Data::Unknown(_)) => {
-                        set_unknown(schema, &conditional.items, &unknown, fields);
+                        for position in nested_fields(&conditional.items)
+                            .filter_map(|(name, ..)| schema.position(name))
+                        {
+                            fields[position] = unknown.clone();
+                        }
                     }
                     Err(error) => return Err(error),
                 },
@@ -104,17 +109,17 @@ impl<'a> Evaluator<'a> {
             if !matches!(self.holds(module, conditional.condition), Ok(true)) {
                 continue;
             }
-            for item in &conditional.items {
-                let Item::Field { name, span, .. } = item else {
+            for (name, span, _) in conditional.items.iter().filter_map(Item::as_field) {
+                let Some((_, first)) = seen.iter().find(|(known, _)| *known == name) else {
+                    seen.push((name, span));
                     continue;
                 };
-                let Some((_, first)) = seen.iter().find(|(known, _)| known == name) else {
-                    seen.push((*name, *span));
-                    continue;
-                };
-                let (span, first) = (program.span(module, *span), program.span(module, *first));
-                self.report
-                    .push(|_| diagnostics::field_twice(span, first, program.names.text(*name)));
+                let (span, first) = (program.span(module, span), program.span(module, *first));
+                self.report.push(diagnostics::field_twice(
+                    span,
+                    first,
+                    program.names.text(name),
+                ));
                 return Err(Value::error(self.span_origin(span)));
             }
             self.set_once(module, &conditional.items, seen)?;
@@ -194,14 +199,18 @@ impl<'a> Evaluator<'a> {
                 with_data(flow, origin, || Data::config(config.def, fields))
             }
             // A record that is used as a map.
-            Data::Record(fields) if has_keys(items) => {
+            Data::Record(fields)
+                if nested(items)
+                    .iter()
+                    .any(|item| matches!(item, Item::Entry { .. } | Item::For(_))) =>
+            {
                 let entries = self.as_entries(fields);
                 self.with_entries(module, entries, items, origin)
             }
             Data::Record(fields) => {
-                let mut fields = (**fields).clone();
+                let mut fields = FxIndexMap::from_iter(fields.iter().cloned());
                 let flow = self.replace_fields(module, items, &mut fields);
-                with_data(flow, origin, || Data::Record(Rc::new(fields)))
+                with_data(flow, origin, || Data::record(fields))
             }
             Data::Map(entries) => self.with_entries(module, (**entries).clone(), items, origin),
             Data::Script(script) => {
@@ -234,57 +243,23 @@ impl<'a> Evaluator<'a> {
             .collect()
     }
 
-    pub(super) fn replace_fields(
+    fn replace_fields(
         &mut self,
         module: u16,
         items: &'a [Item],
-        fields: &mut Vec<(Name, Value)>,
+        fields: &mut FxIndexMap<Name, Value>,
     ) -> Flow {
         self.set_once(module, items, &mut Vec::new())?;
-        for item in items {
-            match item {
-                Item::Field { name, value, .. } => {
-                    let value = self.eval(module, *value);
-                    match fields.iter_mut().find(|(known, _)| known == name) {
-                        Some((_, field)) => *field = value,
-                        None => fields.push((*name, value)),
-                    }
-                }
-                Item::If(conditional) if self.holds(module, conditional.condition)? => {
-                    self.replace_fields(module, &conditional.items, fields)?;
-                }
-                _ => {}
+        self.each_item(module, items, &mut |evaluator, item| {
+            if let Some((name, _, value)) = item.as_field() {
+                fields.insert(name, evaluator.eval(module, value));
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 
 /// The result of a change, or the value that prevents it.
 pub(super) fn with_data(flow: Flow, origin: Origin, data: impl FnOnce() -> Data) -> Value {
     Value::new(flow.map_or_else(|other| other.data, |()| data()), origin)
-}
-
-/// Sets the fields among items to an unknown value.
-fn set_unknown(schema: &RecordTy, items: &[Item], unknown: &Value, fields: &mut [Value]) {
-    for item in items {
-        match item {
-            Item::Field { name, .. } => {
-                if let Some(position) = schema.position(*name) {
-                    fields[position] = unknown.clone();
-                }
-            }
-            Item::If(conditional) => set_unknown(schema, &conditional.items, unknown, fields),
-            _ => {}
-        }
-    }
-}
-
-/// True if items are those of a map.
-fn has_keys(items: &[Item]) -> bool {
-    items.iter().any(|item| match item {
-        Item::Entry { .. } | Item::For(_) => true,
-        Item::If(conditional) => has_keys(&conditional.items),
-        _ => false,
-    })
 }

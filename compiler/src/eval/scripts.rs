@@ -34,16 +34,13 @@ impl<'a> Evaluator<'a> {
 
     /// Returns the name of a secret in `value` that the standard library reads from the operator's computer.
     fn credential_in<'v>(&self, value: &'v Value) -> Option<&'v str> {
-        let Data::Runtime(runtime) = &value.data else {
-            return None;
-        };
-        match &**runtime {
-            RuntimeValue::Secret(name) => {
-                Some(&**name).filter(|name| self.program.is_credential(name))
-            }
-            RuntimeValue::Concat(parts) => parts.iter().find_map(|part| self.credential_in(part)),
-            RuntimeValue::Field(..) => None,
-        }
+        value
+            .pieces()
+            .iter()
+            .find_map(|piece| match piece.as_runtime()? {
+                RuntimeValue::Secret(name) if self.program.is_credential(name) => Some(&**name),
+                _ => None,
+            })
     }
 
     fn set_variables(&mut self, script: &Script, new: ValueMap) -> Result<Rc<Script>, Value> {
@@ -80,7 +77,7 @@ impl<'a> Evaluator<'a> {
                 diagnostics::script_variable_name(&name, span)
             };
             if let Some(error) = error {
-                self.report.push(|_| error);
+                self.report.push(error);
                 return Err(Value::error(value.origin));
             }
             variables.insert(name, value);
@@ -94,25 +91,22 @@ impl<'a> Evaluator<'a> {
 
 /// Returns the first runtime field of a member's machine or volume in `value`.
 fn field_of_member(value: &Value) -> Option<&str> {
-    let Data::Runtime(runtime) = &value.data else {
-        return None;
-    };
-    match &**runtime {
-        RuntimeValue::Field(resource, address) => {
-            matches!(resource.kind, ResourceKind::Machine | ResourceKind::Volume).then_some(address)
-        }
-        RuntimeValue::Concat(parts) => parts.iter().find_map(field_of_member),
-        RuntimeValue::Secret(_) => None,
-    }
+    value
+        .pieces()
+        .iter()
+        .find_map(|piece| match piece.as_runtime()? {
+            RuntimeValue::Field(resource, address)
+                if matches!(resource.kind, ResourceKind::Machine | ResourceKind::Volume) =>
+            {
+                Some(address.as_str())
+            }
+            _ => None,
+        })
 }
 
 fn holds_nul(value: &Value) -> bool {
-    match &value.data {
-        Data::Str(text) => text.contains('\0'),
-        Data::Runtime(runtime) => match &**runtime {
-            RuntimeValue::Concat(parts) => parts.iter().any(holds_nul),
-            RuntimeValue::Field(..) | RuntimeValue::Secret(_) => false,
-        },
-        _ => false,
-    }
+    value
+        .pieces()
+        .iter()
+        .any(|piece| matches!(&piece.data, Data::Str(text) if text.contains('\0')))
 }

@@ -7,8 +7,7 @@ use kit_lang::Diagnostic;
 
 use super::{ErrorSite, Evaluator};
 use crate::hir::{DefKind, Lit, Ty};
-use crate::json_spans;
-use crate::report::Report;
+use crate::places;
 use crate::value::{Data, Value, write_scalar};
 
 impl Evaluator<'_> {
@@ -32,14 +31,14 @@ impl Evaluator<'_> {
             (Ty::Secret(inner), _) => self.hidden(value, inner, path, site),
             (Ty::List(element), Data::List(items)) => {
                 let hide = |(index, item): (usize, &Value)| {
-                    let site = site.inside(|| json_spans::element(index));
+                    let site = site.inside(&places::element(index));
                     self.hide_secrets(item.clone(), element, &format!("{path}[{index}]"), &site)
                 };
                 Value::new(Data::list(items.iter().enumerate().map(hide)), origin)
             }
             (Ty::Map(of), Data::Map(entries)) => {
                 let hide = |(key, entry): (&Rc<str>, &Value)| {
-                    let site = site.inside(|| key.to_string());
+                    let site = site.inside(key);
                     (
                         key.clone(),
                         self.hide_secrets(entry.clone(), of, &format!("{path}[{key:?}]"), &site),
@@ -52,24 +51,20 @@ impl Evaluator<'_> {
                 self.hide_secrets(Value::new(map, origin), ty, path, site)
             }
             (Ty::Record(record), Data::Record(fields)) => {
-                let mut hidden = Vec::with_capacity(fields.len());
-                for (name, field) in fields.iter() {
-                    let field = match record.field(*name) {
-                        Some(of) => {
-                            let text = program.names.text(*name);
-                            let site = site.inside(|| text.to_owned());
-                            self.hide_secrets(
-                                field.clone(),
-                                &of.ty,
-                                &format!("{path}.{text}"),
-                                &site,
-                            )
-                        }
-                        None => field.clone(),
-                    };
-                    hidden.push((*name, field));
-                }
-                Value::new(Data::Record(Rc::new(hidden)), origin)
+                let hide = |(name, field): &(_, Value)| {
+                    let text = program.names.text(*name);
+                    let ty = record.field(*name).map_or(&Ty::Error, |field| &field.ty);
+                    (
+                        *name,
+                        self.hide_secrets(
+                            field.clone(),
+                            ty,
+                            &format!("{path}.{text}"),
+                            &site.inside(text),
+                        ),
+                    )
+                };
+                Value::new(Data::record(fields.iter().map(hide)), origin)
             }
             // A wrong type, which is reported already.
             _ => Value::error(origin),
@@ -81,37 +76,32 @@ impl Evaluator<'_> {
         let origin = value.origin;
         let outer = std::mem::take(self.report);
         let checked = self.convert(value, inner);
-        let inner_report: Report = std::mem::replace(self.report, outer);
-        if !inner_report.has_errors() && !checked.is_error() {
-            let mut text = String::new();
-            if write_scalar(&checked.data, &mut text) {
-                // A command that fails in a pipe gives an empty text, or only a line break.
-                if text.trim().is_empty() && !self.lists_empty_string(inner) {
-                    let span = self.error_span(site, origin);
-                    self.report.push(|_| {
-                        Diagnostic::error(site.refinement, span, format!("the secret `{path}` is empty")).with_help(
-                            "check the file, variable or command that gives it; if it may be empty, declare it as \
-                             `secret<string | \"\">`",
-                        )
-                    });
-                    return Value::error(origin);
-                }
-                self.secrets.insert(path.to_owned(), SecretText::new(text));
-            }
-            return Value::new(Data::secret(path), origin);
-        }
+        let is_valid = !std::mem::replace(self.report, outer).has_errors() && !checked.is_error();
         let span = self.error_span(site, origin);
-        let reason = self
-            .constant_message(inner)
-            .map_or_else(String::new, |message| format!(": {message}"));
-        self.report.push(|_| {
-            Diagnostic::error(
-                site.refinement,
+        if !is_valid {
+            let reason = self
+                .constant_message(inner)
+                .map_or_else(String::new, |message| format!(": {message}"));
+            self.report.error(
+                site.code,
                 span,
                 format!("invalid value of the secret `{path}`{reason}"),
-            )
-        });
-        Value::error(origin)
+            );
+            return Value::error(origin);
+        }
+        let mut text = String::new();
+        if write_scalar(&checked.data, &mut text) {
+            // A command that fails in a pipe gives an empty text, or only a line break.
+            if text.trim().is_empty() && !self.lists_empty_string(inner) {
+                let help = "check the file, variable or command that gives it; if it may be empty, declare it as `secret<string | \"\">`";
+                let error =
+                    Diagnostic::error(site.code, span, format!("the secret `{path}` is empty"));
+                self.report.push(error.with_help(help));
+                return Value::error(origin);
+            }
+            self.secrets.insert(path.to_owned(), SecretText::new(text));
+        }
+        Value::new(Data::secret(path), origin)
     }
 
     /// True if `""` is one of the alternatives of a type.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
+use itertools::Itertools as _;
 use kit_lang::{SourceId, Span};
 
 use super::{
@@ -122,20 +123,25 @@ impl Program {
     /// The module of the source text: for an instance, that of its component.
     #[inline]
     pub(crate) fn written(&self, module: u16) -> u16 {
-        if usize::from(module) < self.modules.len() {
-            module
-        } else {
-            self.component_of(module)
+        match self.instance_index(module) {
+            Some(index) => self
+                .instances
+                .borrow()
+                .get(index)
+                .map_or(0, |instance| instance.component),
+            None => module,
         }
     }
 
-    #[cold]
-    fn component_of(&self, module: u16) -> u16 {
-        let index = usize::from(module) - self.modules.len();
-        self.instances
-            .borrow()
-            .get(index)
-            .map_or(0, |instance| instance.component)
+    /// The number that the next module gets.
+    pub(crate) fn next_module(&self) -> u16 {
+        u16::try_from(self.modules.len()).unwrap_or(u16::MAX)
+    }
+
+    /// The module `root`, followed by all instances.
+    pub(crate) fn with_instances(&self, root: u16) -> impl Iterator<Item = u16> + use<> {
+        let instances = (self.next_module()..=u16::MAX).take(self.instances.borrow().len());
+        std::iter::once(root).chain(instances)
     }
 
     /// The index of an instance. None for other modules.
@@ -437,6 +443,22 @@ impl Program {
         }
     }
 
+    /// The names of the fields of a record type.
+    pub(crate) fn field_names<'p>(
+        &'p self,
+        record: &'p RecordTy,
+    ) -> impl Iterator<Item = &'p str> + Clone {
+        record
+            .fields
+            .iter()
+            .map(|field| self.names.text(field.name))
+    }
+
+    /// The position of a field in the schema of `def`.
+    pub(crate) fn field_position(&self, def: DefRef, name: &str) -> Option<usize> {
+        self.schema(def).position(self.names.find(name)?)
+    }
+
     /// All roles.
     pub(crate) fn roles(&self) -> impl Iterator<Item = DefRef> {
         let defs = (0..)
@@ -444,12 +466,6 @@ impl Program {
             .flat_map(|(module, _)| self.defs(module));
         defs.filter(|(_, def)| matches!(def.kind, DefKind::ExternRole { .. }))
             .map(|(role, _)| role)
-    }
-
-    /// The group with this name in a module.
-    pub(crate) fn group_named(&self, module: u16, name: &str) -> Option<DefRef> {
-        let def = self.find_def(module, self.names.find(name)?)?;
-        matches!(self.def(def).kind, DefKind::Group { .. }).then_some(def)
     }
 
     /// The type of a `type` declaration, or the record of a role.
@@ -462,15 +478,19 @@ impl Program {
 
     /// A data source, or a group of them.
     pub(crate) fn meta_entry(&self, path: &MetaPath) -> Option<&MetaEntry> {
+        self.meta_entries(path).last()
+    }
+
+    /// The groups around a data source from the outside, and then the data source.
+    fn meta_entries(&self, path: &MetaPath) -> impl Iterator<Item = &MetaEntry> {
         let mut entries = &self.module(path.module).metadata;
-        let (last, groups) = path.indexes.split_last()?;
-        for index in groups {
-            match &entries.get(*index as usize)?.kind {
-                MetaKind::Group(inner) => entries = inner,
-                MetaKind::Value { .. } => return None,
+        path.indexes.iter().map_while(move |index| {
+            let entry = entries.get(*index as usize)?;
+            if let MetaKind::Group(inner) = &entry.kind {
+                entries = inner;
             }
-        }
-        entries.get(*last as usize)
+            Some(entry)
+        })
     }
 
     /// The parameters and the type of a data source. None for a group of them.
@@ -483,20 +503,8 @@ impl Program {
 
     /// The path of a data source after `meta.`.
     pub(crate) fn meta_name(&self, path: &MetaPath) -> String {
-        let mut entries = &self.module(path.module).metadata;
-        let mut text = String::new();
-        for index in &path.indexes {
-            let Some(entry) = entries.get(*index as usize) else {
-                break;
-            };
-            if !text.is_empty() {
-                text.push('.');
-            }
-            text.push_str(self.names.text(entry.name));
-            if let MetaKind::Group(inner) = &entry.kind {
-                entries = inner;
-            }
-        }
-        text
+        self.meta_entries(path)
+            .map(|entry| self.names.text(entry.name))
+            .join(".")
     }
 }

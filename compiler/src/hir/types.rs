@@ -97,6 +97,16 @@ pub(crate) enum Lit {
     Int(i64),
 }
 
+impl Lit {
+    /// The literal without quotes.
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::Str(text) => text.to_string(),
+            Self::Int(number) => number.to_string(),
+        }
+    }
+}
+
 /// The type of a record. Also the fields of a resource type, a role or a component.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecordTy {

@@ -3,7 +3,8 @@
 use kit_lang::Span;
 
 use super::{Index, SymbolId, Use};
-use crate::hir::{BuiltIn, DefKind, DefRef, Expr, ExprId, Program, Target, TextSpan, Ty};
+use crate::Sources;
+use crate::hir::{BuiltIn, DefKind, DefRef, Expr, ExprId, FnParam, Target, TextSpan, Ty};
 use crate::types::general;
 use crate::value::{Data, RuntimeValue, Unknown, Value, show_value};
 
@@ -54,22 +55,15 @@ pub struct Named {
 /// The value of an expression before the cluster is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// The value. In a `for` it has several values, of which these are the first.
-    Values(Vec<DisplayValue>),
+    /// The value as source text, shortened if it is long. In a `for` it has several values, of
+    /// which these are the first.
+    Values(Vec<String>),
     /// Not yet known: depends on this parameter or data source, which is declared at this place.
     Unknown(String, Span),
     /// Known only at run time, with a description.
     RuntimeValue(String),
     /// No value.
     Nothing,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DisplayValue {
-    /// The source text of the value, shortened if it is long.
-    pub text: String,
-    /// True for scalar values.
-    pub is_single: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +83,6 @@ impl Index {
     pub fn named(&self, symbol: &SymbolId) -> Named {
         let program = &self.program;
         let type_name = |ty: &Ty| program.show(&general(ty));
-        let (mut kind, is_std) = self.kind(symbol);
         let (path, ty) = match &symbol.0 {
             Target::Def(def) => {
                 let path = program.path_of(*def);
@@ -108,9 +101,6 @@ impl Index {
             Target::Field { module, span }
                 if let Some((owner, field)) = self.field_at(*module, *span) =>
             {
-                if field.is_runtime {
-                    kind = SymbolKind::RuntimeField;
-                }
                 let path = format!(
                     "{}.{}",
                     program.path_of(owner),
@@ -132,42 +122,87 @@ impl Index {
             ),
             Target::BuiltIn(_) => (String::new(), None),
         };
+        let declared = self.declared(symbol);
+        let is_std = |span: Span| {
+            self.find_module(|module| module.source == span.source && module.is_std)
+                .is_some()
+        };
         Named {
-            kind,
+            kind: self.kind(symbol),
             path,
             ty,
-            declared: self.declared(symbol),
-            is_std,
+            declared,
+            is_std: declared.is_none_or(is_std),
         }
     }
 
-    /// The kind of a symbol, and true for the standard library and built-in names.
+    /// The kind of a symbol.
     #[must_use]
-    pub fn kind(&self, symbol: &SymbolId) -> (SymbolKind, bool) {
+    pub fn kind(&self, symbol: &SymbolId) -> SymbolKind {
         match &symbol.0 {
-            Target::Def(def) => (self.kind_of(*def), self.is_std(def.module)),
-            Target::Module(module) => (SymbolKind::Module, self.is_std(*module)),
-            Target::Variable { module, .. } => (SymbolKind::Variable, self.is_std(*module)),
-            Target::Field { module, span } => {
-                // Only schemas declare runtime fields.
-                let is_std = self.is_std(*module);
-                let is_runtime = self.program.module(*module).is_schema()
-                    && self
-                        .field_at(*module, *span)
-                        .is_some_and(|(_, field)| field.is_runtime);
-                (
-                    if is_runtime {
-                        SymbolKind::RuntimeField
-                    } else {
-                        SymbolKind::Field
-                    },
-                    is_std,
-                )
+            Target::Def(def) => self.kind_of(*def),
+            Target::Module(_) => SymbolKind::Module,
+            Target::Variable { .. } => SymbolKind::Variable,
+            Target::Field { module, span } => match self.field_at(*module, *span) {
+                Some((_, field)) if field.is_runtime => SymbolKind::RuntimeField,
+                _ => SymbolKind::Field,
+            },
+            Target::Member { .. } => SymbolKind::Member,
+            Target::Metadata(_) => SymbolKind::Metadata,
+            Target::BuiltIn(BuiltIn::Method) => SymbolKind::Method,
+            Target::BuiltIn(_) => SymbolKind::BuiltInField,
+        }
+    }
+
+    /// The parameters of a function or a data source, such as `(a: int, b: int = 1)`. Empty for
+    /// other symbols. `sources` has the text of default values.
+    #[must_use]
+    pub fn parameter_list(&self, symbol: &SymbolId, sources: &Sources) -> String {
+        let program = &self.program;
+        let Some((module, params)) = self.params(symbol) else {
+            return String::new();
+        };
+        let show = |param: &FnParam| {
+            let declaration = format!(
+                "{}: {}",
+                program.names.text(param.name),
+                program.show(&param.ty)
+            );
+            let default = param
+                .default
+                .map(|default| program.expr_span(module, default));
+            match default.and_then(|span| sources.text(span.source).get(span.bytes())) {
+                Some(default) => format!("{declaration} = {default}"),
+                None => declaration,
             }
-            Target::Member { group, .. } => (SymbolKind::Member, self.is_std(group.module)),
-            Target::Metadata(path) => (SymbolKind::Metadata, self.is_std(path.module)),
-            Target::BuiltIn(BuiltIn::Method) => (SymbolKind::Method, true),
-            Target::BuiltIn(_) => (SymbolKind::BuiltInField, true),
+        };
+        format!("({})", Vec::from_iter(params.iter().map(show)).join(", "))
+    }
+
+    /// The module and the parameters of a function or a data source.
+    pub(super) fn params(&self, symbol: &SymbolId) -> Option<(u16, &[FnParam])> {
+        match &symbol.0 {
+            Target::Def(def) => match &self.program.def(*def).kind {
+                DefKind::Fn { params, .. } => Some((def.module, &params[..])),
+                _ => None,
+            },
+            Target::Metadata(path) => Some((path.module, self.program.meta_signature(path)?.0?)),
+            _ => None,
+        }
+    }
+
+    /// The role of a group, such as `swarm.Manager`.
+    #[must_use]
+    pub fn role(&self, group: &SymbolId) -> Option<String> {
+        Some(self.program.path_of(self.program.group_role(group.def()?)?))
+    }
+
+    /// The number of machines in a group, if it is known.
+    #[must_use]
+    pub fn machine_count(&self, group: &SymbolId) -> Option<i64> {
+        match self.values.group_counts.get(&group.def()?)? {
+            Data::Int(count) => Some(*count),
+            _ => None,
         }
     }
 
@@ -187,43 +222,6 @@ impl Index {
             Target::Metadata(path) => program.span(path.module, program.meta_entry(path)?.span),
             Target::BuiltIn(_) => return None,
         })
-    }
-
-    /// The declaration of the type of a name.
-    #[must_use]
-    pub fn type_declared(&self, name: &Use) -> Option<Span> {
-        let program = &self.program;
-        let ty = match &name.symbol.0 {
-            Target::Def(def) => match &program.def(*def).kind {
-                DefKind::Group { role, .. } => return role.map(|role| program.def_span(role)),
-                _ => self.type_of_def(*def)?,
-            },
-            Target::Field { module, span } => match self.field_at(*module, *span) {
-                Some((_, field)) => field.ty.clone(),
-                None => self.type_of_use(&name.symbol)?,
-            },
-            _ => self.type_at_use(name)?,
-        };
-        self.declaration_of_type(&ty)
-    }
-
-    fn declaration_of_type(&self, ty: &Ty) -> Option<Span> {
-        match ty {
-            Ty::Alias(def)
-            | Ty::Config(def)
-            | Ty::Ref(def)
-            | Ty::Group(def)
-            | Ty::Members(def)
-            | Ty::Member(def) => Some(self.program.def_span(*def)),
-            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
-                self.declaration_of_type(inner)
-            }
-            Ty::Record(record) => {
-                let first = record.fields.first()?;
-                Some(self.program.span(first.home, first.span))
-            }
-            _ => None,
-        }
     }
 
     /// The expression that ends with a name.
@@ -259,16 +257,16 @@ impl Index {
     /// The value of a definition.
     #[must_use]
     pub fn known(&self, symbol: &SymbolId) -> Known {
-        let Target::Def(def) = &symbol.0 else {
-            return Known::Nothing;
-        };
-        match self.values.definitions.get(def) {
+        match symbol
+            .def()
+            .and_then(|def| self.values.definitions.get(&def))
+        {
             Some(value) => self.known_of(std::slice::from_ref(value)),
             None => Known::Nothing,
         }
     }
 
-    pub(super) fn known_of(&self, values: &[Value]) -> Known {
+    fn known_of(&self, values: &[Value]) -> Known {
         let Some(first) = values.first() else {
             return Known::Nothing;
         };
@@ -289,14 +287,14 @@ impl Index {
             _ => Known::Values(
                 values
                     .iter()
-                    .map(|value| shown(&self.program, value))
+                    .map(|value| show_value(&self.program, value))
                     .collect(),
             ),
         }
     }
 
     /// The expression whose value a name has.
-    pub(super) fn expression_of_use(&self, name: &Use) -> Option<(u16, ExprId)> {
+    fn expression_of_use(&self, name: &Use) -> Option<(u16, ExprId)> {
         let found = self
             .expressions(name.span.source)
             .filter(
@@ -318,7 +316,7 @@ impl Index {
     }
 
     /// The type of a variable or a field, from its uses.
-    pub(super) fn type_of_use(&self, symbol: &SymbolId) -> Option<Ty> {
+    fn type_of_use(&self, symbol: &SymbolId) -> Option<Ty> {
         let mut uses = self
             .uses
             .values()
@@ -351,7 +349,7 @@ impl Index {
         }
     }
 
-    pub(super) fn kind_of(&self, def: DefRef) -> SymbolKind {
+    fn kind_of(&self, def: DefRef) -> SymbolKind {
         match &self.program.def(def).kind {
             DefKind::Param { .. } => SymbolKind::Parameter,
             DefKind::Let { .. } | DefKind::Error => SymbolKind::Constant,
@@ -364,29 +362,5 @@ impl Index {
             DefKind::Component { .. } => SymbolKind::Component,
             DefKind::Output { .. } => SymbolKind::Output,
         }
-    }
-
-    pub(super) fn is_std(&self, module: u16) -> bool {
-        self.program.module(module).is_std
-    }
-}
-
-/// Formats a value for display.
-pub(super) fn shown(program: &Program, value: &Value) -> DisplayValue {
-    let is_single = matches!(
-        value.data,
-        Data::Bool(_)
-            | Data::Int(_)
-            | Data::Str(_)
-            | Data::Ip(_)
-            | Data::Cidr(_)
-            | Data::Bytes(_)
-            | Data::Duration(_)
-            | Data::Percent(_)
-            | Data::None
-    );
-    DisplayValue {
-        text: show_value(program, value),
-        is_single,
     }
 }

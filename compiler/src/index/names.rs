@@ -4,7 +4,7 @@ use kit_lang::{SourceId, Span};
 
 use super::describe::SymbolKind;
 use super::{Index, SymbolId, Target};
-use crate::hir::{Binding, DefRef, MetaEntry, MetaKind};
+use crate::hir::{Binding, DefRef, FnParam, MetaEntry, MetaKind};
 use crate::types::general;
 
 /// A name that can be completed.
@@ -18,6 +18,30 @@ pub struct Completed {
     pub declared: Option<Span>,
     /// The names of its parameters. None for names that cannot be called.
     pub params: Option<Vec<String>>,
+    /// True for a field that must be set.
+    pub is_required: bool,
+}
+
+impl Completed {
+    /// A name that no file declares.
+    #[must_use]
+    pub fn new(name: &str, kind: SymbolKind, ty: impl Into<Option<String>>) -> Self {
+        Self {
+            name: name.to_owned(),
+            kind,
+            ty: ty.into(),
+            declared: None,
+            params: None,
+            is_required: false,
+        }
+    }
+
+    /// Marks a field that must be set.
+    #[must_use]
+    pub fn required(mut self) -> Self {
+        self.is_required = true;
+        self
+    }
 }
 
 impl Index {
@@ -72,19 +96,12 @@ impl Index {
                 };
                 let symbol = SymbolId(target);
                 let named = self.named(&symbol);
-                let signature = self.signature(&symbol);
                 Some(Completed {
-                    name: program.names.text(*name).to_owned(),
-                    kind: named.kind,
-                    ty: named.ty,
                     declared: named.declared,
-                    params: signature.map(|signature| {
-                        signature
-                            .params
-                            .into_iter()
-                            .map(|param| param.name)
-                            .collect()
-                    }),
+                    params: self
+                        .params(&symbol)
+                        .map(|(_, params)| self.param_names(params)),
+                    ..Completed::new(program.names.text(*name), named.kind, named.ty)
                 })
             })
             .collect()
@@ -123,25 +140,22 @@ impl Index {
     }
 
     fn completed(&self, module: u16, entry: &MetaEntry) -> Completed {
-        let names = &self.program.names;
+        let program = &self.program;
         let (ty, params) = match &entry.kind {
             MetaKind::Group(_) => (None, None),
             MetaKind::Value { ty, params, .. } => {
-                let params = params.as_ref();
-                let named = params.map(|all| {
-                    all.iter()
-                        .map(|param| names.text(param.name).to_owned())
-                        .collect()
-                });
-                (Some(self.program.show(&general(ty))), named)
+                (Some(program.show(&general(ty))), params.as_deref())
             }
         };
         Completed {
-            name: names.text(entry.name).to_owned(),
-            kind: SymbolKind::Metadata,
-            ty,
-            declared: Some(self.program.span(module, entry.span)),
-            params,
+            declared: Some(program.span(module, entry.span)),
+            params: params.map(|params| self.param_names(params)),
+            ..Completed::new(program.names.text(entry.name), SymbolKind::Metadata, ty)
         }
+    }
+
+    fn param_names(&self, params: &[FnParam]) -> Vec<String> {
+        let name = |param: &FnParam| self.program.names.text(param.name).to_owned();
+        params.iter().map(name).collect()
     }
 }

@@ -27,29 +27,25 @@ impl Lowering<'_, '_> {
                 at = &at[..at.rfind('.')?];
             }
         };
-        let collect = |properties: &Properties, into: &mut BTreeSet<String>| {
-            for value in properties.values() {
-                value.each_ref(&mut |reference| into.extend(find(reference)));
-            }
-        };
-        let mut before: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for resource in resources.iter_mut() {
+        let needs = |all: Vec<&Properties>| {
             let mut needs = BTreeSet::new();
-            collect(&resource.properties, &mut needs);
-            resource.depends_on = needs.iter().cloned().collect();
-            before.insert(resource.address.clone(), needs);
+            for value in all.into_iter().flat_map(|properties| properties.values()) {
+                value.each_ref(&mut |reference| needs.extend(find(reference)));
+            }
+            Vec::from_iter(needs)
+        };
+        let mut before = BTreeMap::new();
+        for resource in resources.iter_mut() {
+            resource.depends_on = needs(vec![&resource.properties]);
+            before.insert(resource.address.clone(), resource.depends_on.clone());
         }
         for group in groups.iter_mut() {
-            let mut needs = BTreeSet::new();
-            for properties in group.all_properties() {
-                collect(properties, &mut needs);
-            }
-            group.depends_on = needs.iter().cloned().collect();
-            before.insert(group.name.clone(), needs);
+            group.depends_on = needs(Vec::from_iter(group.all_properties()));
+            before.insert(group.name.clone(), group.depends_on.clone());
         }
         let Some(order) = topological(&before) else {
             // Cycles are reported before. This check prevents invalid graphs.
-            let message = || "resources depend on each other".to_owned();
+            let message = "resources depend on each other";
             self.evaluator
                 .report
                 .error(codes::CYCLE, Span::default(), message);
@@ -62,7 +58,7 @@ impl Lowering<'_, '_> {
 }
 
 /// Sorts names by their dependencies and by name. None for a cycle.
-fn topological(before: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<&str>> {
+fn topological(before: &BTreeMap<String, Vec<String>>) -> Option<Vec<&str>> {
     let mut open: BTreeMap<&str, usize> = BTreeMap::new();
     let mut dependents: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, needs) in before {

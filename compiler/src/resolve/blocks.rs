@@ -6,10 +6,7 @@ use kit_lang::to_u32;
 use super::Resolver;
 use crate::diagnostics;
 use crate::hir::{Expr, ForItem, IfItem, Item, MemberDecl, MemberId, RequireDecl, TextSpan};
-use crate::names::{FxIndexMap, Name};
-
-/// Blocks with more fields use a hash table to find duplicates.
-const FEW_FIELDS: usize = 16;
+use crate::names::FxIndexMap;
 
 /// Items in braces and brackets.
 impl Resolver<'_> {
@@ -35,35 +32,16 @@ impl Resolver<'_> {
     }
 
     fn remove_duplicate_fields(&mut self, items: &mut Vec<Item>) {
-        let field = |item: &Item| match item {
-            Item::Field { name, span, .. } => Some((*name, *span)),
-            _ => None,
-        };
-        let mut seen: FxIndexMap<Name, TextSpan> = FxIndexMap::default();
-        let mut duplicates = Vec::new();
-        for (index, item) in items.iter().enumerate() {
-            let Some((name, span)) = field(item) else {
-                continue;
+        let mut seen = FxIndexMap::default();
+        items.retain(|item| {
+            let Some((name, span, _)) = item.as_field() else {
+                return true;
             };
-            let first = if items.len() <= FEW_FIELDS {
-                items
-                    .iter()
-                    .filter_map(field)
-                    .find(|(known, _)| *known == name)
-                    .map_or(span, |(_, first)| first)
-            } else {
-                *seen.entry(name).or_insert(span)
-            };
+            let first = *seen.entry(name).or_insert(span);
             if first != span {
                 self.conflict(name, span, first, diagnostics::field_twice);
-                duplicates.push(index);
             }
-        }
-        let mut index = 0;
-        items.retain(|_| {
-            let is_first = duplicates.binary_search(&index).is_err();
-            index += 1;
-            is_first
+            first == span
         });
     }
 
@@ -71,40 +49,22 @@ impl Resolver<'_> {
         let Some(key) = field.key() else {
             return Item::Error;
         };
-        if self.built.errors.touches(field) {
-            return match key {
-                // Only the value has an error, so the rest of the block can be checked.
-                FieldKey::Name(written) if field.has_sign() => {
-                    let name = self.intern(&written);
-                    Item::Field {
-                        name,
-                        span: Self::name_span(&written),
-                        value: self.error_expr(Self::text_span(field)),
-                    }
-                }
-                _ => Item::Error,
-            };
-        }
+        let has_error = self.built.errors.touches(field);
         match key {
-            FieldKey::Name(written) => {
-                let name = self.intern(&written);
-                if self.is_variable(name) {
-                    self.built.variable_keys.push(Self::name_span(&written));
-                }
-                let value = self.expr_or_error(field.value(), Self::text_span(field));
-                Item::Field {
-                    name,
-                    span: Self::name_span(&written),
-                    value,
-                }
-            }
-            FieldKey::String(key) => {
+            // If only the value has an error, the rest of the block can be checked.
+            FieldKey::Name(written) if !has_error || field.has_sign() => Item::Field {
+                name: self.intern(&written),
+                span: Self::name_span(&written),
+                value: self.value_of(field.value(), field),
+            },
+            FieldKey::String(key) if !has_error => {
                 let key = self.expr(&ast::Expr::String(key));
                 Item::Entry {
                     key,
-                    value: self.expr_or_error(field.value(), Self::text_span(field)),
+                    value: self.value_of(field.value(), field),
                 }
             }
+            _ => Item::Error,
         }
     }
 
@@ -138,7 +98,8 @@ impl Resolver<'_> {
         let is_advice = require.is_advice();
         if is_advice && !self.built.is_schema() {
             let keyword = TextSpan::at(Self::text_span(require).start, "prefer".len());
-            self.error(keyword, |at| diagnostics::only_in_std(at, "prefer"));
+            self.report
+                .push(diagnostics::only_in_std(self.span(keyword), "prefer"));
             return Item::Error;
         }
         let condition = self.value_of(require.condition(), require);

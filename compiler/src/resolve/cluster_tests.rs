@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
-use kit_lang::ast;
+use kit_lang::{Diagnostic, ast};
 
 use super::Resolver;
 use crate::hir::{TestDecl, TextSpan};
+use crate::report::suggest;
 use crate::{codes, diagnostics};
 
 /// The only field of a test.
@@ -21,9 +22,8 @@ impl Resolver<'_> {
         let name = self.test_name(&written, name_span);
         let parameters = self.block(test.given());
         if self.program.modules.len() >= MAX_INNER_MODULES {
-            let message = || format!("more than {MAX_INNER_MODULES} tests and components");
-            self.report
-                .error(codes::TOO_MUCH, self.span(name_span), message);
+            let message = format!("more than {MAX_INNER_MODULES} tests and components");
+            self.fail(codes::TOO_MUCH, name_span, message, None);
             return None;
         }
         let mut fails_with = None;
@@ -48,12 +48,15 @@ impl Resolver<'_> {
 
     fn test_name(&mut self, written: &ast::StringExpr, span: TextSpan) -> Option<Rc<str>> {
         let Some(text) = written.plain_text().filter(|text| !text.trim().is_empty()) else {
-            self.error(span, diagnostics::invalid_test_name);
+            let message = "the name of a test must be a constant string that is not empty";
+            self.fail(codes::TEST_NAME, span, message, None);
             return None;
         };
         if let Some(first) = self.built.tests.iter().find(|other| *other.name == *text) {
-            let first = self.span(first.name_span);
-            self.error(span, |at| diagnostics::test_twice(at, first, &text));
+            let message = format!("two tests have the name \"{text}\"");
+            let error = Diagnostic::error(codes::TEST_NAME, self.span(span), message);
+            self.report
+                .push(error.with_label(self.span(first.name_span), "first test"));
             return None;
         }
         Some(Rc::from(text))
@@ -72,14 +75,22 @@ impl Resolver<'_> {
             return;
         };
         if key != FAILS_WITH {
+            let error = Diagnostic::error(
+                codes::WRONG_PLACE,
+                at,
+                format!("a test has no field `{key}`"),
+            );
+            let help = format!(
+                "parameters belong before the braces: `test \"…\" with {{ {key} = … }} {{ … }}`"
+            );
             self.report
-                .push(|names| diagnostics::unknown_test_field(names, at, &key, FAILS_WITH));
+                .push(suggest(error, &key, [FAILS_WITH], "").or_help(help));
             return;
         }
         if let Some((_, first)) = fails_with {
             let first = self.span(*first);
             self.report
-                .push(|_| diagnostics::field_twice(at, first, FAILS_WITH));
+                .push(diagnostics::field_twice(at, first, FAILS_WITH));
             return;
         }
         let text = match value {
@@ -88,9 +99,15 @@ impl Resolver<'_> {
         };
         match text {
             Some(text) => *fails_with = Some((Rc::from(text), span)),
-            None => self
-                .report
-                .push(|_| diagnostics::invalid_expected_error(at, FAILS_WITH)),
+            None => self.report.push(
+                diagnostics::mismatch(
+                    at,
+                    FAILS_WITH,
+                    "an error code or a part of a message",
+                    "another value",
+                )
+                .with_help("use a constant string, such as \"KIT5004\""),
+            ),
         }
     }
 }

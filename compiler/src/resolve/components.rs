@@ -2,6 +2,7 @@
 //! all clusters.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 
 use kit_lang::ast;
 
@@ -19,15 +20,15 @@ pub(super) struct Outer<'a> {
     pub(super) name_spans: &'a [(Name, TextSpan)],
     kinds: &'a [DeclKind],
     pub(super) by_name: &'a Bindings,
-    used: &'a RefCell<Vec<bool>>,
+    used: &'a RefCell<BTreeSet<Name>>,
     /// True in a test, which can also use the parameters, resources and groups.
     pub(super) sees_all: bool,
 }
 
 impl Outer<'_> {
     pub(super) fn find(&self, name: Name) -> Option<Found> {
-        let (index, _, binding) = self.by_name.get_full(&name)?;
-        Resolver::mark_used(self.used, index);
+        let binding = self.by_name.get(&name)?;
+        self.used.borrow_mut().insert(name);
         Some(match binding {
             Binding::Def(index) => Found::Def(
                 DefRef {
@@ -43,30 +44,29 @@ impl Outer<'_> {
     /// The place of a name that a component can use. Constants are returned, because some depend on
     /// a parameter and cannot be used.
     pub(super) fn visible(&self, name: Name) -> Option<(TextSpan, Option<DefRef>)> {
-        match self.by_name.get(&name)? {
-            Binding::Def(index) => {
-                let (kind, (_, span)) = (
-                    self.kinds[*index as usize],
-                    self.name_spans[*index as usize],
-                );
-                if self.sees_all {
-                    return Some((span, None));
-                }
-                let constant = (kind == DeclKind::Let).then_some(DefRef {
+        let index = match *self.by_name.get(&name)? {
+            Binding::Def(index) => index,
+            Binding::Module(_, span) => return Some((span, None)),
+        };
+        let (_, span) = self.name_spans[index as usize];
+        match self.kinds[index as usize] {
+            _ if self.sees_all => Some((span, None)),
+            DeclKind::Let => Some((
+                span,
+                Some(DefRef {
                     module: self.module,
-                    index: *index,
-                });
-                (!kind.is_of_cluster()).then_some((span, constant))
-            }
-            Binding::Module(_, span) => Some((*span, None)),
+                    index,
+                }),
+            )),
+            kind => (!kind.is_of_cluster()).then_some((span, None)),
         }
     }
 
     /// Marks a module as used by one of its data sources.
     pub(super) fn mark_module_used(&self, module: u16) {
-        for (index, binding) in self.by_name.values().enumerate() {
+        for (name, binding) in self.by_name {
             if binding.module() == Some(module) {
-                Resolver::mark_used(self.used, index);
+                self.used.borrow_mut().insert(*name);
             }
         }
     }
@@ -91,7 +91,7 @@ impl Resolver<'_> {
         declarations: &[ast::Decl],
         is_test: bool,
     ) -> (u16, Module) {
-        let module = u16::try_from(self.program.modules.len()).unwrap_or(u16::MAX);
+        let module = self.program.next_module();
         let name = self.program.modules[self.module as usize].name.clone();
         let empty = || Module {
             is_component: true,
@@ -190,9 +190,12 @@ impl Resolver<'_> {
         let path = self.path_of(def);
         let name = self.program.names.intern(&path);
         if !self.built.errors.may_declare(&path) && self.built.undefined.insert(name) {
-            self.error(span, |span| {
-                diagnostics::not_visible(span, true, (kind, &path), None)
-            });
+            self.report.push(diagnostics::not_visible(
+                self.span(span),
+                true,
+                (kind, &path),
+                None,
+            ));
         }
         false
     }

@@ -1,12 +1,12 @@
 //! Data sources: their declarations, and paths such as `meta.aws.region`.
 
-use kit_lang::ast;
-use kit_lang::to_u32;
+use kit_lang::{Diagnostic, Span, ast, to_u32};
 
 use super::Resolver;
-use crate::diagnostics;
 use crate::hir::{Binding, Expr, ExprId, MetaEntry, MetaKind, MetaPath, Target, TextSpan, Ty};
 use crate::names::DECLARED_BY_FILES;
+use crate::report::suggest;
+use crate::{codes, diagnostics};
 
 impl Resolver<'_> {
     /// Declares the data sources of the file. They come first because a file has no order.
@@ -24,9 +24,12 @@ impl Resolver<'_> {
             };
             let span = Self::name_span(&written);
             if !self.built.is_std && !DECLARED_BY_FILES.contains(&written.text()) {
-                let at = self.span(span);
+                let name = written.text();
+                let message =
+                    format!("the data source `{name}` is reserved for the standard library");
+                let error = Diagnostic::error(codes::STDLIB_ONLY, self.span(span), message);
                 self.report
-                    .push(|names| diagnostics::undeclarable_data_source(names, at, written.text()));
+                    .push(suggest(error, name, DECLARED_BY_FILES, "files can declare"));
             }
             let name = self.intern(&written);
             let kind = MetaKind::Group(self.data_source_entries(metadata.entries()));
@@ -86,13 +89,10 @@ impl Resolver<'_> {
     /// Resolves `meta.aws.region`, `meta.aws.image("…")`, and fields of their values.
     pub(super) fn data_source(
         &mut self,
-        expr: &ast::Expr,
+        path: &[ast::Name],
         args: Option<Vec<ExprId>>,
         span: TextSpan,
     ) -> Expr {
-        let Some(path) = field_path(expr) else {
-            return Expr::Error;
-        };
         let modules = self.visible_modules();
         let Some(first) = path.first() else {
             return Expr::Error;
@@ -121,9 +121,8 @@ impl Resolver<'_> {
                     .flat_map(|module| &program.module(*module).metadata);
                 let known = known.map(|entry| program.names.text(entry.name));
                 let span = self.span(Self::name_span(first));
-                self.report.push(|names| {
-                    diagnostics::unknown_data_source(names, span, "", first.text(), known)
-                });
+                self.report
+                    .push_with(|| unknown(span, "", first.text(), known));
             }
             return Expr::Error;
         };
@@ -149,9 +148,8 @@ impl Resolver<'_> {
                 let known = entries.iter().map(|entry| names.text(entry.name));
                 let prefix = self.program.meta_name(&target) + ".";
                 let span = self.span(Self::name_span(written));
-                self.report.push(|names| {
-                    diagnostics::unknown_data_source(names, span, &prefix, written.text(), known)
-                });
+                self.report
+                    .push_with(|| unknown(span, &prefix, written.text(), known));
                 return Expr::Error;
             };
             target.indexes.push(to_u32(found));
@@ -161,10 +159,9 @@ impl Resolver<'_> {
             return Expr::Meta(Box::new(target), args.map(Into::into));
         }
         let name = self.program.meta_name(&target);
-        self.error(span, |span| {
-            diagnostics::incomplete_data_source(span, &name)
-        });
-        Expr::Error
+        let message = format!("`meta.{name}` is a group of data sources, not a value");
+        let help = format!("use one of them: `meta.{name}.…`");
+        self.fail(codes::UNKNOWN_METADATA, span, message, Some(&help))
     }
 
     /// Returns the modules whose data sources can be used here: the imported ones, then this one.
@@ -203,15 +200,32 @@ impl Resolver<'_> {
     }
 }
 
-/// Returns the names of the fields in `meta.a.b`, or none if the expression is incomplete.
-fn field_path(expr: &ast::Expr) -> Option<Vec<ast::Name>> {
-    let mut path = Vec::new();
-    let mut at = expr.clone();
+/// Returns the names after `meta` in `meta.a.b`. None for other expressions.
+pub(super) fn path_in_meta(expr: &ast::FieldExpr) -> Option<Vec<ast::Name>> {
+    let (mut path, mut at) = (Vec::new(), ast::Expr::Field(expr.clone()));
     // The depth of the tree is limited.
     while let ast::Expr::Field(field) = &at {
         path.extend(field.field());
         at = field.base()?;
     }
     path.reverse();
-    Some(path)
+    matches!(at, ast::Expr::Name(root) if root.name()?.text() == "meta").then_some(path)
+}
+
+/// The error of `meta.{prefix}{name}`.
+fn unknown<'n>(
+    span: Span,
+    prefix: &str,
+    name: &str,
+    known: impl Iterator<Item = &'n str>,
+) -> Diagnostic {
+    let message = format!("unknown data source `meta.{prefix}{name}`");
+    let error = Diagnostic::error(codes::UNKNOWN_METADATA, span, message);
+    let declare = DECLARED_BY_FILES
+        .contains(&name)
+        .then(|| format!("declare its values: `metadata {name} {{ … }}`"));
+    match diagnostics::add_use(name).or(declare) {
+        Some(help) if prefix.is_empty() => error.with_help(help),
+        _ => suggest(error, name, known, "known names"),
+    }
 }

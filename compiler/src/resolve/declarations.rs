@@ -4,12 +4,12 @@ use kit_lang::SyntaxKind;
 use kit_lang::ast::{self, AstNode, Decl};
 
 use super::Resolver;
-use crate::diagnostics;
 use crate::hir::{
     Binding, Cluster, DeclKind, DefKind, FieldTy, FnParam, Item, MovedDecl, Refinement, Target,
     TextSpan, Ty,
 };
 use crate::names::BUILT_IN_NAMES;
+use crate::{codes, diagnostics};
 
 /// Declarations. Their names are declared before their bodies are resolved, because a file has no
 /// order.
@@ -36,7 +36,12 @@ impl Resolver<'_> {
         let span = Self::name_span(&written);
         let name = self.intern(&written);
         if BUILT_IN_NAMES.contains(&written.text()) {
-            self.error(span, |at| diagnostics::reserved_name(at, written.text()));
+            self.fail(
+                codes::DECLARED_TWICE,
+                span,
+                format!("`{}` is a built-in name", written.text()),
+                None,
+            );
         }
         let index = u32::try_from(self.kinds.len()).ok()?;
         if kind == DeclKind::Output {
@@ -195,29 +200,51 @@ impl Resolver<'_> {
             Decl::Test(_) => ("test", true),
             _ => return,
         };
-        let span = self.span(TextSpan::at(
-            Self::text_span(declaration).start,
-            keyword.len(),
-        ));
-        if self.outer.is_some() {
-            if !is_allowed_in_component(declaration) {
-                self.report
-                    .push(|_| diagnostics::not_in_component(span, keyword));
+        let span = TextSpan::at(Self::text_span(declaration).start, keyword.len());
+        let (code, place, help) = if self.outer.is_some() {
+            if is_allowed_in_component(declaration) {
+                return;
             }
-        } else if keyword.starts_with("extern") && !is_allowed_in_module {
-            self.report
-                .push(|_| diagnostics::only_in_std(span, keyword));
-        } else if self.module != 0 && !self.built.is_std && !is_allowed_in_module {
+            (
+                codes::WRONG_PLACE,
+                "component",
+                "move it to the top level of the file",
+            )
+        } else if is_allowed_in_module {
+            return;
+        } else if keyword.starts_with("extern") {
+            return self
+                .report
+                .push(diagnostics::only_in_std(self.span(span), keyword));
+        } else {
             // A file with a cluster is reported where it is used.
-            let file = declaration.syntax().parent();
-            if !file.is_some_and(|file| {
-                file.children()
-                    .any(|other| other.kind() == SyntaxKind::CLUSTER)
-            }) {
-                self.report
-                    .push(|_| diagnostics::not_in_used_module(span, keyword));
+            let mut others = declaration
+                .syntax()
+                .parent()
+                .into_iter()
+                .flat_map(|file| file.children());
+            if self.module == 0
+                || self.built.is_std
+                || others.any(|other| other.kind() == SyntaxKind::CLUSTER)
+            {
+                return;
             }
-        }
+            (
+                codes::IN_MODULE,
+                "module",
+                "move it to the file of the cluster, or into a component",
+            )
+        };
+        let help = match keyword {
+            "metadata" => "only the file of the cluster can declare data sources",
+            _ => help,
+        };
+        self.fail(
+            code,
+            span,
+            format!("`{keyword}` is not allowed in a {place}"),
+            Some(help),
+        );
     }
 
     /// Reports values among the declarations. Their names count as declared.
@@ -226,10 +253,18 @@ impl Resolver<'_> {
             let Some(key) = field.key().and_then(|key| key.plain_text()) else {
                 continue;
             };
-            let span = self.span(TextSpan::at(Self::text_span(&field).start, key.len()));
+            let span = TextSpan::at(Self::text_span(&field).start, key.len());
             let name = self.program.names.intern(&key);
             self.built.undefined.insert(name);
-            self.report.push(|_| diagnostics::value_in_file(span, &key));
+            let message = format!("expected a declaration, found the value of `{key}`");
+            let name = if key == "let" { "name" } else { &key };
+            let help = match name {
+                "cluster" => "remove the `=`".to_owned(),
+                _ => {
+                    format!("use `let {name} = …`; values of parameters belong in a parameter file")
+                }
+            };
+            self.fail(codes::VALUE_IN_FILE, span, message, Some(&help));
         }
     }
 
@@ -298,7 +333,7 @@ impl Resolver<'_> {
     fn group(&mut self, group: &ast::Group) -> DefKind {
         let mut role = None;
         if let Some(path) = group.role() {
-            match self.type_path(&path) {
+            match self.type_path(&path, "a role") {
                 Some((def, DeclKind::Role)) => role = Some(def),
                 Some((def, kind)) => {
                     self.wrong_definition(Self::text_span(&path), "a role", def, kind);
@@ -328,7 +363,7 @@ impl Resolver<'_> {
         let Some(path) = role.base() else {
             return own;
         };
-        self.type_path(&path);
+        self.type_path(&path, "a role");
         let name_of = |item: &ast::ExternItem| match item {
             ast::ExternItem::Field(field) => field.name().map(|name| name.text().to_owned()),
             _ => None,

@@ -3,10 +3,10 @@
 use kit_lang::ast::{self, LiteralValue, PatternAlternative};
 use kit_lang::to_u32;
 
+use super::data_sources::path_in_meta;
 use super::{Found, Resolver, types};
-use crate::diagnostics;
 use crate::hir::{Arm, DeclKind, DefRef, Expr, ExprId, Pattern, Target, TextSpan};
-use crate::names::Name;
+use crate::{codes, diagnostics};
 
 /// The maximum depth of an expression, including chains of operators and fields. Later passes are
 /// recursive.
@@ -17,7 +17,13 @@ impl Resolver<'_> {
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> ExprId {
         let span = Self::text_span(expr);
         if self.depth >= MAX_EXPRESSION_DEPTH {
-            self.error(span, |at| diagnostics::too_deep(at, MAX_EXPRESSION_DEPTH));
+            let message = format!("the expression has more than {MAX_EXPRESSION_DEPTH} levels");
+            self.fail(
+                codes::TOO_MUCH,
+                span,
+                message,
+                Some("name parts of it with `let`"),
+            );
             return self.error_expr(span);
         }
         self.depth += 1;
@@ -46,17 +52,17 @@ impl Resolver<'_> {
             ast::Expr::Paren(_) => Expr::Error,
             ast::Expr::Construct(construct) if construct.block().is_none() => Expr::Error,
             ast::Expr::Construct(construct) => {
-                let found = construct.type_path().and_then(|path| self.type_path(&path));
+                let expected = "a resource type or a component";
+                let found = construct
+                    .type_path()
+                    .and_then(|path| self.type_path(&path, expected));
                 let items = self.block(construct.block());
                 match found {
                     Some((def, DeclKind::ResourceType | DeclKind::Component)) => Expr::Construct {
                         def,
                         items: items.into(),
                     },
-                    Some((def, kind)) => {
-                        self.wrong_definition(span, "a resource type or a component", def, kind);
-                        Expr::Error
-                    }
+                    Some((def, kind)) => self.wrong_definition(span, expected, def, kind),
                     None => Expr::Error,
                 }
             }
@@ -115,7 +121,11 @@ impl Resolver<'_> {
                     patterns.push(match types::scalar(name.text()) {
                         Some(ty) => Pattern::Type(ty, span),
                         None => {
-                            self.error(span, |at| diagnostics::invalid_pattern(at, name.text()));
+                            let message = format!(
+                                "expected a literal, a range, a scalar type or `_`, found `{}`",
+                                name.text()
+                            );
+                            self.fail(codes::MATCH_ARMS, span, message, None);
                             Pattern::Value(self.error_expr(span))
                         }
                     });
@@ -148,8 +158,7 @@ impl Resolver<'_> {
             LiteralValue::Percent(percent) => Ok(Expr::Percent(i64::from(percent))),
         };
         expr.unwrap_or_else(|_| {
-            self.error(span, diagnostics::overflow);
-            Expr::Error
+            self.fail(codes::ARITHMETIC, span, "the value exceeds 64 bits", None)
         })
     }
 
@@ -169,30 +178,32 @@ impl Resolver<'_> {
             );
             return Expr::Local(to_u32(slot));
         }
-        let found = self.find_definition(written, name, "a value");
+        let found = self.find_definition(written, "a value");
         found.map_or(Expr::Error, |(def, kind)| {
             self.definition_as_value(def, kind, Self::name_span(written))
         })
     }
 
     /// The definition that a name refers to. Reports other names: `expected` is for the message.
-    fn find_definition(
+    pub(super) fn find_definition(
         &mut self,
         written: &ast::Name,
-        name: Name,
         expected: &str,
     ) -> Option<(DefRef, DeclKind)> {
+        let name = self.intern(written);
         match self.find(name) {
             Some(Found::Def(def, kind)) => {
                 self.record(written, Target::Def(def));
                 return Some((def, kind));
             }
-            Some(Found::Module(Some(_))) => self.wrong_kind(
-                Self::name_span(written),
-                expected,
-                DeclKind::Module,
-                written.text(),
-            ),
+            Some(Found::Module(Some(_))) => {
+                self.wrong_kind(
+                    Self::name_span(written),
+                    expected,
+                    DeclKind::Module,
+                    written.text(),
+                );
+            }
             Some(Found::Module(None)) => {}
             None => self.undefined(written, name),
         }
@@ -206,18 +217,18 @@ impl Resolver<'_> {
         match kind {
             DeclKind::Param | DeclKind::Resource | DeclKind::Group if self.only_constants => {
                 let path = self.path_of(def);
-                self.error(span, |span| {
-                    diagnostics::not_visible(span, false, (kind, &path), None)
-                });
+                self.report.push(diagnostics::not_visible(
+                    self.span(span),
+                    false,
+                    (kind, &path),
+                    None,
+                ));
                 Expr::Error
             }
             DeclKind::Param | DeclKind::Let | DeclKind::Resource | DeclKind::Group => {
                 Expr::Def(def)
             }
-            _ => {
-                self.wrong_definition(span, "a value", def, kind);
-                Expr::Error
-            }
+            _ => self.wrong_definition(span, "a value", def, kind),
         }
     }
 
@@ -232,8 +243,8 @@ impl Resolver<'_> {
         let (Some(base), Some(written)) = (field.base(), field.field()) else {
             return Expr::Error;
         };
-        if self.is_data_source(&base) {
-            return self.data_source(&ast::Expr::Field(field.clone()), args, span);
+        if let Some(path) = path_in_meta(field) {
+            return self.data_source(&path, args, span);
         }
         if let Some(module) = self.module_of(&base) {
             let found = module.and_then(|module| self.find_in_module(module, &written));
@@ -270,22 +281,6 @@ impl Resolver<'_> {
         }
     }
 
-    /// True if a chain of fields begins with `meta`.
-    fn is_data_source(&self, expr: &ast::Expr) -> bool {
-        let mut expr = expr.clone();
-        // The depth of the tree is limited.
-        while let ast::Expr::Field(field) = expr {
-            let Some(base) = field.base() else {
-                return false;
-            };
-            expr = base;
-        }
-        let ast::Expr::Name(name) = expr else {
-            return false;
-        };
-        name.name().is_some_and(|name| name.text() == "meta")
-    }
-
     /// The module that an expression names. `Some(None)` if the module was not found.
     fn module_of(&self, expr: &ast::Expr) -> Option<Option<u16>> {
         let ast::Expr::Name(name) = expr else {
@@ -317,17 +312,18 @@ impl Resolver<'_> {
                 let at = Self::name_span(&written);
                 let name = self.intern(&written);
                 if self.is_variable(name) {
-                    self.wrong_kind(at, "a function", DeclKind::Variable, written.text());
-                    return Expr::Error;
+                    return self.wrong_kind(at, "a function", DeclKind::Variable, written.text());
                 }
-                let found = self.find_definition(&written, name, "a function");
+                let found = self.find_definition(&written, "a function");
                 found.map_or(Expr::Error, |(def, kind)| self.call_of(def, kind, args, at))
             }
             Some(ast::Expr::Field(field)) => self.field_expr(&field, Some(args), span),
-            _ => {
-                self.error(span, diagnostics::not_callable);
-                Expr::Error
-            }
+            _ => self.fail(
+                codes::WRONG_PLACE,
+                span,
+                "only functions and methods can be called",
+                None,
+            ),
         }
     }
 
@@ -338,7 +334,6 @@ impl Resolver<'_> {
                 args: args.into(),
             };
         }
-        self.wrong_definition(at, "a function", def, kind);
-        Expr::Error
+        self.wrong_definition(at, "a function", def, kind)
     }
 }

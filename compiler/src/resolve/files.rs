@@ -1,7 +1,6 @@
 //! Calls of `file`.
 
-use kit_lang::Diagnostic;
-use kit_lang::ast::{self, AstNode as _};
+use kit_lang::ast;
 
 use super::{Found, Resolver};
 use crate::files::FILE_FUNCTION;
@@ -34,31 +33,32 @@ impl Resolver<'_> {
             [ast::Expr::String(path)] => path.plain_text(),
             [_] => None,
             _ => {
-                self.error(span, |span| {
-                    diagnostics::argument_count(span, FILE_FUNCTION, ["path"], args.len())
-                });
+                self.report.push(diagnostics::argument_count(
+                    self.span(span),
+                    FILE_FUNCTION,
+                    ["path"],
+                    args.len(),
+                ));
                 return Expr::Error;
             }
         };
         let Some(path) = path else {
-            let span = args[0].span(self.built.source);
-            self.report.push(|_| {
-                let message = "the path of `file` must be a string literal without `${…}`";
-                Diagnostic::error(codes::UNSUPPORTED, span, message).with_help(
-                    "Kit reads files before it computes values; choose between files with `if` or `match`",
-                )
-            });
-            return Expr::Error;
+            let message = "the path of `file` must be a string literal without `${…}`";
+            let help = "Kit reads files before it computes values; choose between files with `if` or `match`";
+            return self.fail(
+                codes::UNSUPPORTED,
+                Self::text_span(&args[0]),
+                message,
+                Some(help),
+            );
         };
         match self.program.files.get(&(self.built.source, path)) {
             Some(Some(file)) => Expr::File(file.clone()),
             Some(None) => Expr::Error,
             None => {
-                self.error(span, |span| {
-                    let message = "`file` is supported only in the file of a cluster, its modules and its tests";
-                    Diagnostic::error(codes::UNSUPPORTED, span, message)
-                });
-                Expr::Error
+                let message =
+                    "`file` is supported only in the file of a cluster, its modules and its tests";
+                self.fail(codes::UNSUPPORTED, span, message, None)
             }
         }
     }

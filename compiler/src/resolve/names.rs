@@ -1,12 +1,28 @@
 //! Lookup of names: variables, definitions of the file, of its component and of other modules.
 
-use kit_lang::SyntaxKind;
-use kit_lang::ast::{self, AstNode as _};
+use kit_lang::{Diagnostic, SyntaxKind, ast};
 
 use super::{Found, Resolver, TextSpan};
-use crate::diagnostics;
-use crate::hir::{Binding, DeclKind, DefRef, Target};
-use crate::names::Name;
+use crate::hir::{Binding, DeclKind, DefRef, Expr, Target};
+use crate::names::{BUILT_IN_TYPES, Name};
+use crate::report::{listed, suggest};
+use crate::{codes, diagnostics};
+
+/// Common constants and types of other languages, and those of Kit.
+const SYNONYMS: [(&str, &str); 12] = [
+    ("null", "none"),
+    ("nil", "none"),
+    ("yes", "true"),
+    ("on", "true"),
+    ("no", "false"),
+    ("off", "false"),
+    ("integer", "int"),
+    ("number", "int"),
+    ("boolean", "bool"),
+    ("str", "string"),
+    ("string", "string"),
+    ("text", "string"),
+];
 
 impl Resolver<'_> {
     /// Adds a variable to the scope.
@@ -73,10 +89,18 @@ impl Resolver<'_> {
             let public = defs
                 .map(|(name, _)| names.text(*name))
                 .filter(|name| !name.starts_with('_'));
-            let is_private = is_private && target.by_name.contains_key(&name);
-            self.report.push(|names| {
-                diagnostics::not_in_module(names, span, &target.name, text, public, is_private)
-            });
+            let module = &target.name;
+            let error = |message| Diagnostic::error(codes::NOT_IN_MODULE, span, message);
+            self.report
+                .push_with(|| match is_private && target.by_name.contains_key(&name) {
+                    true => error(format!("`{text}` is private to the module `{module}`")),
+                    false => suggest(
+                        error(format!("the module `{module}` has no `{text}`")),
+                        text,
+                        public,
+                        "names of the module",
+                    ),
+                });
         }
         None
     }
@@ -95,12 +119,16 @@ impl Resolver<'_> {
             .to_owned()
     }
 
-    /// A type or role by its path: `aws.Machine` or `Port`.
-    pub(super) fn type_path(&mut self, path: &ast::TypePath) -> Option<(DefRef, DeclKind)> {
+    /// A type or role by its path: `aws.Machine` or `Port`. `expected` is for messages.
+    pub(super) fn type_path(
+        &mut self,
+        path: &ast::TypePath,
+        expected: &str,
+    ) -> Option<(DefRef, DeclKind)> {
         let name = path.name()?;
         match path.module() {
             Some(module) => self.type_in_module(&module, &name),
-            None => self.type_in_file(&name),
+            None => self.find_definition(&name, expected),
         }
     }
 
@@ -112,7 +140,7 @@ impl Resolver<'_> {
         let interned = self.intern(module);
         let found = match self.find(interned) {
             Some(Found::Module(found)) => found?,
-            Some(Found::Def(_, DeclKind::Error)) => return None,
+
             Some(Found::Def(_, kind)) => {
                 self.wrong_kind(Self::name_span(module), "a module", kind, module.text());
                 return None;
@@ -126,33 +154,24 @@ impl Resolver<'_> {
         self.find_in_module(found, name)
     }
 
-    pub(super) fn type_in_file(&mut self, written: &ast::Name) -> Option<(DefRef, DeclKind)> {
-        let name = self.intern(written);
-        match self.find(name) {
-            Some(Found::Def(def, kind)) => {
-                self.record(written, Target::Def(def));
-                Some((def, kind))
-            }
-            Some(Found::Module(_)) => None,
-            None => {
-                self.undefined(written, name);
-                None
-            }
-        }
-    }
-
+    /// Reports a name of another kind than `expected`, and returns the error expression.
     pub(super) fn wrong_kind(
         &mut self,
         span: TextSpan,
         expected: &str,
         kind: DeclKind,
-        path: &str,
-    ) {
-        if kind != DeclKind::Error {
-            self.error(span, |span| {
-                diagnostics::wrong_kind(span, expected, kind, path)
-            });
-        }
+        name: &str,
+    ) -> Expr {
+        let help = match kind {
+            DeclKind::Error => return Expr::Error,
+            DeclKind::Fn => Some(format!("call it: `{name}(…)`")),
+            DeclKind::Component => Some(format!("create an instance: `{name} {{ … }}`")),
+            DeclKind::Role => Some(format!("declare a group: `group name: {name} {{ … }}`")),
+            DeclKind::Module => Some(format!("use one of its names: `{name}.…`")),
+            _ => None,
+        };
+        let message = format!("expected {expected}, found the {} `{name}`", kind.name());
+        self.fail(codes::WRONG_PLACE, span, message, help.as_deref())
     }
 
     pub(super) fn wrong_definition(
@@ -161,8 +180,8 @@ impl Resolver<'_> {
         expected: &str,
         def: DefRef,
         kind: DeclKind,
-    ) {
-        self.wrong_kind(span, expected, kind, &self.path_of(def));
+    ) -> Expr {
+        self.wrong_kind(span, expected, kind, &self.path_of(def))
     }
 
     /// Returns the only module of the file that defines a name.
@@ -180,93 +199,94 @@ impl Resolver<'_> {
             .map(|(name, _)| *name)
     }
 
-    /// Reports an undefined name, once in a file, unless a declaration with a syntax error may
-    /// declare it.
+    /// True the first time that a name is undefined in a file, unless a declaration with a syntax
+    /// error may declare it.
+    fn is_newly_undefined(&mut self, written: &ast::Name, name: Name) -> bool {
+        self.built.undefined.insert(name) && !self.built.errors.may_declare(written.text())
+    }
+
     pub(super) fn undefined(&mut self, written: &ast::Name, name: Name) {
-        let (text, span) = (written.text(), Self::name_span(written));
-        if span.start < self.bare_string_end
-            || self.built.errors.may_declare(text)
-            || !self.built.undefined.insert(name)
-        {
+        if !self.is_newly_undefined(written, name) {
             return;
         }
-        let field = written
-            .token()
-            .parent()
-            .and_then(|node| node.parent())
-            .and_then(ast::FieldExpr::cast);
-        let field = field.and_then(|field| field.field());
-        if let Some((string, end)) = bare_string(written) {
-            self.bare_string_end = end;
-            self.error(span, |span| {
-                diagnostics::unquoted_string(span, text, &string)
-            });
-            return;
-        }
-        if let Some(module) = self
+        let (text, span) = (written.text(), written.span(self.built.source));
+        let error = Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{text}`"));
+        let names = &self.program.names;
+        let module = self
             .module_with(name)
-            .filter(|_| text.starts_with(char::is_uppercase))
-        {
-            let (span, module) = (self.span(span), self.program.names.text(module));
-            self.report
-                .push(|_| diagnostics::name_of_module(span, module, text));
+            .filter(|_| text.starts_with(char::is_uppercase));
+        let parent = written.token().parent_ancestors().nth(1);
+        let help = match parent.map(|node| node.kind()) {
+            Some(SyntaxKind::CALL_EXPR) => "declare it with `fn`",
+            _ => "declare it with `let` or `param`; a string needs quotes",
+        };
+        let file = self.outer.iter().filter(|outer| outer.sees_all);
+        let known = self
+            .scope
+            .iter()
+            .map(|(name, _)| name)
+            .chain(self.built.by_name.keys())
+            .chain(file.flat_map(|outer| outer.by_name.keys()))
+            .map(|name| names.text(*name));
+        self.report.push_with(|| {
+            if let Some(module) = module {
+                use_instead(error, &format!("{}.{text}", names.text(module)), false)
+            } else if let Some(own) = synonym(text, false) {
+                use_instead(error, own, true)
+            } else if let Some(help) = diagnostics::add_use(text) {
+                error.with_help(help)
+            } else {
+                suggest(error, text, known, "").or_help(help)
+            }
+        });
+    }
+
+    pub(super) fn undefined_type(&mut self, written: &ast::Name, name: Name) {
+        if !self.is_newly_undefined(written, name) {
             return;
         }
-        let is_called = written
-            .token()
-            .parent_ancestors()
-            .nth(1)
-            .is_some_and(|node| node.kind() == SyntaxKind::CALL_EXPR);
-        let (scope, by_name, names) = (&self.scope, &self.built.by_name, &self.program.names);
-        let file = self.outer.iter().filter(|outer| outer.sees_all);
-        let known = scope
+        let (text, span) = (written.text(), written.span(self.built.source));
+        let error = Diagnostic::error(codes::UNDEFINED, span, format!("undefined type `{text}`"));
+        let declared = self
+            .name_spans
             .iter()
-            .map(|(name, _)| *name)
-            .chain(by_name.keys().copied())
-            .chain(file.flat_map(|outer| outer.by_name.keys().copied()))
-            .map(|name| names.text(name));
-        let is_known = |name: &str| known.clone().any(|known| known == name);
-        let (source, span, errors) = (self.built.source, self.span(span), &self.built.errors);
-        self.report.push(|names| {
-            if let Some(field) = &field
-                && matches!(text, "var" | "local" | "param" | "params")
-                && (is_known(field.text()) || errors.may_declare(field.text()))
-            {
-                return diagnostics::value_by_name(span, field.span(source), text, field.text());
+            .zip(&self.kinds)
+            .filter(|(_, kind)| {
+                matches!(
+                    kind,
+                    DeclKind::Type | DeclKind::ResourceType | DeclKind::Component
+                )
+            })
+            .map(|((name, _), _)| self.program.names.text(*name));
+        let built_in = BUILT_IN_TYPES.iter().copied();
+        let help = match text.starts_with(char::is_uppercase) {
+            true => format!("declare it: `type {text} = …`"),
+            false => format!("built-in types: {}", listed(built_in.clone())),
+        };
+        self.report.push_with(|| match synonym(text, true) {
+            Some(own) => use_instead(error, own, true),
+            None if matches!(text, "none" | "null") => {
+                error.with_help("the type of an optional value ends with `?`, such as `string?`")
             }
-            match field
-                .as_ref()
-                .filter(|field| is_known(field.text()) && text.contains('_'))
-            {
-                Some(field) => diagnostics::resource_by_type(span, text, field.text()),
-                None => diagnostics::undefined(names, span, text, known.clone(), is_called),
-            }
+            None => suggest(error, text, built_in.chain(declared), "").or_help(help),
         });
     }
 }
 
-/// A string without quotes, such as `eu-west-1`, and its end: the widest expression with `-` that
-/// begins with a name and has no whitespace.
-fn bare_string(written: &ast::Name) -> Option<(String, u32)> {
-    let start = written.token().text_range().start();
-    let is_bare = |node: &kit_lang::SyntaxNode| {
-        node.text_range().start() == start
-            && matches!(
-                node.kind(),
-                SyntaxKind::BINARY_EXPR | SyntaxKind::FIELD_EXPR | SyntaxKind::NAME_EXPR
-            )
-            && node
-                .text()
-                .to_string()
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
-    };
-    let node = written
-        .token()
-        .parent_ancestors()
-        .take_while(is_bare)
-        .last()?;
-    let text = node.text().to_string();
-    text.contains('-')
-        .then(|| (text, node.text_range().end().into()))
+/// The name in Kit for a common name of other languages.
+fn synonym(name: &str, is_type: bool) -> Option<&'static str> {
+    let mut synonyms = SYNONYMS
+        .iter()
+        .filter(|(_, own)| BUILT_IN_TYPES.contains(own) == is_type);
+    synonyms
+        .find(|(other, _)| other.eq_ignore_ascii_case(name))
+        .map(|(_, own)| *own)
+}
+
+/// Adds the right name as help and as a fix.
+fn use_instead(error: Diagnostic, name: &str, is_safe: bool) -> Diagnostic {
+    let span = error.span;
+    error
+        .with_help(format!("use `{name}`"))
+        .with_fix(span, name, is_safe)
 }

@@ -4,7 +4,7 @@ use kit_lang::ast::{self, AstNode as _};
 use kit_lang::{SyntaxKind, SyntaxToken};
 
 use super::{Resolver, TextSpan};
-use crate::diagnostics;
+use crate::codes;
 use crate::hir::{Binding, DeclKind, Expr, InScript, Piece};
 use crate::names::{Name, is_word_char};
 
@@ -39,10 +39,7 @@ impl Resolver<'_> {
     pub(super) fn script(&mut self, script: &ast::Script, span: TextSpan) -> Expr {
         let text = script.content().text;
         if let Err(reason) = kit_graph::check_script(&text) {
-            self.error(span, |span| {
-                diagnostics::script_text(span, &reason.to_string())
-            });
-            return Expr::Error;
+            return self.fail(codes::SCRIPT_TEXT, span, reason.to_string(), None);
         }
         if let Some(token) = script.text() {
             let mut names = self.names_in(&token, false);
@@ -78,10 +75,8 @@ impl Resolver<'_> {
             else {
                 continue;
             };
-            if let Some(index) = self.built.by_name.get_index_of(&name) {
-                // Avoids a second warning.
-                Self::mark_used(&self.used, index);
-            }
+            // Avoids a second warning.
+            self.used.borrow_mut().insert(name);
             let offset =
                 |at: usize| u32::from(token.text_range().start()) + u32::try_from(at).unwrap_or(0);
             // With the closing braces of `{name}` and `{{ name }}`.

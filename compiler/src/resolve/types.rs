@@ -7,7 +7,6 @@ use kit_lang::ast::{self, ExternItem, LiteralTypeValue};
 use kit_lang::to_u32;
 
 use super::{Resolver, TextSpan};
-use crate::diagnostics;
 use crate::hir::{
     DeclKind, DefKind, DefRef, ExprRef, FieldTy, Item, Lit, Program, ROLE_VARIABLES, RecordTy,
     Target, Ty,
@@ -15,6 +14,9 @@ use crate::hir::{
 use crate::names::Name;
 use crate::report::Report;
 use crate::types::MAX_TYPE_PARTS;
+use crate::{codes, diagnostics};
+
+const UNION_OF_SCALARS: &str = "a union can have only scalar types and literals";
 
 impl Resolver<'_> {
     pub(super) fn read_type(&mut self, ty: &ast::Type) -> Ty {
@@ -40,10 +42,8 @@ impl Resolver<'_> {
                             return self.invalid_type(Self::text_span(&alternative), message);
                         }
                         _ => {
-                            return self.invalid_type(
-                                Self::text_span(&alternative),
-                                diagnostics::UNION_OF_SCALARS,
-                            );
+                            return self
+                                .invalid_type(Self::text_span(&alternative), UNION_OF_SCALARS);
                         }
                     }
                 }
@@ -81,7 +81,7 @@ impl Resolver<'_> {
     }
 
     fn invalid_type(&mut self, span: TextSpan, message: &str) -> Ty {
-        self.error(span, |span| diagnostics::invalid_type(span, message));
+        self.fail(codes::MISMATCH, span, message, None);
         Ty::Error
     }
 
@@ -112,7 +112,9 @@ impl Resolver<'_> {
                     Ty::Secret(Rc::new(inner))
                 }
                 ("secret", _) => {
-                    self.error(Self::text_span(&argument), diagnostics::secret_type);
+                    self.report.push(diagnostics::secret_type(
+                        self.span(Self::text_span(&argument)),
+                    ));
                     Ty::Error
                 }
                 (_, Ty::Config(def)) => Ty::Ref(def),
@@ -130,26 +132,10 @@ impl Resolver<'_> {
         }
         let interned = self.program.names.intern(text);
         if self.find(interned).is_none() {
-            if self.built.undefined.insert(interned) && !self.built.errors.may_declare(text) {
-                let span = self.span(Self::name_span(&name));
-                let is_type = |kind| {
-                    matches!(
-                        kind,
-                        DeclKind::Type | DeclKind::ResourceType | DeclKind::Component
-                    )
-                };
-                let declared = self
-                    .name_spans
-                    .iter()
-                    .zip(&self.kinds)
-                    .filter(|(_, kind)| is_type(**kind));
-                let declared = declared.map(|((name, _), _)| self.program.names.text(*name));
-                self.report
-                    .push(|names| diagnostics::undefined_type(names, span, text, declared));
-            }
+            self.undefined_type(&name, interned);
             return Ty::Error;
         }
-        let found = self.type_in_file(&name);
+        let found = self.find_definition(&name, "a type");
         self.type_of(found, span)
     }
 
@@ -181,7 +167,8 @@ impl Resolver<'_> {
         }
         if field.is_mutable() && !self.built.is_std {
             let keyword = TextSpan::at(Self::text_span(field).start, "mutable".len());
-            self.error(keyword, |at| diagnostics::only_in_std(at, "mutable"));
+            self.report
+                .push(diagnostics::only_in_std(self.span(keyword), "mutable"));
         }
         let ty = self.ty(field.ty());
         let outer = std::mem::replace(&mut self.scope, variables);
@@ -280,11 +267,21 @@ pub(super) fn check_aliases(program: &mut Program, report: &mut Report, module: 
     }
     // One error is enough for a long chain.
     let mut is_size_reported = false;
-    for (index, message) in search.invalid {
+    for (index, is_cycle) in search.invalid {
         let def = DefRef { module, index };
-        if message == diagnostics::TYPE_CYCLE || !std::mem::replace(&mut is_size_reported, true) {
-            let span = program.def_span(def);
-            report.push(|_| diagnostics::invalid_alias(span, &program.path_of(def), message));
+        let (span, name) = (program.def_span(def), program.path_of(def));
+        if is_cycle {
+            report.error(
+                codes::CYCLE,
+                span,
+                format!("the type `{name}` contains itself"),
+            );
+        } else if !std::mem::replace(&mut is_size_reported, true) {
+            report.error(
+                codes::TOO_MUCH,
+                span,
+                format!("the type `{name}` is too large or nested too deeply"),
+            );
         }
         if let DefKind::Type { ty, .. } =
             &mut program.modules[module as usize].defs[index as usize].kind
@@ -306,8 +303,7 @@ pub(super) fn check_aliases(program: &mut Program, report: &mut Report, module: 
             _ => None,
         };
         if let Some(message) = found {
-            let span = program.def_span(def);
-            report.push(|_| diagnostics::invalid_type(span, message));
+            report.error(codes::MISMATCH, program.def_span(def), message);
         }
     }
 }
@@ -326,7 +322,7 @@ fn hidden_problem(program: &Program, ty: &Ty) -> Option<&'static str> {
             alternatives
                 .iter()
                 .any(is_wrong)
-                .then_some(diagnostics::UNION_OF_SCALARS)
+                .then_some(UNION_OF_SCALARS)
         }
         _ => ty
             .inner_types()
@@ -339,7 +335,8 @@ struct AliasSearch<'p> {
     module: u16,
     /// The size of each type. None while it is computed.
     sizes: BTreeMap<u32, Option<Size>>,
-    invalid: Vec<(u32, &'static str)>,
+    /// Types that are too large, or, with true, contain themselves.
+    invalid: Vec<(u32, bool)>,
 }
 
 #[derive(Clone, Copy)]
@@ -366,7 +363,7 @@ impl AliasSearch<'_> {
         match self.sizes.get(&index) {
             Some(Some(size)) => return *size,
             Some(None) => {
-                self.invalid.push((index, diagnostics::TYPE_CYCLE));
+                self.invalid.push((index, true));
                 return ONE;
             }
             None => {}
@@ -378,7 +375,7 @@ impl AliasSearch<'_> {
             size.depth += 1;
         }
         if level >= MAX_ALIAS_DEPTH || size.depth > MAX_ALIAS_DEPTH || size.parts > MAX_TYPE_PARTS {
-            self.invalid.push((index, diagnostics::TYPE_SIZE));
+            self.invalid.push((index, false));
             size = ONE;
         }
         self.sizes.insert(index, Some(size));

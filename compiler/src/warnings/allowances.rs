@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use kit_lang::{Diagnostic, NodeOrToken, Parse, Span, SyntaxKind, SyntaxToken, TextRange, to_u32};
 
-use super::{WARNINGS, warn};
+use super::WARNINGS;
 use crate::codes;
 use crate::hir::{Allowance, Program, TextSpan};
-use crate::report::Report;
+use crate::report::{Report, suggest};
 use crate::sources::line_start;
 
 /// The start of such a comment after `#`.
@@ -116,37 +116,28 @@ fn largest_node(comment: &SyntaxToken, before: bool, first: usize) -> Option<Tex
 }
 
 /// Removes the allowed warnings. Returns the comments that allow nothing.
-pub(crate) fn allow(program: &Program, report: &mut Report) -> Vec<(Span, Allowance)> {
+pub(crate) fn allow<'p>(program: &'p Program, report: &mut Report) -> Vec<(Span, &'p Allowance)> {
     let files = program.modules.iter().filter(|module| !module.is_component);
-    let all = files.flat_map(|module| {
+    let all = Vec::from_iter(files.flat_map(|module| {
         module
             .allowances
             .iter()
-            .map(move |one| (one.code.1.in_source(module.source), one.clone(), false))
-    });
-    let mut all: Vec<(Span, Allowance, bool)> = all.collect();
-    if all.is_empty() {
-        return Vec::new();
-    }
+            .map(|one| (one.code.1.in_source(module.source), one))
+    }));
+    let mut idle = all.clone();
     report.retain_warnings(|warning| {
-        let mut allowed = false;
-        for (span, one, used) in &mut all {
+        let allows = |(span, one): &(Span, &Allowance)| {
             // A warning about a given value can be allowed where the file uses the value.
             let mut places =
                 std::iter::once(warning.span).chain(warning.labels.iter().map(|label| label.span));
             let line = one.line.start..one.line.end.max(one.line.start + 1);
-            let here =
-                places.any(|place| place.source == span.source && line.contains(&place.start));
-            if here && warning.code.as_str() == &*one.code.0 {
-                (allowed, *used) = (true, true);
-            }
-        }
-        !allowed
+            warning.code.as_str() == &*one.code.0
+                && places.any(|place| place.source == span.source && line.contains(&place.start))
+        };
+        idle.retain(|one| !allows(one));
+        !all.iter().any(allows)
     });
-    all.into_iter()
-        .filter(|(.., used)| !used)
-        .map(|(span, one, _)| (span, one))
-        .collect()
+    idle
 }
 
 /// Removes the allowed warnings, and reports useless comments.
@@ -157,7 +148,7 @@ pub(super) fn check(program: &Program, report: &mut Report) {
             let span = one.code.1.in_source(module.source);
             let message = format!("{} is allowed without a reason", one.code.0);
             let help = format!("add a reason: `# allow {}: …`", one.code.0);
-            warn(report, codes::NO_REASON, span, message, help);
+            report.warn(codes::NO_REASON, span, message, help);
         }
     }
     for (span, one) in idle {
@@ -166,7 +157,7 @@ pub(super) fn check(program: &Program, report: &mut Report) {
             // The warning may depend on parameters.
             continue;
         }
-        report.push(|names| {
+        report.push_with(|| {
             if WARNINGS.iter().any(|known| known.as_str() == code) {
                 return Diagnostic::warning(
                     codes::ALLOWS_NOTHING,
@@ -179,7 +170,7 @@ pub(super) fn check(program: &Program, report: &mut Report) {
             }
             let message = format!("`{code}` is not a warning");
             let error = Diagnostic::warning(codes::NO_SUCH_WARNING, span, message);
-            names.suggest(
+            suggest(
                 error,
                 code,
                 WARNINGS.iter().map(|known| known.as_str()),

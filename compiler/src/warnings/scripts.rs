@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::warn;
 use crate::codes;
-use crate::hir::{DefKind, Expr, ExprId, Item, Program, TextSpan};
+use crate::hir::{DefKind, Expr, ExprId, Program};
 use crate::names::words_of;
-use crate::report::Report;
+use crate::report::{Report, nearest};
+use crate::walk::nested_fields;
 
 /// The maximum number of constants between a `with` and its script.
 const MAX_STEPS: u32 = 8;
@@ -32,7 +32,7 @@ impl<'p> Variables<'p> {
                 let Expr::With { base, items } = expr else {
                     continue;
                 };
-                let names = items.iter().flat_map(|item| names_in(program, item));
+                let names = nested_fields(items).map(|(name, ..)| program.names.text(name));
                 match base_of(program, index, *base, MAX_STEPS) {
                     Base::Script(of, script, _) => {
                         let start = program.expr_span(of, script).start;
@@ -49,19 +49,6 @@ impl<'p> Variables<'p> {
     }
 }
 
-/// The names of the fields that an item sets, also under a condition.
-fn names_in<'p>(program: &'p Program, item: &'p Item) -> Vec<&'p str> {
-    match item {
-        Item::Field { name, .. } => vec![program.names.text(*name)],
-        Item::If(conditional) => conditional
-            .items
-            .iter()
-            .flat_map(|item| names_in(program, item))
-            .collect(),
-        _ => Vec::new(),
-    }
-}
-
 pub(super) fn find(program: &Program, index: u16, variables: &Variables<'_>, report: &mut Report) {
     let mut known: BTreeMap<(u16, ExprId), Words<'_>> = BTreeMap::new();
     let module = program.module(index);
@@ -75,7 +62,23 @@ pub(super) fn find(program: &Program, index: u16, variables: &Variables<'_>, rep
         let words = known
             .entry((of, script))
             .or_insert_with(|| words_of(text).collect());
-        unused_variables(program, index, items, words, report);
+        for (name, span, _) in nested_fields(items) {
+            let name = program.names.text(name);
+            if words.contains(name) || report.is_full() {
+                continue;
+            }
+            let help = match nearest(name, words.iter().copied().filter(|word| is_variable(word))) {
+                Some((near, _)) => format!("did you mean `{near}`?"),
+                None => format!("remove it, or use it as `${name}`"),
+            };
+            let message = format!("the script does not use the variable `{name}`");
+            report.warn(
+                codes::UNUSED_VARIABLE,
+                program.span(index, span),
+                message,
+                help,
+            );
+        }
     }
     for read in &module.in_scripts {
         let name = program.names.text(read.name);
@@ -87,39 +90,7 @@ pub(super) fn find(program: &Program, index: u16, variables: &Variables<'_>, rep
         let span = read.span.in_source(module.source);
         let message = format!("the script has no variable `{name}`");
         let help = format!("pass the value to the script: `with {{ {name} = … }}`");
-        warn(report, codes::ONLY_TEXT, span, message, help);
-    }
-}
-
-fn unused_variables(
-    program: &Program,
-    index: u16,
-    items: &[Item],
-    words: &Words<'_>,
-    report: &mut Report,
-) {
-    for item in items {
-        match item {
-            Item::Field { name, span, .. } => {
-                let name = program.names.text(*name);
-                if words.contains(name) {
-                    continue;
-                }
-                let span = program.span(index, TextSpan::at(span.start, name.len()));
-                let help = match report
-                    .nearest(name, words.iter().copied().filter(|word| is_variable(word)))
-                {
-                    Some(near) => format!("did you mean `{near}`?"),
-                    None => format!("remove it, or use it as `${name}`"),
-                };
-                let message = format!("the script does not use the variable `{name}`");
-                warn(report, codes::UNUSED_VARIABLE, span, message, help);
-            }
-            Item::If(conditional) => {
-                unused_variables(program, index, &conditional.items, words, report)
-            }
-            _ => {}
-        }
+        report.warn(codes::ONLY_TEXT, span, message, help);
     }
 }
 

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use super::warn;
 use crate::codes;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, TextSpan};
-use crate::names::{Name, own};
+use crate::names::own;
 use crate::report::Report;
+use crate::walk::nested;
 
 pub(super) fn find(program: &Program, module: u16, report: &mut Report) {
     if program.module(module).is_test {
@@ -21,7 +21,7 @@ pub(super) fn find(program: &Program, module: u16, report: &mut Report) {
                 let name = program.def_name(def);
                 let message = format!("the load balancer `{name}` has no targets");
                 let help = format!("add `load_balancers = [{name}]` to a machine");
-                warn(report, codes::ADVICE, program.def_span(def), message, help);
+                report.warn(codes::ADVICE, program.def_span(def), message, help);
             }
             DefKind::Group {
                 role: Some(role), ..
@@ -30,13 +30,7 @@ pub(super) fn find(program: &Program, module: u16, report: &mut Report) {
                     let message = "these labels are at the provider, and Docker's constraints do not see them";
                     let help = "for the Swarm, set `labels` in the group, or `node = { labels = … }` in a member; \
                                 `labels = {}` in the group ends this warning";
-                    warn(
-                        report,
-                        codes::ADVICE,
-                        program.span(module, span),
-                        message.to_owned(),
-                        help,
-                    );
+                    report.warn(codes::ADVICE, program.span(module, span), message, help);
                 }
             }
             _ => {}
@@ -84,27 +78,15 @@ fn machine_labels(program: &Program, group: DefRef) -> Option<TextSpan> {
     {
         machine = program.expr(def.module, value);
     }
-    let of_group = match machine {
-        Expr::With { items, .. } | Expr::Construct { items, .. } => span_of(items, labels),
+    let of_member = |item: &Item| match item {
+        Item::Member(member) if Item::field(&member.items, own::NODE).is_none() => {
+            Item::field_span(&member.items, labels)
+        }
         _ => None,
     };
-    of_group.or_else(|| of_members(program.group_items(group), labels))
-}
-
-fn of_members(items: &[Item], labels: Name) -> Option<TextSpan> {
-    items.iter().find_map(|item| match item {
-        Item::Member(member) if span_of(&member.items, own::NODE).is_none() => {
-            span_of(&member.items, labels)
-        }
-        Item::For(repeated) => of_members(&repeated.items, labels),
-        Item::If(conditional) => of_members(&conditional.items, labels),
-        _ => None,
-    })
-}
-
-fn span_of(items: &[Item], wanted: Name) -> Option<TextSpan> {
-    items.iter().find_map(|item| match item {
-        Item::Field { name, span, .. } if *name == wanted => Some(*span),
-        _ => None,
+    Item::field_span(machine.items(), labels).or_else(|| {
+        nested(program.group_items(group))
+            .into_iter()
+            .find_map(of_member)
     })
 }

@@ -1,6 +1,5 @@
 //! Names in strings that look like interpolations: `$name`, `{name}`.
 
-use super::warn;
 use crate::codes;
 use crate::hir::{Module, Program};
 use crate::names::is_word_char;
@@ -19,8 +18,7 @@ pub(super) fn find(program: &Program, module: &Module, text: &str, report: &mut 
             .filter(|field| !field.is_empty())
             .map_or_else(String::new, |field| format!(".{field}"));
         let message = format!("`{written}` is not replaced by a value");
-        warn(
-            report,
+        report.warn(
             codes::ONLY_TEXT,
             span,
             message,

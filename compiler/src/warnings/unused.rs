@@ -2,9 +2,8 @@
 
 use kit_lang::{Diagnostic, Span};
 
-use super::warn;
 use crate::codes;
-use crate::hir::{Module, Program, UnusedKind};
+use crate::hir::{DeclKind, Module, Program};
 use crate::report::Report;
 
 /// Reports unused names. In a module, only names that begin with `_` are reported: other files can
@@ -19,37 +18,23 @@ pub(super) fn find(
     for unused in &module.unused {
         let name = program.names.text(unused.name);
         let span = unused.span.in_source(module.source);
+        let message = format!("unused {} `{name}`", unused.kind.name());
         match unused.kind {
-            UnusedKind::Declared(kind) => {
-                if !is_root && !module.is_component && !name.starts_with('_') {
-                    continue;
-                }
-                let message = format!("unused {} `{name}`", kind.name());
-                warn(report, codes::UNUSED, span, message, "remove it, or use it");
-            }
-            UnusedKind::Module => {
-                let diagnostic = Diagnostic::warning(
-                    codes::UNUSED_MODULE,
-                    span,
-                    format!("unused module `{name}`"),
-                )
-                .with_help("remove the line");
-                report.push(|_| match whole_line(text, span) {
-                    Some(line) => diagnostic.with_fix(line, "", true),
-                    None => diagnostic,
+            DeclKind::Module => {
+                let warning = Diagnostic::warning(codes::UNUSED_MODULE, span, message)
+                    .with_help("remove the line");
+                report.push(match whole_line(text, span) {
+                    Some(line) => warning.with_fix(line, "", true),
+                    None => warning,
                 });
             }
-            UnusedKind::Variable if name.starts_with('_') => {}
-            UnusedKind::Variable => {
+            DeclKind::Variable if name.starts_with('_') => {}
+            DeclKind::Variable => {
                 let help = format!("if this is intended, rename it to `_{name}`");
-                warn(
-                    report,
-                    codes::UNUSED_VARIABLE,
-                    span,
-                    format!("unused variable `{name}`"),
-                    help,
-                );
+                report.warn(codes::UNUSED_VARIABLE, span, message, help);
             }
+            _ if !is_root && !module.is_component && !name.starts_with('_') => {}
+            _ => report.warn(codes::UNUSED, span, message, "remove it, or use it"),
         }
     }
 }

@@ -125,12 +125,7 @@ fn example_output_of_each_phase() {
         "swarm-sim.tree",
         &format!("{:#?}", kit_lang::parse(&text).syntax()),
     );
-    let mut sources = kit_compiler::Sources::new();
-    let root = sources.add("examples/swarm-sim.kit", text.as_str());
-    golden(
-        "swarm-sim.types",
-        &kit_compiler::describe(&mut sources, root),
-    );
+
     golden(
         "swarm-sim.graph.json",
         &compiled("swarm-sim.kit", "compile").to_pretty_string(),

@@ -94,8 +94,13 @@ pub fn framed(example: &str) -> String {
     }
     text.push_str(FRAME_BEGINS);
     for (sign, line) in FRAME {
-        // Hosts have no network.
-        let is_wanted = sign != "resource net " || !example.contains("ssh.Provider");
+        let is_wanted = match sign {
+            // Hosts have no network.
+            "resource net " => !example.contains("ssh.Provider"),
+            // Checking these modules takes longer than most examples.
+            "use std/swarm" | "use std/plain" => example.contains(&sign["use std/".len()..]),
+            _ => true,
+        };
         // A policy has its own `use` lines.
         let cluster = example
             .split_once("# -- policy.kit\n")

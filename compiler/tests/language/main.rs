@@ -13,7 +13,6 @@ mod codes;
 mod components;
 mod examples;
 mod files;
-mod fixes;
 mod frame;
 mod modules;
 mod prose;

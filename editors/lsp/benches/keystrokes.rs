@@ -145,11 +145,7 @@ fn keystrokes(
 ) -> (Vec<Duration>, Vec<Duration>) {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("one.kit");
-    let mut client = Client::start(
-        &[directory.path()],
-        &directory.path().join("pages"),
-        &["utf-8"],
-    );
+    let mut client = Client::start(&[directory.path()], &directory.path().join("pages"));
     client.open(&path, text);
     client.settle();
     let (mut taken, mut there) = (Vec::with_capacity(edits), Vec::with_capacity(edits));
@@ -195,11 +191,7 @@ fn memory() -> u64 {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("one.kit");
     let (text, (line, column)) = file(500);
-    let mut client = Client::start(
-        &[directory.path()],
-        &directory.path().join("pages"),
-        &["utf-8"],
-    );
+    let mut client = Client::start(&[directory.path()], &directory.path().join("pages"));
     client.open(&path, &text);
     client.settle();
     let mut early = 0;

@@ -3,14 +3,14 @@
 mod context;
 mod keywords;
 
-use kit_compiler::{Completed, Field, SymbolKind};
-use kit_lang::Span;
+use kit_compiler::{Completed, SymbolKind};
 use kit_lang::ast::AstNode as _;
 use lsp_types::{
     CompletionItem, CompletionItemKind, CompletionParams, CompletionResponse, CompletionTextEdit,
     Documentation, InsertTextFormat, MarkupContent, MarkupKind, TextEdit,
 };
 
+use crate::hover::documentation_at;
 use crate::labels;
 use crate::patched::{patched, word};
 use crate::server::Reply;
@@ -47,9 +47,7 @@ pub(crate) fn complete(state: &mut State, params: CompletionParams) -> Reply<Com
             CompletionResponse::Array(items.collect())
         }));
     }
-    let Some((patched, here)) = patched(state, &view, offset) else {
-        return Ok(None);
-    };
+    let (patched, here) = patched(state, &view, offset);
     let Some(context) = context::at(&patched, here) else {
         return Ok(None);
     };
@@ -64,6 +62,7 @@ pub(crate) fn complete(state: &mut State, params: CompletionParams) -> Reply<Com
         items: Vec::new(),
     };
     list.fill(&context, here);
+    list.keywords(context.wanted);
     Ok(Some(CompletionResponse::Array(list.items)))
 }
 
@@ -88,14 +87,14 @@ struct List<'a> {
 impl List<'_> {
     fn fill(&mut self, context: &Context, here: u32) {
         let Some(index) = self.view.index() else {
-            return self.keywords(context.wanted);
+            return;
         };
         let source = self.view.source();
         match context.wanted {
             Wanted::Module => {
                 for module in kit_compiler::stdlib::MODULES {
                     let mut item =
-                        self.item(module.path, CompletionItemKind::MODULE, Rank::Fitting, None);
+                        self.item(module.path, CompletionItemKind::MODULE, Rank::Fitting);
                     item.documentation = first_paragraph(module.text).map(markdown);
                     self.items.push(item);
                 }
@@ -113,22 +112,10 @@ impl List<'_> {
                     };
                     self.names(found.into_iter().filter(fits).collect(), Rank::Fitting);
                 } else if let Some(base) = context.base {
-                    for field in index.fields_of(base) {
-                        self.read(&field);
-                    }
+                    self.names(index.fields_of(base), Rank::Fitting);
                 }
             }
-            Wanted::Field | Wanted::Item => {
-                for field in context
-                    .fields
-                    .iter()
-                    .flatten()
-                    .filter(|field| !field.is_given)
-                {
-                    self.give(field);
-                }
-                self.keywords(context.wanted);
-            }
+            Wanted::Field | Wanted::Item => self.fields(&context.fields),
             Wanted::Value => {
                 if let Some(place) = context.base {
                     for text in index.values_wanted(place) {
@@ -148,7 +135,6 @@ impl List<'_> {
                 if !self.view.document.is_parameter_file() {
                     self.add("meta", CompletionItemKind::KEYWORD, Rank::Keyword);
                 }
-                self.keywords(context.wanted);
             }
             Wanted::Type => {
                 let types = index.names_at(source, here).into_iter().filter(|name| {
@@ -162,14 +148,10 @@ impl List<'_> {
                     )
                 });
                 self.names(types.collect(), Rank::Fitting);
-                self.keywords(context.wanted);
             }
             Wanted::Declaration => {
                 let parameters = index.parameters_for(source);
-                for parameter in parameters.iter().filter(|parameter| !parameter.is_given) {
-                    self.give(parameter);
-                }
-                self.keywords(context.wanted);
+                self.fields(&context::not_given(parameters, &self.view.root()));
             }
         }
     }
@@ -179,7 +161,7 @@ impl List<'_> {
             return;
         }
         for (word, snippet) in keywords::of(wanted) {
-            let mut item = self.item(word, CompletionItemKind::KEYWORD, Rank::Keyword, None);
+            let mut item = self.item(word, CompletionItemKind::KEYWORD, Rank::Keyword);
             if self.snippets && !snippet.is_empty() {
                 item.kind = Some(CompletionItemKind::SNIPPET);
                 self.set_snippet(&mut item, snippet);
@@ -188,85 +170,69 @@ impl List<'_> {
         }
     }
 
+    /// Adds names that can be read or called.
     fn names(&mut self, names: Vec<Completed>, rank: Rank) {
         let is_documented = names.len() <= MAX_DOCUMENTED;
         for name in names {
-            let mut item = self.item(
-                &name.name,
-                labels::completion(name.kind),
-                rank,
-                name.ty.clone(),
-            );
-            item.documentation = self.documentation(name.declared.filter(|_| is_documented));
-            let is_described =
-                matches!(name.kind, SymbolKind::ResourceType | SymbolKind::Component);
-            if is_described && !self.wants_type && self.snippets {
-                self.set_snippet(&mut item, &format!("{} {{ $0 }}", name.name));
-            }
-            if let Some(params) = name.params.filter(|_| self.snippets) {
-                let places: Vec<String> = (1..)
-                    .zip(&params)
-                    .map(|(number, param)| format!("${{{number}:{param}}}"))
-                    .collect();
-                self.set_snippet(&mut item, &format!("{}({})", name.name, places.join(", ")));
+            let mut item = self.name_item(&name, rank, is_documented);
+            let suffix = match (name.kind, &name.params) {
+                (_, Some(params)) => {
+                    let places: Vec<String> = (1..)
+                        .zip(params)
+                        .map(|(number, param)| format!("${{{number}:{param}}}"))
+                        .collect();
+                    format!("({})", places.join(", "))
+                }
+                (SymbolKind::Method, _) => "($0)".to_owned(),
+                (SymbolKind::ResourceType | SymbolKind::Component, _) if !self.wants_type => {
+                    " { $0 }".to_owned()
+                }
+                _ => String::new(),
+            };
+            if self.snippets && !suffix.is_empty() {
+                self.set_snippet(&mut item, &format!("{}{suffix}", name.name));
             }
             self.items.push(item);
         }
     }
 
-    /// Adds a field that can be read after a dot.
-    fn read(&mut self, field: &Field) {
-        let mut item = self.field_item(field, Rank::Fitting);
-        if field.kind == SymbolKind::Method && self.snippets {
-            self.set_snippet(&mut item, &format!("{}($0)", field.name));
+    /// Adds fields that can be set.
+    fn fields(&mut self, fields: &[Completed]) {
+        for field in fields {
+            let rank = if field.is_required {
+                Rank::Required
+            } else {
+                Rank::Fitting
+            };
+            let mut item = self.name_item(field, rank, true);
+            if self.snippets {
+                self.set_snippet(&mut item, &format!("{} = $0", field.name));
+            } else {
+                item.text_edit = Some(self.edit(&format!("{} = ", field.name)));
+            }
+            self.items.push(item);
         }
-        self.items.push(item);
-    }
-
-    /// Adds a field that can be set in a record.
-    fn give(&mut self, field: &Field) {
-        let rank = if field.is_required {
-            Rank::Required
-        } else {
-            Rank::Fitting
-        };
-        let mut item = self.field_item(field, rank);
-        if self.snippets {
-            self.set_snippet(&mut item, &format!("{} = $0", field.name));
-        } else {
-            item.text_edit = Some(self.edit(&format!("{} = ", field.name)));
-        }
-        self.items.push(item);
     }
 
     /// Adds an item that inserts its label.
     fn add(&mut self, label: &str, kind: CompletionItemKind, rank: Rank) {
-        self.items.push(self.item(label, kind, rank, None));
+        self.items.push(self.item(label, kind, rank));
     }
 
-    fn field_item(&self, field: &Field, rank: Rank) -> CompletionItem {
-        let kind = labels::completion(field.kind);
+    fn name_item(&self, name: &Completed, rank: Rank, is_documented: bool) -> CompletionItem {
+        let declared = name.declared.filter(|_| is_documented);
+        let documentation = declared.and_then(|declared| documentation_at(self.view, declared));
         CompletionItem {
-            documentation: self.documentation(field.declared),
-            ..self.item(&field.name, kind, rank, Some(field.ty.clone()))
+            detail: name.ty.clone().filter(|ty| ty != "?"),
+            documentation: documentation.map(markdown),
+            ..self.item(&name.name, labels::completion(name.kind), rank)
         }
     }
 
-    fn documentation(&self, declared: Option<Span>) -> Option<Documentation> {
-        crate::hover::documentation_at(self.view, declared?).map(markdown)
-    }
-
-    fn item(
-        &self,
-        label: &str,
-        kind: CompletionItemKind,
-        rank: Rank,
-        detail: Option<String>,
-    ) -> CompletionItem {
+    fn item(&self, label: &str, kind: CompletionItemKind, rank: Rank) -> CompletionItem {
         CompletionItem {
             label: label.to_owned(),
             kind: Some(kind),
-            detail: detail.filter(|detail| detail != "?"),
             sort_text: Some(format!("{}{label}", rank as u8)),
             text_edit: Some(self.edit(label)),
             ..CompletionItem::default()

@@ -18,7 +18,7 @@ const SOURCE: &str = "kitc";
 const UNNECESSARY: [&str; 3] = ["KIT6001", "KIT6002", "KIT6003"];
 
 /// Diagnostics of a document and its modules, grouped by file.
-pub(crate) fn by_file(program: &Program, pages: &mut Pages) -> BTreeMap<Url, Vec<LspDiagnostic>> {
+pub(crate) fn by_file(program: &Program, pages: &Pages) -> BTreeMap<Url, Vec<LspDiagnostic>> {
     let mut all: BTreeMap<Url, Vec<LspDiagnostic>> = BTreeMap::new();
     if let Some(subject) = program.url() {
         all.entry(subject.clone()).or_default();
@@ -39,11 +39,8 @@ pub(crate) fn by_file(program: &Program, pages: &mut Pages) -> BTreeMap<Url, Vec
 }
 
 /// Converts one diagnostic.
-pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, pages: &mut Pages) -> LspDiagnostic {
-    let range = match program.urls.contains_key(&found.span.source) {
-        true => program.range(found.span),
-        false => lsp_types::Range::default(),
-    };
+pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, pages: &Pages) -> LspDiagnostic {
+    let range = program.location(found.span).map(|location| location.range);
     let related: Vec<DiagnosticRelatedInformation> = found
         .labels
         .iter()
@@ -61,7 +58,7 @@ pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, pages: &mut Pages) -
     };
     let code = found.code.as_str();
     LspDiagnostic {
-        range,
+        range: range.unwrap_or_default(),
         severity: Some(match found.severity {
             Severity::Error => DiagnosticSeverity::ERROR,
             Severity::Warning => DiagnosticSeverity::WARNING,

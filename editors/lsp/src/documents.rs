@@ -1,12 +1,22 @@
 //! Open documents.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use kit_lang::Parse;
-use lsp_types::{TextDocumentContentChangeEvent, Url};
+use kit_lang::{Parse, Source, SourceId};
+use lsp_types::{Range, TextDocumentContentChangeEvent, Url};
 
-use crate::text::{Encoding, Lines};
+use crate::text::offset;
+
+/// The open documents.
+pub(crate) type Open = BTreeMap<Url, Document>;
+
+/// Finds an open document by its canonical path.
+pub(crate) fn by_path<'a>(open: &'a Open, path: &Path) -> Option<&'a Document> {
+    open.values()
+        .find(|document| document.path.as_deref() == Some(path))
+}
 
 /// An open document, including unsaved changes.
 #[derive(Clone, Debug)]
@@ -17,72 +27,53 @@ pub(crate) struct Document {
     pub(crate) path: Option<PathBuf>,
     /// Version number assigned by the client.
     pub(crate) version: i32,
-    /// Version number assigned by the server, unique among all texts of one server run.
+    /// Version number assigned by the server, unique among all texts of one server run. It is 0 for
+    /// a text that the client does not have.
     pub(crate) stamp: u64,
-    pub(crate) text: Rc<str>,
-    pub(crate) lines: Rc<Lines>,
+    pub(crate) source: Rc<Source>,
     pub(crate) parsed: Parse,
 }
 
 impl Document {
+    pub(crate) fn new(url: Url, path: Option<PathBuf>, text: &str) -> Self {
+        Self {
+            url,
+            path,
+            version: 0,
+            stamp: 0,
+            source: Rc::new(Source::new(SourceId::default(), "", text)),
+            parsed: kit_lang::parse(text),
+        }
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.source.text
+    }
+
     /// Returns true if it sets the parameters of a cluster file.
     pub(crate) fn is_parameter_file(&self) -> bool {
         let path = self.path.clone().unwrap_or_default();
         kit_loader::is_parameter_file(&path, &self.parsed.file())
     }
 
-    pub(crate) fn new(
-        url: Url,
-        path: Option<PathBuf>,
-        version: i32,
-        stamp: u64,
-        text: &str,
-    ) -> Self {
-        let parsed = kit_lang::parse(text);
-        Self {
-            url,
-            path,
-            version,
-            stamp,
-            text: Rc::from(text),
-            lines: Rc::new(Lines::new(text)),
-            parsed,
-        }
+    /// Converts an LSP range to byte offsets.
+    pub(crate) fn bytes(&self, range: Range) -> (u32, u32) {
+        let start = offset(&self.source, range.start);
+        (start, offset(&self.source, range.end).max(start))
     }
 
-    /// Applies changes in order. The positions of each change refer to the text after the previous
-    /// one.
-    pub(crate) fn change(
-        &mut self,
-        version: i32,
-        stamp: u64,
-        changes: Vec<TextDocumentContentChangeEvent>,
-        encoding: Encoding,
-    ) {
-        for change in changes {
-            match change.range {
-                None => self.set_text(&change.text),
-                Some(range) => {
-                    let offset = |position| self.lines.offset(&self.text, position, encoding);
-                    let start = offset(range.start);
-                    self.replace(start, offset(range.end).max(start), &change.text);
-                }
-            }
-        }
-        self.version = version;
-        self.stamp = stamp;
+    /// Returns the document after a change.
+    pub(crate) fn changed(self, change: TextDocumentContentChangeEvent) -> Self {
+        let text = match change.range {
+            Some(range) => self.text_with(self.bytes(range), &change.text),
+            None => change.text,
+        };
+        Self::new(self.url, self.path, &text)
     }
 
-    /// Replaces the bytes `start..end`.
-    pub(crate) fn replace(&mut self, start: u32, end: u32, new: &str) {
-        let (start, old_end) = (start as usize, end as usize);
-        let text = [&self.text[..start], new, &self.text[old_end..]].concat();
-        self.set_text(&text);
-    }
-
-    fn set_text(&mut self, text: &str) {
-        self.lines = Rc::new(Lines::new(text));
-        self.text = Rc::from(text);
-        self.parsed = kit_lang::parse(text);
+    /// Returns the text with `new` instead of the bytes `start..end`.
+    pub(crate) fn text_with(&self, (start, end): (u32, u32), new: &str) -> String {
+        let text = self.text();
+        [&text[..start as usize], new, &text[end as usize..]].concat()
     }
 }

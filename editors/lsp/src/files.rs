@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use kit_loader::{Disk, Files};
 
-use crate::state::Open;
+use crate::documents::{Open, by_path};
 
 /// Identifies one version of a file's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(crate) enum Stamp {
 
 /// The current version of a file.
 pub(crate) fn stamp(open: &Open, path: &Path) -> Stamp {
-    if let Some(document) = open.by_path(path) {
+    if let Some(document) = by_path(open, path) {
         return Stamp::Open(document.stamp);
     }
     match std::fs::metadata(path) {
@@ -70,7 +70,7 @@ impl Files for TrackedFiles<'_> {
                 return Err(error);
             };
             let unsaved = Disk.identity(directory)?.join(name);
-            if self.open.by_path(&unsaved).is_some() {
+            if by_path(self.open, &unsaved).is_some() {
                 Ok(unsaved)
             } else {
                 Err(error)
@@ -80,8 +80,8 @@ impl Files for TrackedFiles<'_> {
 
     fn read(&self, identity: &Path) -> io::Result<Vec<u8>> {
         self.note(identity);
-        match self.open.by_path(identity) {
-            Some(document) => Ok(document.text.as_bytes().to_vec()),
+        match by_path(self.open, identity) {
+            Some(document) => Ok(document.text().as_bytes().to_vec()),
             None => Disk.read(identity),
         }
     }
@@ -92,7 +92,7 @@ impl Files for TrackedFiles<'_> {
         let mut names = Disk.names_in(directory);
         let open = self
             .open
-            .iter()
+            .values()
             .filter_map(|document| document.path.as_deref());
         let here = open.filter(|path| path.parent() == Some(directory));
         names.extend(here.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())));

@@ -1,11 +1,11 @@
 //! Hover information.
 
-use kit_compiler::{Known, SymbolKind, Use};
+use kit_compiler::{Index, Known, SymbolId, SymbolKind};
 use kit_lang::Span;
 use lsp_types::{Hover, HoverContents, MarkupContent, MarkupKind};
 
 use crate::labels;
-use crate::view::{View, documentation};
+use crate::view::{View, documentation, token_at};
 
 pub(crate) fn hover(view: &View, offset: u32) -> Option<Hover> {
     of_name(view, offset).or_else(|| of_value(view, offset))
@@ -21,44 +21,36 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
     } else {
         named.path.as_str()
     };
-    let mut parts = Vec::new();
-    let head = match index.signature(&name.symbol) {
-        Some(signature) => {
-            let label = labels::signature(&signature, &view.program);
-            if named.kind == SymbolKind::Function {
-                format!("fn {label}")
-            } else {
-                label
-            }
+    let seen = index.seen(name);
+    let seen_type = seen.as_ref().map(|seen| seen.ty.clone());
+    let ty = match named.kind {
+        // Variables and fields: use the type at this position.
+        SymbolKind::Variable | SymbolKind::BuiltInField | SymbolKind::Method => {
+            seen_type.or(named.ty)
         }
-        None => {
-            let seen = index.seen(name).map(|seen| seen.ty);
-            let ty = match named.kind {
-                // Variables and fields: use the type at this position.
-                SymbolKind::Variable | SymbolKind::BuiltInField | SymbolKind::Method => {
-                    seen.or(named.ty.clone())
-                }
-                _ => named.ty.clone().or(seen),
-            };
-            let word = labels::kind(named.kind);
-            match (named.kind, ty) {
-                (SymbolKind::Variable, Some(ty)) if path == "it" => format!("it: {ty}"),
-                (SymbolKind::Type, Some(ty)) => format!("{word} {path} = {ty}"),
-                (SymbolKind::Group, _) => format!("{word} {path}{}", role(view, name)),
-                (_, Some(ty)) => format!("{word} {path}: {ty}"),
-                (_, None) => format!("{word} {path}"),
-            }
-        }
+        _ => named.ty.or(seen_type),
     };
-    parts.push(format!("```kit\n{head}\n```"));
+    let word = labels::kind(named.kind);
+    let parameters = index.parameter_list(&name.symbol, &view.program.sources);
+    let head = match (named.kind, ty) {
+        (SymbolKind::Variable, Some(ty)) if path == "it" => format!("it: {ty}"),
+        (SymbolKind::Type, Some(ty)) => format!("{word} {path} = {ty}"),
+        (SymbolKind::Group, _) => format!("{word} {path}{}", role_and_count(index, &name.symbol)),
+        (_, Some(ty)) => format!("{word} {path}{parameters}: {ty}"),
+        (_, None) => format!("{word} {path}{parameters}"),
+    };
+    let mut parts = vec![format!("```kit\n{head}\n```")];
+    let known = match (index.known(&name.symbol), seen) {
+        (Known::Nothing, Some(seen)) => seen.known,
+        (known, _) => known,
+    };
     // Skip values shown as `Type { … }`: the type above already says that.
-    let says_more = |known: &Known| match known {
-        Known::Values(values) => values.iter().any(|value| !value.text.ends_with("{ … }")),
+    let says_more = match &known {
+        Known::Nothing => false,
+        Known::Values(values) => values.iter().any(|value| !value.ends_with("{ … }")),
         _ => true,
     };
-    if named.kind != SymbolKind::Group
-        && let Some(known) = known(view, name).filter(says_more)
-    {
+    if named.kind != SymbolKind::Group && says_more {
         let description = labels::known(&known, |span| place(view, span));
         let by_default = named.kind == SymbolKind::Parameter
             && matches!(known, Known::Values(_))
@@ -75,38 +67,23 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
     Some(shown(view, name.span, &parts))
 }
 
-/// The role of a group and its machine count.
-fn role(view: &View, name: &Use) -> String {
-    let group = view
-        .index()
-        .and_then(|index| index.group_at(index.declared(&name.symbol)?));
-    let Some(group) = group else {
-        return String::new();
-    };
-    let role = group
-        .role
+/// The role of a group and its machine count, as far as they are known.
+fn role_and_count(index: &Index, group: &SymbolId) -> String {
+    let role = index
+        .role(group)
         .map(|role| format!(": {role}"))
         .unwrap_or_default();
-    match group.count {
-        Some(count) => format!("{role} # {}", labels::count(count, "machine")),
+    match index.machine_count(group) {
+        Some(1) => format!("{role} # 1 machine"),
+        Some(count) => format!("{role} # {count} machines"),
         None => role,
     }
-}
-
-/// The value of a name, as far as it is known.
-pub(crate) fn known(view: &View, name: &Use) -> Option<Known> {
-    let index = view.index()?;
-    let known = match index.known(&name.symbol) {
-        Known::Nothing => index.seen(name).map_or(Known::Nothing, |seen| seen.known),
-        known => known,
-    };
-    (known != Known::Nothing).then_some(known)
 }
 
 /// Hover for an expression without a name.
 fn of_value(view: &View, offset: u32) -> Option<Hover> {
     let index = view.index()?;
-    let token = view.token_at(offset)?;
+    let token = token_at(&view.root(), offset)?;
     if token.kind().is_trivia() {
         return None;
     }

@@ -21,7 +21,6 @@ mod formatting;
 mod hover;
 mod labels;
 mod lifecycle;
-mod links;
 mod navigation;
 mod pages;
 mod patched;

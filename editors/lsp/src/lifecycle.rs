@@ -7,9 +7,9 @@ use lsp_types::{ClientCapabilities, InitializeParams};
 
 use crate::pages::Pages;
 use crate::queue::Queue;
-use crate::server::{Server, capabilities};
+use crate::requests::capabilities;
+use crate::server::Server;
 use crate::state::State;
-use crate::text::Encoding;
 use crate::workspace::folder_paths;
 
 /// Result of a session.
@@ -41,43 +41,33 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
     };
     // Fall back to the default capabilities if the parameters are invalid.
     let params: InitializeParams = serde_json::from_value(params).unwrap_or_default();
-    let offered = params
-        .capabilities
-        .general
-        .as_ref()
-        .and_then(|general| general.position_encodings.as_deref());
-    let encoding = Encoding::negotiate(offered);
     let answer = serde_json::json!({
-        "capabilities": capabilities(encoding),
+        "capabilities": capabilities(),
         "serverInfo": { "name": "kitc lsp", "version": env!("CARGO_PKG_VERSION") },
     });
     if let Err(error) = connection.initialize_finish(id, answer) {
         return Ended::Abruptly(error.to_string());
     }
-    let mut state = State::new(encoding, pages, folders(&params));
-    state.snippets = takes_snippets(&params.capabilities);
-    let mut server = Server::new(state, connection.sender.clone());
+    let state = State {
+        pages,
+        folders: folders(&params),
+        snippets: takes_snippets(&params.capabilities),
+        ..State::default()
+    };
+    let mut server = Server::new(state, connection);
     server.register_file_watchers(&params.capabilities);
-    let mut queue = Queue::new(connection.receiver.clone());
+    let mut queue = Queue::new(connection);
     let mut shut_down = false;
-    loop {
-        let message = queue.next();
-        for response in queue.cancelled.drain(..) {
-            server.send(response);
-        }
+    while let Some(message) = queue.next() {
         match message {
-            None if queue.is_closed() => {
-                return Ended::Abruptly("the client disconnected without `exit`".to_owned());
-            }
-            None => continue,
-            Some(Message::Notification(last)) if last.method == "exit" => {
+            Message::Notification(last) if last.method == "exit" => {
                 return if shut_down {
                     Ended::Properly
                 } else {
                     Ended::Abruptly("the client sent `exit` without `shutdown`".to_owned())
                 };
             }
-            Some(Message::Request(request)) if shut_down => {
+            Message::Request(request) if shut_down => {
                 let refused = "the server is shut down".to_owned();
                 server.send(Response::new_err(
                     request.id,
@@ -85,12 +75,12 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
                     refused,
                 ));
             }
-            Some(Message::Request(request)) if request.method == "shutdown" => {
+            Message::Request(request) if request.method == "shutdown" => {
                 shut_down = true;
                 server.send(Response::new_ok(request.id, ()));
             }
-            Some(Message::Request(request)) => server.request(request),
-            Some(Message::Notification(notification)) if !shut_down => {
+            Message::Request(request) => server.request(request),
+            Message::Notification(notification) if !shut_down => {
                 server.notification(notification);
                 // Check only after the last of several pending changes. Publish diagnostics before
                 // answering the next request, so that a client with constant requests still
@@ -98,13 +88,11 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
                 if !queue.next_is_text_change() {
                     server.publish();
                 }
-                for response in queue.cancelled.drain(..) {
-                    server.send(response);
-                }
             }
-            Some(Message::Notification(_) | Message::Response(_)) => {}
+            Message::Notification(_) | Message::Response(_) => {}
         }
     }
+    Ended::Abruptly("the client disconnected without `exit`".to_owned())
 }
 
 /// Returns true if the client supports snippets in completions.

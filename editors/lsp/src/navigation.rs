@@ -1,8 +1,6 @@
-//! Go to definition, find references, highlight.
+//! Go to definition and find references.
 
-use lsp_types::{
-    DocumentHighlight, DocumentHighlightKind, GotoDefinitionResponse, Location, ReferenceParams,
-};
+use lsp_types::{GotoDefinitionResponse, Location, ReferenceParams};
 
 use crate::server::Reply;
 use crate::state::State;
@@ -11,12 +9,9 @@ use crate::workspace::{DeclarationSite, references_to};
 
 pub(crate) fn definition(view: &View, offset: u32) -> Option<GotoDefinitionResponse> {
     let declared = view.program.declared(&view.use_at(offset)?.symbol)?;
-    view.location(declared).map(GotoDefinitionResponse::Scalar)
-}
-
-pub(crate) fn type_definition(view: &View, offset: u32) -> Option<GotoDefinitionResponse> {
-    let declared = view.index()?.type_declared(view.use_at(offset)?)?;
-    view.location(declared).map(GotoDefinitionResponse::Scalar)
+    view.program
+        .location(declared)
+        .map(GotoDefinitionResponse::Scalar)
 }
 
 pub(crate) fn references(state: &mut State, params: ReferenceParams) -> Reply<Vec<Location>> {
@@ -29,24 +24,4 @@ pub(crate) fn references(state: &mut State, params: ReferenceParams) -> Reply<Ve
         .into_iter()
         .filter(|found| params.context.include_declaration || !found.declares);
     Ok(Some(wanted.map(|found| found.location).collect()))
-}
-
-pub(crate) fn highlight(view: &View, offset: u32) -> Option<Vec<DocumentHighlight>> {
-    let name = view.use_at(offset)?;
-    // Built-in names have no declaration.
-    view.program.declared(&name.symbol)?;
-    let same = view
-        .program
-        .uses()
-        .iter()
-        .filter(|other| other.symbol == name.symbol);
-    let highlights = same.map(|other| DocumentHighlight {
-        range: view.range(other.span.start, other.span.end),
-        kind: Some(if other.declares {
-            DocumentHighlightKind::WRITE
-        } else {
-            DocumentHighlightKind::READ
-        }),
-    });
-    Some(highlights.collect())
 }

@@ -4,18 +4,16 @@
 //! Virtual documents would need an extension for each editor. Every editor can open a file, and its
 //! search, highlighting and history work there.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kit_lang::CodeInfo;
+use kit_lang::{CodeInfo, Source};
 use lsp_types::Url;
 
 /// Writes such files on first use.
 #[derive(Debug, Default)]
 pub struct Pages {
     directory: Option<PathBuf>,
-    written: BTreeMap<PathBuf, Option<Url>>,
 }
 
 impl Pages {
@@ -23,20 +21,18 @@ impl Pages {
     /// written.
     #[must_use]
     pub fn new(directory: Option<PathBuf>) -> Self {
-        Self {
-            directory,
-            written: BTreeMap::new(),
-        }
+        Self { directory }
     }
 
-    /// The file of a standard library module such as `std/aws`.
-    pub(crate) fn module(&mut self, path: &str) -> Option<Url> {
-        let module = kit_compiler::stdlib::module(path)?;
+    /// The file of a source, if it is a standard library module such as `std/aws`.
+    pub(crate) fn module(&self, source: &Source) -> Option<Url> {
+        let module = kit_compiler::stdlib::module(&source.name)
+            .filter(|module| module.text == source.text)?;
         self.file(&format!("{}.kit", module.path), module.text)
     }
 
     /// The documentation page of an error code.
-    pub(crate) fn code(&mut self, code: &str) -> Option<Url> {
+    pub(crate) fn code(&self, code: &str) -> Option<Url> {
         let info = all_codes().find(|info| info.code.as_str() == code)?;
         self.file(&format!("explain/{code}.md"), info.page)
     }
@@ -53,38 +49,25 @@ impl Pages {
         kit_compiler::stdlib::module(name).map(|module| module.path)
     }
 
-    fn file(&mut self, name: &str, text: &str) -> Option<Url> {
+    fn file(&self, name: &str, text: &str) -> Option<Url> {
         let path = self.directory.as_deref()?.join(name);
-        if let Some(known) = self.written.get(&path) {
-            return known.clone();
+        if !fs::read(&path).is_ok_and(|found| found == text.as_bytes()) {
+            write_read_only(&path, text).ok()?;
         }
-        let url = written(&path, text)
-            .then(|| Url::from_file_path(&path).ok())
-            .flatten();
-        self.written.insert(path, url.clone());
-        url
+        Url::from_file_path(path).ok()
     }
 }
 
-/// Writes a read-only file atomically, unless it already has this content. Returns false on
-/// failure.
-fn written(path: &Path, text: &str) -> bool {
-    if fs::read(path).is_ok_and(|found| found == text.as_bytes()) {
-        return true;
-    }
-    let write = || -> std::io::Result<()> {
-        let directory = path.parent().unwrap_or(Path::new("/"));
-        fs::create_dir_all(directory)?;
-        // Other servers may write the same file at the same time, so use a temporary name per
-        // process.
-        let unfinished = path.with_extension(format!("{}.unfinished", std::process::id()));
-        fs::write(&unfinished, text)?;
-        let mut permissions = fs::metadata(&unfinished)?.permissions();
-        permissions.set_readonly(true);
-        fs::set_permissions(&unfinished, permissions)?;
-        fs::rename(&unfinished, path)
-    };
-    write().is_ok()
+/// Writes a read-only file atomically.
+fn write_read_only(path: &Path, text: &str) -> std::io::Result<()> {
+    fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))?;
+    // Other servers may write the same file at the same time, so use a temporary name per process.
+    let unfinished = path.with_extension(format!("{}.unfinished", std::process::id()));
+    fs::write(&unfinished, text)?;
+    let mut permissions = fs::metadata(&unfinished)?.permissions();
+    permissions.set_readonly(true);
+    fs::set_permissions(&unfinished, permissions)?;
+    fs::rename(&unfinished, path)
 }
 
 /// All codes that `kitc check` can report.

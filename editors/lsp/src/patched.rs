@@ -1,6 +1,8 @@
 //! Completion in unfinished code: analyses the document with a placeholder name at the cursor, so
 //! that the syntax tree is complete there.
 
+use std::rc::Rc;
+
 use kit_lang::to_u32;
 
 use crate::documents::Document;
@@ -8,13 +10,13 @@ use crate::state::State;
 use crate::view::View;
 
 /// Placeholder for a value name. Must not occur in real files.
-pub(crate) const HERE: &str = "kit__here";
+const HERE: &str = "kit__here";
 /// Placeholder for a type name.
-pub(crate) const HERE_TYPE: &str = "Kit__here";
+const HERE_TYPE: &str = "Kit__here";
 
 /// Replaces the word at `offset` by a placeholder and returns the new view and the end of the
 /// placeholder. Of several ways to complete the code, takes the one with the fewest syntax errors.
-pub(crate) fn patched(state: &mut State, view: &View, offset: u32) -> Option<(View, u32)> {
+pub(crate) fn patched(state: &State, view: &View, offset: u32) -> (View, u32) {
     let (start, end) = word(view.text(), offset);
     let ways = [
         (HERE, ""),
@@ -26,16 +28,16 @@ pub(crate) fn patched(state: &mut State, view: &View, offset: u32) -> Option<(Vi
         (HERE, " = none }"),
     ];
     let tries = ways.iter().map(|(name, behind)| {
-        let mut text = view.text().to_owned();
-        text.replace_range(start as usize..end as usize, &format!("{name}{behind}"));
+        let text = view
+            .document
+            .text_with((start, end), &format!("{name}{behind}"));
         let errors = kit_lang::parse(&text).error_count();
         (errors, text, *name)
     });
-    let (_, text, name) = tries.min_by_key(|(errors, ..)| *errors)?;
-    let document = &view.document;
-    let (url, path) = (document.url.clone(), document.path.clone());
-    let document = Document::new(url, path, document.version, state.next_stamp(), &text);
-    Some((View::analyse(state, document), start + to_u32(name.len())))
+    let (_, text, name) = tries.min_by_key(|(errors, ..)| *errors).unwrap_or_default();
+    let document = Document::new(view.document.url.clone(), view.document.path.clone(), &text);
+    let program = Rc::new(state.analyse(&document));
+    (View { document, program }, start + to_u32(name.len()))
 }
 
 /// The range of the word at an offset; may be empty.

@@ -3,22 +3,19 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::rc::Rc;
 
-use kit_compiler::{Findings, Index, Sources, SymbolId, Use};
+use kit_compiler::{Findings, Index, Sources, SymbolId};
 use kit_lang::{Parse, SourceId, Span, SyntaxNode};
 use kit_loader::Joined;
 use lsp_types::{Location, Range, Url};
 
+use crate::documents::Open;
 use crate::files::{Stamp, stamp};
-use crate::state::Open;
-use crate::text::{Encoding, Lines};
+use crate::text;
 
 /// Analysis result of a document and its modules.
 #[derive(Debug, Default)]
 pub(crate) struct Program {
-    /// Unit of the columns in ranges.
-    pub(crate) encoding: Encoding,
     /// Version number of the analysed text.
     pub(crate) stamp: u64,
     pub(crate) sources: Sources,
@@ -30,11 +27,12 @@ pub(crate) struct Program {
     pub(crate) subject: SourceId,
     /// For a test file: how its text was joined with the tested file.
     pub(crate) joined: Option<Joined>,
+    /// Paths of the sources that are files.
+    pub(crate) files: Vec<(SourceId, PathBuf)>,
     /// URLs of the sources that the editor can open.
     pub(crate) urls: BTreeMap<SourceId, Url>,
     /// Versions of all files that were read. The result is outdated if one of them has changed.
     pub(crate) dependencies: BTreeMap<PathBuf, Stamp>,
-    pub(crate) lines: RefCell<BTreeMap<SourceId, Rc<Lines>>>,
     /// Syntax trees, parsed on first use.
     pub(crate) trees: RefCell<BTreeMap<SourceId, Parse>>,
 }
@@ -79,27 +77,6 @@ impl Program {
             .map_or(text, |joined| joined.tests(text))
     }
 
-    /// All names in the document, sorted by position.
-    pub(crate) fn uses(&self) -> &[Use] {
-        let uses = self
-            .index
-            .as_ref()
-            .map_or(&[][..], |index| index.uses(self.subject));
-        let Some(joined) = self.joined else {
-            return uses;
-        };
-        &uses[..uses.partition_point(|name| joined.is_of_tests(name.span))]
-    }
-
-    pub(crate) fn lines(&self, source: SourceId) -> Rc<Lines> {
-        let text = self.sources.text(source);
-        self.lines
-            .borrow_mut()
-            .entry(source)
-            .or_insert_with(|| Rc::new(Lines::new(text)))
-            .clone()
-    }
-
     pub(crate) fn tree(&self, source: SourceId) -> Option<SyntaxNode> {
         let text = &self.sources.get(source)?.text;
         Some(
@@ -114,9 +91,10 @@ impl Program {
     /// Converts a span to an LSP range.
     pub(crate) fn range(&self, span: Span) -> Range {
         let span = self.original_span(span);
-        let text = self.sources.text(span.source);
-        self.lines(span.source)
-            .range(text, span.start, span.end, self.encoding)
+        let source = self.sources.get(span.source);
+        source.map_or_else(Range::default, |source| {
+            text::range(source, span.start, span.end)
+        })
     }
 
     /// Converts a span to a URL and range; `None` if the file cannot be opened.

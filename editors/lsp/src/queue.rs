@@ -3,8 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crossbeam_channel::{Receiver, TryRecvError};
-use lsp_server::{ErrorCode, Message, RequestId, Response};
+use lsp_server::{Connection, ErrorCode, Message, RequestId, Response};
 use lsp_types::notification::{
     DidChangeTextDocument, DidCloseTextDocument, DidOpenTextDocument, Notification as _,
 };
@@ -13,33 +12,24 @@ use serde::Deserialize as _;
 /// Maximum number of queued messages. The client has to wait when the queue is full.
 const MAX_WAITING: usize = 1024;
 
-pub(crate) struct Queue {
-    receiver: Receiver<Message>,
+pub(crate) struct Queue<'a> {
+    connection: &'a Connection,
     waiting: VecDeque<Message>,
-    closed: bool,
-    /// Responses to cancelled requests, which the caller takes and sends.
-    pub(crate) cancelled: Vec<Response>,
 }
 
-impl Queue {
-    pub(crate) fn new(receiver: Receiver<Message>) -> Self {
+impl<'a> Queue<'a> {
+    pub(crate) fn new(connection: &'a Connection) -> Self {
         Self {
-            receiver,
+            connection,
             waiting: VecDeque::new(),
-            closed: false,
-            cancelled: Vec::new(),
         }
     }
 
-    /// Waits for the next message. Returns `None` if the client disconnected or there are only
-    /// cancellations to report. Responses to cancelled requests are added to `cancelled`.
+    /// Waits for the next message. Returns `None` if the client disconnected.
     pub(crate) fn next(&mut self) -> Option<Message> {
         self.fill();
-        if self.waiting.is_empty() && self.cancelled.is_empty() && !self.closed {
-            match self.receiver.recv() {
-                Ok(message) => self.take(message),
-                Err(_) => self.closed = true,
-            }
+        while self.waiting.is_empty() {
+            self.take(self.connection.receiver.recv().ok()?);
         }
         self.waiting.pop_front()
     }
@@ -55,21 +45,15 @@ impl Queue {
         matches!(self.waiting.front(), Some(Message::Notification(next)) if changes.contains(&next.method.as_str()))
     }
 
-    /// Returns true if the client disconnected and all messages are processed.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.closed && self.waiting.is_empty()
-    }
-
     fn fill(&mut self) {
-        while self.waiting.len() < MAX_WAITING && !self.closed {
-            match self.receiver.try_recv() {
-                Ok(message) => self.take(message),
-                Err(TryRecvError::Empty) => break,
-                Err(TryRecvError::Disconnected) => self.closed = true,
-            }
+        while self.waiting.len() < MAX_WAITING
+            && let Ok(message) = self.connection.receiver.try_recv()
+        {
+            self.take(message);
         }
     }
 
+    /// Queues a message, or answers the waiting request that it cancels.
     fn take(&mut self, message: Message) {
         let params = match message {
             Message::Notification(cancel) if cancel.method == "$/cancelRequest" => cancel.params,
@@ -82,11 +66,10 @@ impl Queue {
             |waiting: &Message| matches!(waiting, Message::Request(request) if request.id == id);
         if let Some(at) = self.waiting.iter().position(is_meant) {
             self.waiting.remove(at);
-            self.cancelled.push(Response::new_err(
-                id,
-                ErrorCode::RequestCanceled as i32,
-                "cancelled".to_owned(),
-            ));
+            let code = ErrorCode::RequestCanceled as i32;
+            let response = Response::new_err(id, code, "cancelled".to_owned());
+            // The next read reports a closed connection.
+            let _ = self.connection.sender.send(response.into());
         }
     }
 }

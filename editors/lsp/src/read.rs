@@ -3,155 +3,171 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use kit_compiler::{Findings, Index, Sources};
+use kit_compiler::Findings;
 use kit_lang::{Diagnostic, Label, Severity, SourceId, Span};
-use kit_loader::{COPIES_NAME, Files as _, Joined, LOCK_NAME, Loaded, Locked};
+use kit_loader::{COPIES_NAME, Files as _, Joined, LOCK_NAME, Locked};
 
 use crate::documents::Document;
 use crate::files::TrackedFiles;
+use crate::program::Program;
 
-/// Result of checking a document.
-pub(crate) struct Read {
-    /// The checked text, which starts with the text of the document.
-    pub(crate) root: SourceId,
-    pub(crate) found: Findings,
-    pub(crate) index: Option<Index>,
-    pub(crate) joined: Option<Joined>,
-    /// Paths of the sources that are files.
-    pub(crate) files: Vec<(SourceId, PathBuf)>,
-}
-
-impl Read {
-    /// A result with diagnostics only.
-    fn without_names(root: SourceId, diagnostics: Vec<Diagnostic>, omitted: usize) -> Self {
-        Self {
-            root,
-            found: Findings {
-                diagnostics,
-                omitted,
-            },
-            index: None,
-            joined: None,
-            files: Vec::new(),
+impl Program {
+    /// Reads a document with its modules and checks it.
+    pub(crate) fn read(&mut self, document: &Document, tracked: &TrackedFiles) {
+        let (path, text) = (document.path.as_deref(), document.text());
+        let name = match path {
+            Some(path) => path.to_string_lossy().into_owned(),
+            None => document.url.to_string(),
+        };
+        let next = self.sources.next_id();
+        if text.len() > kit_lang::MAX_SOURCE_BYTES {
+            let (_, too_large) = kit_lang::decode(text.as_bytes(), next);
+            self.found.diagnostics.extend(too_large);
+        } else if let Some(path) = path
+            && let Some(tested) = kit_loader::tested(path)
+        {
+            match self.add_tested_file(path, &tested, tracked) {
+                Ok(file) => return self.check_tests(&name, text, (file, &tested), tracked),
+                Err(error) => self.found.diagnostics.push(*error),
+            }
+        }
+        self.subject = self.sources.add(name, text);
+        if self.found.has_errors() {
+            return;
+        }
+        self.sources
+            .set_parsed(self.subject, document.parsed.clone());
+        if document.is_parameter_file() {
+            self.check_parameters(document, tracked);
+        } else {
+            self.check(path, tracked);
         }
     }
-}
 
-/// Reads a document with its modules and checks it.
-pub(crate) fn read(sources: &mut Sources, document: &Document, tracked: &TrackedFiles) -> Read {
-    let name = match &document.path {
-        Some(path) => path.to_string_lossy().into_owned(),
-        None => document.url.to_string(),
-    };
-    let next = sources.next_id();
-    if document.text.len() > kit_lang::MAX_SOURCE_BYTES
-        && let (_, Some(too_large)) = kit_lang::decode(document.text.as_bytes(), next)
-    {
-        let root = sources.add(name, &*document.text);
-        return Read::without_names(root, vec![too_large], 0);
+    /// Analyses a module of the standard library through a program that uses it. It has no
+    /// diagnostics, because Kit's build checks it.
+    pub(crate) fn read_standard(&mut self, module: &str) {
+        let root = self.sources.add("", format!("use {module}\n"));
+        self.index = Some(kit_compiler::analyse(&mut self.sources, root).1);
+        let source = self.sources.iter().find(|source| source.name == module);
+        self.subject = source.map_or(root, |source| source.id);
     }
-    if let Some(path) = &document.path
-        && let Some(tested) = kit_loader::tested(path)
-    {
-        return tests(sources, document, (path, &tested), tracked);
-    }
-    let root = sources.add(name, &*document.text);
-    sources.set_parsed(root, document.parsed.clone());
-    if document.is_parameter_file() {
-        return parameters(sources, document, root, tracked);
-    }
-    checked(sources, root, document.path.as_deref(), tracked)
-}
 
-/// Checks a source with its modules.
-fn checked(
-    sources: &mut Sources,
-    root: SourceId,
-    path: Option<&Path>,
-    tracked: &TrackedFiles,
-) -> Read {
-    let loaded = load_modules(sources, root, path, tracked);
-    let mut found = loaded.found;
-    let (checked, index) = kit_compiler::analyse(sources, root);
-    found.diagnostics.extend(checked.diagnostics);
-    found.omitted += checked.omitted;
-    found.diagnostics.dedup();
-    Read {
-        root,
-        found,
-        index: Some(index),
-        joined: None,
-        files: loaded.files,
+    /// Checks the subject with its modules.
+    fn check(&mut self, path: Option<&Path>, tracked: &TrackedFiles) {
+        self.found = self.load_modules(self.subject, path, tracked);
+        let (checked, index) = kit_compiler::analyse(&mut self.sources, self.subject);
+        self.found.diagnostics.extend(checked.diagnostics);
+        self.found.diagnostics.dedup();
+        self.index = Some(index);
     }
-}
 
-fn load_modules(
-    sources: &mut Sources,
-    root: SourceId,
-    path: Option<&Path>,
-    tracked: &TrackedFiles,
-) -> Loaded {
-    if let Some(directory) = path.and_then(Path::parent) {
-        tracked.note(&directory.join(LOCK_NAME));
-        tracked.note(&directory.join(COPIES_NAME));
+    fn load_modules(
+        &mut self,
+        root: SourceId,
+        path: Option<&Path>,
+        tracked: &TrackedFiles,
+    ) -> Findings {
+        if let Some(directory) = path.and_then(Path::parent) {
+            tracked.note(&directory.join(LOCK_NAME));
+            tracked.note(&directory.join(COPIES_NAME));
+        }
+        let mut locked = Locked::for_root(path);
+        let loaded =
+            kit_loader::load_with_locations(&mut self.sources, root, path, tracked, &mut locked);
+        self.files.extend(loaded.files);
+        loaded.found
     }
-    kit_loader::load_with_locations(sources, root, path, tracked, &mut Locked::for_root(path))
-}
 
-/// Checks the parameter file `file` together with its cluster file. Without one, checks its syntax.
-fn parameters(
-    sources: &mut Sources,
-    document: &Document,
-    file: SourceId,
-    tracked: &TrackedFiles,
-) -> Read {
-    let only_syntax = |warning: Option<Diagnostic>| {
-        let mut diagnostics = document.parsed.diagnostics(file);
-        let omitted = document
-            .parsed
-            .error_count()
-            .saturating_sub(diagnostics.len());
-        diagnostics.extend(warning);
-        Read::without_names(file, diagnostics, omitted)
-    };
-    let Some(path) = &document.path else {
-        return only_syntax(None);
-    };
-    let cluster = match kit_loader::cluster_file_of(path, tracked) {
-        Ok(cluster) => cluster,
-        Err(no_cluster) => return only_syntax(no_cluster.warning(file, &document.text)),
-    };
-    let bytes = tracked
-        .identity(&cluster)
-        .and_then(|cluster| tracked.read(&cluster));
-    let (text, _) = kit_lang::decode(&bytes.unwrap_or_default(), sources.next_id());
-    let root = sources.add(cluster.to_string_lossy(), text);
-    let loaded = load_modules(sources, root, Some(&cluster), tracked);
-    let mut own = kit_compiler::check(sources, root);
-    own.diagnostics.extend(loaded.found.diagnostics);
-    let is_shared = fs::metadata(path).is_ok_and(|about| about.permissions().mode() & 0o077 != 0);
-    let (mut found, index) = kit_compiler::analyse_parameter_file(sources, root, file, !is_shared);
-    if own.has_errors() {
-        found.diagnostics.retain(|one| one.span.source == file);
-        own.diagnostics
-            .retain(|one| one.severity == Severity::Error);
-        found.diagnostics.append(&mut own.diagnostics);
-    } else {
-        found
-            .diagnostics
-            .retain(|one| !own.diagnostics.contains(one));
-        for diagnostic in &mut found.diagnostics {
-            move_into(file, diagnostic);
+    /// Checks a parameter file together with its cluster file. Without one, checks its syntax.
+    fn check_parameters(&mut self, document: &Document, tracked: &TrackedFiles) {
+        let file = self.subject;
+        self.found.diagnostics = document.parsed.diagnostics(file);
+        let Some(path) = &document.path else {
+            return;
+        };
+        let cluster = match kit_loader::cluster_file_of(path, tracked) {
+            Ok(cluster) => cluster,
+            Err(no_cluster) => {
+                let warning = no_cluster.warning(file, document.text());
+                return self.found.diagnostics.extend(warning);
+            }
+        };
+        let bytes = tracked
+            .identity(&cluster)
+            .and_then(|cluster| tracked.read(&cluster));
+        let (text, _) = kit_lang::decode(&bytes.unwrap_or_default(), self.sources.next_id());
+        let root = self.sources.add(cluster.to_string_lossy(), text);
+        let loaded = self.load_modules(root, Some(&cluster), tracked);
+        let mut own = kit_compiler::check(&mut self.sources, root);
+        own.diagnostics.extend(loaded.diagnostics);
+        let is_shared =
+            fs::metadata(path).is_ok_and(|about| about.permissions().mode() & 0o077 != 0);
+        let (mut found, index) =
+            kit_compiler::analyse_parameter_file(&mut self.sources, root, file, !is_shared);
+        if own.has_errors() {
+            found.diagnostics.retain(|one| one.span.source == file);
+            own.diagnostics
+                .retain(|one| one.severity == Severity::Error);
+            found.diagnostics.append(&mut own.diagnostics);
+        } else {
+            found
+                .diagnostics
+                .retain(|one| !own.diagnostics.contains(one));
+            for diagnostic in &mut found.diagnostics {
+                move_into(file, diagnostic);
+            }
+        }
+        self.found = found;
+        self.index = Some(index);
+    }
+
+    /// Adds the file that the test file at `path` tests. An error is at the start of the next
+    /// source, which is the open document.
+    fn add_tested_file(
+        &mut self,
+        path: &Path,
+        tested: &Path,
+        tracked: &TrackedFiles,
+    ) -> Result<SourceId, Box<Diagnostic>> {
+        let next = self.sources.next_id();
+        let span = Span::from_bytes(next, 0..0);
+        let missing = |_| {
+            let [tests, file] =
+                [path, tested].map(|path| path.file_name().unwrap_or_default().to_string_lossy());
+            kit_loader::tested_file_missing(&tests, &file, span)
+        };
+        let identity = tracked.identity(tested).map_err(missing)?;
+        match kit_lang::decode(&tracked.read(&identity).map_err(missing)?, next) {
+            (_, Some(error)) => Err(Box::new(Diagnostic { span, ..error })),
+            (text, None) => {
+                self.files.push((next, identity));
+                Ok(self.sources.add(tested.to_string_lossy(), text))
+            }
         }
     }
-    Read {
-        root: file,
-        found,
-        index: Some(index),
-        joined: None,
-        files: loaded.files,
+
+    /// Checks a test file together with the file it tests.
+    fn check_tests(
+        &mut self,
+        name: &str,
+        text: &str,
+        (file, tested): (SourceId, &Path),
+        tracked: &TrackedFiles,
+    ) {
+        let (joined, alone) = Joined::new(&mut self.sources, name, text, file);
+        self.subject = joined.root;
+        self.joined = Some(joined);
+        self.check(Some(tested), tracked);
+        // Syntax errors in either file hide the errors of the joint check, but names are still
+        // available.
+        self.found = if alone.has_errors() {
+            alone
+        } else {
+            joined.of_tests(std::mem::take(&mut self.found))
+        };
     }
 }
 
@@ -168,55 +184,4 @@ fn move_into(file: SourceId, diagnostic: &mut Diagnostic) {
     let message = "found here".to_owned();
     diagnostic.labels.push(Label { span, message });
     diagnostic.fix = None;
-}
-
-/// Checks a test file together with the file it tests.
-fn tests(
-    sources: &mut Sources,
-    document: &Document,
-    (path, tested): (&Path, &Path),
-    tracked: &TrackedFiles,
-) -> Read {
-    let (name, tested_name) = (path.to_string_lossy(), tested.to_string_lossy());
-    let last = |path: &Path| {
-        path.file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned()
-    };
-    let next = sources.next_id();
-    let start = Span::from_bytes(next, 0..0);
-    let found = tracked
-        .identity(tested)
-        .and_then(|identity| Ok((tracked.read(&identity)?, identity)));
-    let (text, identity) =
-        match found.map(|(bytes, identity)| (kit_lang::decode(&bytes, next), identity)) {
-            Ok(((text, None), identity)) => (text, identity),
-            unread => {
-                let alone = || kit_loader::tested_file_missing(&last(path), &last(tested), start);
-                let read_error = unread
-                    .ok()
-                    .and_then(|((_, read_error), _)| read_error)
-                    .map_or_else(alone, |read_error| Diagnostic {
-                        // Report it in the test file, which is the open document.
-                        span: start,
-                        ..read_error
-                    });
-                let root = sources.add(name, &*document.text);
-                return Read::without_names(root, vec![read_error], 0);
-            }
-        };
-    let file = sources.add(tested_name, text);
-    let (joined, alone) = Joined::new(sources, &name, &document.text, file);
-    let mut read = checked(sources, joined.root, Some(tested), tracked);
-    // Syntax errors in either file hide the errors of the joint check, but names are still
-    // available.
-    read.found = if alone.has_errors() {
-        alone
-    } else {
-        joined.of_tests(read.found)
-    };
-    read.files.push((file, identity));
-    read.joined = Some(joined);
-    read
 }

@@ -8,35 +8,13 @@ use std::rc::Rc;
 use kit_compiler::SymbolKind;
 use kit_lang::{SourceId, SyntaxKind};
 use lsp_server::ErrorCode;
-use lsp_types::{PrepareRenameResponse, RenameParams, TextEdit, Url, WorkspaceEdit};
+use lsp_types::{RenameParams, TextEdit, Url, WorkspaceEdit};
 
 use crate::program::Program;
 use crate::server::{Reply, RequestError};
 use crate::state::State;
 use crate::view::View;
 use crate::workspace::{DeclarationSite, programs, references_to};
-
-/// Maximum number of files listed in a message.
-const MAX_NAMED: usize = 5;
-
-pub(crate) fn prepare(view: &View, offset: u32) -> Reply<PrepareRenameResponse> {
-    let Some(name) = view.use_at(offset) else {
-        return Ok(None);
-    };
-    let kind = renameable_kind(view, offset)?;
-    let (start, end) = (name.span.start, name.span.end);
-    // For a module path, offer the last part, which is the module's name.
-    let written = view.slice(start, end);
-    let placeholder = if kind == SymbolKind::Module {
-        stem(written)
-    } else {
-        written
-    };
-    Ok(Some(PrepareRenameResponse::RangeWithPlaceholder {
-        range: view.range(start, end),
-        placeholder: placeholder.to_owned(),
-    }))
-}
 
 pub(crate) fn rename(state: &mut State, params: RenameParams) -> Reply<WorkspaceEdit> {
     let (view, offset) = View::at(state, &params.text_document_position)?;
@@ -52,15 +30,6 @@ pub(crate) fn rename(state: &mut State, params: RenameParams) -> Reply<Workspace
         return refused(why);
     }
     let mut changes: BTreeMap<Url, Vec<TextEdit>> = BTreeMap::new();
-    if !is_file_local(kind) {
-        let declared = view
-            .index()
-            .zip(view.use_at(offset))
-            .and_then(|(index, name)| index.declared(&name.symbol));
-        let old = declared.map_or("", |declared| view.program.text_at(declared));
-        let unchanged = files_with_word(state, old);
-        state.notices.extend(skipped_notice(old, unchanged));
-    }
     for found in references_to(state, &view, &place) {
         let mut edit = TextEdit::new(found.location.range, new.clone());
         let (start, end) = found.bytes;
@@ -97,11 +66,6 @@ fn refused<T>(why: impl Into<String>) -> Result<T, RequestError> {
 
 fn is_path(written: &str) -> bool {
     written.contains(['/', '"'])
-}
-
-fn stem(path: &str) -> &str {
-    let last = path.trim_matches('"').rsplit('/').next().unwrap_or(path);
-    last.strip_suffix(".kit").unwrap_or(last)
 }
 
 /// The kind of the symbol, or an error if it cannot be renamed.
@@ -172,10 +136,10 @@ fn name_conflict(view: &View, offset: u32, new: &str, kind: SymbolKind) -> Optio
     let same = index.uses(source).iter().find(|name| {
         name.declares
             && view.program.text_at(name.span) == new
-            && !has_own_scope(index.kind(&name.symbol).0)
+            && !has_own_scope(index.kind(&name.symbol))
     })?;
     let place = view.program.original_span(same.span);
-    let line = view.program.lines(place.source).line_of(place.start) + 1;
+    let line = view.program.range(place).start.line + 1;
     let file = if place.source == view.source() {
         String::new()
     } else {
@@ -194,7 +158,8 @@ fn syntax_errors(
     kind: SymbolKind,
 ) -> Option<String> {
     let mut concerned = vec![view.program.clone()];
-    if !is_file_local(kind) {
+    // Other files cannot refer to these.
+    if !matches!(kind, SymbolKind::Module | SymbolKind::Variable) {
         let uses = |program: &Rc<Program>| {
             program.index.is_some() && program.urls.values().any(|url| *url == place.url)
         };
@@ -217,48 +182,12 @@ fn syntax_errors(
     })
 }
 
-/// Parameter files without a cluster file, and so without an index, that contain a word.
-fn files_with_word(state: &mut State, name: &str) -> Vec<String> {
-    let has_name = |program: &Rc<Program>| {
-        let mut words = program
-            .text(program.subject)
-            .split(|one: char| !one.is_ascii_alphanumeric() && one != '_');
-        program.index.is_none() && words.any(|word| word == name)
-    };
-    programs(state)
-        .into_iter()
-        .filter(has_name)
-        .map(|program| file_name(&program, program.subject))
-        .collect()
-}
-
-/// Warning about files that may contain the name but were not changed.
-fn skipped_notice(old: &str, mut files: Vec<String>) -> Option<String> {
-    files.sort();
-    let more = files.len().saturating_sub(MAX_NAMED);
-    files.truncate(MAX_NAMED);
-    let more = if more > 0 {
-        format!(" and {more} more")
-    } else {
-        String::new()
-    };
-    (!files.is_empty()).then(|| {
-        let files = files.join(", ");
-        format!("`{old}` was not renamed in {files}{more}: check these files yourself")
-    })
-}
-
 /// Returns true if such a name cannot conflict with the declarations of its file.
 fn has_own_scope(kind: SymbolKind) -> bool {
     matches!(
         kind,
         SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::Member | SymbolKind::Output
     )
-}
-
-/// Returns true if other files cannot refer to such a symbol.
-fn is_file_local(kind: SymbolKind) -> bool {
-    matches!(kind, SymbolKind::Module | SymbolKind::Variable)
 }
 
 fn file_name(program: &Program, source: SourceId) -> String {

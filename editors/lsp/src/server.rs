@@ -3,66 +3,33 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crossbeam_channel::Sender;
 use kit_lang::Source;
-use lsp_server::{ErrorCode, Message, Notification, Request, RequestId, Response};
+use lsp_server::{Connection, ErrorCode, Message, Notification, Request, RequestId, Response};
 use lsp_types::notification::{
     DidChangeTextDocument, DidChangeWatchedFiles, DidChangeWorkspaceFolders, DidCloseTextDocument,
-    DidOpenTextDocument, DidSaveTextDocument, LogMessage, Notification as _, PublishDiagnostics,
-    ShowMessage,
+    DidOpenTextDocument, LogMessage, Notification as _, PublishDiagnostics,
 };
 use lsp_types::request::{RegisterCapability, Request as _};
 use lsp_types::{
-    ClientCapabilities, Diagnostic, DidChangeWatchedFilesRegistrationOptions, FileSystemWatcher,
-    GlobPattern, LogMessageParams, MessageType, PublishDiagnosticsParams, Registration,
-    RegistrationParams, SaveOptions, ServerCapabilities, ShowMessageParams,
-    TextDocumentSyncCapability, TextDocumentSyncKind, TextDocumentSyncOptions,
-    TextDocumentSyncSaveOptions, Url, WorkspaceFoldersServerCapabilities,
-    WorkspaceServerCapabilities,
+    ClientCapabilities, Diagnostic, LogMessageParams, MessageType, PublishDiagnosticsParams, Url,
 };
-use serde_json::{Value, from_value};
+use serde_json::{Value, from_value, json};
 
 use crate::diagnostics;
 use crate::documents::Document;
 use crate::program::Program;
 use crate::requests;
-use crate::state::State;
-use crate::text::Encoding;
+use crate::state::{State, path_of};
 use crate::workspace::folder_paths;
-
-/// Capabilities sent in the response to `initialize`.
-pub(crate) fn capabilities(encoding: Encoding) -> ServerCapabilities {
-    ServerCapabilities {
-        position_encoding: Some(encoding.kind()),
-        text_document_sync: Some(TextDocumentSyncCapability::Options(
-            TextDocumentSyncOptions {
-                open_close: Some(true),
-                change: Some(TextDocumentSyncKind::INCREMENTAL),
-                save: Some(TextDocumentSyncSaveOptions::SaveOptions(SaveOptions {
-                    include_text: Some(false),
-                })),
-                ..TextDocumentSyncOptions::default()
-            },
-        )),
-        workspace: Some(WorkspaceServerCapabilities {
-            workspace_folders: Some(WorkspaceFoldersServerCapabilities {
-                supported: Some(true),
-                change_notifications: Some(lsp_types::OneOf::Left(true)),
-            }),
-            file_operations: None,
-        }),
-        ..requests::capabilities()
-    }
-}
 
 /// Patterns of the files that are always watched. The last one finds most files of `file("…")` that
 /// are missing and then created.
 const WATCHED: [&str; 3] = ["**/*.kit", "**/kit.lock", "**/*.{sh,json,yaml,yml,toml}"];
 
 /// Server state and the connection to the client.
-pub(crate) struct Server {
+pub(crate) struct Server<'a> {
     state: State,
-    sender: Sender<Message>,
+    connection: &'a Connection,
     /// Last published diagnostics of each file.
     published: BTreeMap<Url, Vec<Diagnostic>>,
     /// Patterns of the files whose changes the client reports. None if it cannot watch files.
@@ -88,11 +55,11 @@ impl RequestError {
     }
 }
 
-impl Server {
-    pub(crate) fn new(state: State, sender: Sender<Message>) -> Self {
+impl<'a> Server<'a> {
+    pub(crate) fn new(state: State, connection: &'a Connection) -> Self {
         Self {
             state,
-            sender,
+            connection,
             published: BTreeMap::new(),
             watched: None,
         }
@@ -131,20 +98,14 @@ impl Server {
         if patterns.is_empty() {
             return;
         }
-        let watcher = |pattern| FileSystemWatcher {
-            glob_pattern: GlobPattern::String(pattern),
-            kind: None,
-        };
-        let options = DidChangeWatchedFilesRegistrationOptions {
-            watchers: patterns.into_iter().map(watcher).collect(),
-        };
-        let params = RegistrationParams {
-            registrations: vec![Registration {
-                id: id.clone(),
-                method: DidChangeWatchedFiles::METHOD.to_owned(),
-                register_options: serde_json::to_value(options).ok(),
-            }],
-        };
+        let watchers = patterns
+            .iter()
+            .map(|pattern| json!({ "globPattern": pattern }));
+        let params = json!({ "registrations": [{
+            "id": id,
+            "method": DidChangeWatchedFiles::METHOD,
+            "registerOptions": { "watchers": Value::from_iter(watchers) },
+        }] });
         self.send(Request::new(
             RequestId::from(id),
             RegisterCapability::METHOD.to_owned(),
@@ -154,7 +115,7 @@ impl Server {
 
     /// Sends a message. Ignores a closed connection: the next read reports it.
     pub(crate) fn send(&self, message: impl Into<Message>) {
-        let _ = self.sender.send(message.into());
+        let _ = self.connection.sender.send(message.into());
     }
 
     fn notify<N: lsp_types::notification::Notification>(&self, params: N::Params) {
@@ -168,11 +129,7 @@ impl Server {
         let state = &mut self.state;
         let answered = catch_unwind(AssertUnwindSafe(|| requests::answer(state, request)));
         let response = match answered {
-            Ok(Ok(value)) => Response {
-                id,
-                result: Some(value),
-                error: None,
-            },
+            Ok(Ok(value)) => Response::new_ok(id, value),
             Ok(Err(refused)) => Response::new_err(id, refused.code as i32, refused.message),
             Err(_) => {
                 self.recover(&method);
@@ -184,13 +141,6 @@ impl Server {
             }
         };
         self.send(response);
-        for message in std::mem::take(&mut self.state.notices) {
-            let params = ShowMessageParams {
-                typ: MessageType::WARNING,
-                message,
-            };
-            self.notify::<ShowMessage>(params);
-        }
     }
 
     pub(crate) fn notification(&mut self, notification: Notification) {
@@ -204,7 +154,7 @@ impl Server {
 
     /// Discards all cached results after a panic, because they may be incomplete.
     fn recover(&mut self, method: &str) {
-        self.state.forget();
+        self.state.programs.clear();
         self.log(format!(
             "{method} failed; this is a bug in kitc, the server continues"
         ));
@@ -224,30 +174,27 @@ impl Server {
             DidOpenTextDocument::METHOD => {
                 let opened =
                     from_value::<lsp_types::DidOpenTextDocumentParams>(params)?.text_document;
-                let path = state.path_of(&opened.uri);
-                let stamp = state.next_stamp();
-                state.forget_program(&opened.uri);
-                let document = Document::new(opened.uri, path, opened.version, stamp, &opened.text);
-                state.open.insert(document);
+                let path = path_of(&opened.uri);
+                state.set_document(
+                    Document::new(opened.uri, path, &opened.text),
+                    opened.version,
+                );
             }
             DidChangeTextDocument::METHOD => {
                 let params: lsp_types::DidChangeTextDocumentParams = from_value(params)?;
-                let (stamp, changed) = (state.next_stamp(), params.text_document);
+                let changed = params.text_document;
                 // Ignore changes of documents that are not open.
-                if let Some(document) = state.open.get_mut(&changed.uri) {
-                    document.change(
-                        changed.version,
-                        stamp,
-                        params.content_changes,
-                        state.encoding,
-                    );
+                if let Some(document) = state.open.get(&changed.uri).cloned() {
+                    // The positions of each change refer to the text after the previous one.
+                    let changes = params.content_changes.into_iter();
+                    state.set_document(changes.fold(document, Document::changed), changed.version);
                 }
             }
             DidCloseTextDocument::METHOD => {
                 let closed =
                     from_value::<lsp_types::DidCloseTextDocumentParams>(params)?.text_document;
                 state.open.remove(&closed.uri);
-                state.forget_program(&closed.uri);
+                state.programs.remove(&closed.uri);
             }
             DidChangeWorkspaceFolders::METHOD => {
                 let event = from_value::<lsp_types::DidChangeWorkspaceFoldersParams>(params)?.event;
@@ -255,8 +202,7 @@ impl Server {
                 state.folders.retain(|folder| !removed.contains(folder));
                 state.folders.extend(folder_paths(&event.added));
             }
-            // Nothing to do: file versions are compared before a cached result is used.
-            DidChangeWatchedFiles::METHOD | DidSaveTextDocument::METHOD => {}
+            // Changed files need nothing: their versions are compared before a result is used.
             _ => {}
         }
         Ok(())
@@ -266,15 +212,14 @@ impl Server {
     /// changed.
     pub(crate) fn publish(&mut self) {
         let mut all: BTreeMap<Url, Vec<Diagnostic>> = BTreeMap::new();
-        for url in self.state.open.urls() {
-            let check = AssertUnwindSafe(|| self.state.program(&url));
+        for document in self.state.open.clone().values() {
+            let check = AssertUnwindSafe(|| self.state.program(document));
             let Ok(program) = catch_unwind(check) else {
                 self.recover(PublishDiagnostics::METHOD);
                 continue;
             };
-            let Some(program) = program else { continue };
             self.watch_text_files(&program);
-            for (file, found) in diagnostics::by_file(&program, &mut self.state.pages) {
+            for (file, found) in diagnostics::by_file(&program, &self.state.pages) {
                 let known = all.entry(file).or_default();
                 // A module is checked with each file that uses it: remove duplicates.
                 for diagnostic in found {

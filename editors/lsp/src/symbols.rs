@@ -1,19 +1,9 @@
-//! Document outline and workspace symbols.
+//! Document outline.
 
-use kit_lang::TextRange;
 use kit_lang::ast::{self, AstNode, Decl, FieldKey, Item};
-use lsp_types::{
-    DocumentSymbol, DocumentSymbolResponse, Location, SymbolInformation, SymbolKind,
-    WorkspaceSymbolResponse,
-};
+use lsp_types::{DocumentSymbol, DocumentSymbolResponse, SymbolKind};
 
-use crate::labels;
-use crate::state::State;
 use crate::view::View;
-use crate::workspace::programs;
-
-/// Maximum number of workspace symbols in one response.
-const MAX_SYMBOLS: usize = 500;
 
 pub(crate) fn of_document(view: &View) -> Option<DocumentSymbolResponse> {
     let file = view.file();
@@ -28,58 +18,6 @@ pub(crate) fn of_document(view: &View) -> Option<DocumentSymbolResponse> {
     ))
 }
 
-pub(crate) fn of_workspace(state: &mut State, query: &str) -> Option<WorkspaceSymbolResponse> {
-    let wanted = query.to_lowercase();
-    let mut all = Vec::new();
-    for program in programs(state) {
-        let (Some(index), Some(url)) = (&program.index, program.url()) else {
-            continue;
-        };
-        for name in program.uses().iter().filter(|name| name.declares) {
-            let (kind, _) = index.kind(&name.symbol);
-            if matches!(
-                kind,
-                kit_compiler::SymbolKind::Variable
-                    | kit_compiler::SymbolKind::Field
-                    | kit_compiler::SymbolKind::Module
-            ) {
-                continue;
-            }
-            let written = program.text_at(name.span);
-            if !is_subsequence(&wanted, &written.to_lowercase()) || all.len() >= MAX_SYMBOLS {
-                continue;
-            }
-            let named = index.named(&name.symbol);
-            let path = named
-                .path
-                .strip_suffix(written)
-                .unwrap_or_default()
-                .trim_end_matches('.');
-            #[allow(deprecated, reason = "the struct still has the field")]
-            all.push(SymbolInformation {
-                name: written.to_owned(),
-                kind: labels::symbol(named.kind),
-                tags: None,
-                deprecated: None,
-                location: Location {
-                    uri: url.clone(),
-                    range: program.range(name.span),
-                },
-                container_name: (!path.is_empty()).then(|| path.to_owned()),
-            });
-        }
-    }
-    Some(WorkspaceSymbolResponse::Flat(all))
-}
-
-/// Returns true if `text` contains the letters of `wanted` in order.
-fn is_subsequence(wanted: &str, text: &str) -> bool {
-    let mut letters = text.chars();
-    wanted
-        .chars()
-        .all(|wanted| letters.any(|letter| letter == wanted))
-}
-
 fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
     let (kind, inside): (SymbolKind, Vec<DocumentSymbol>) = match decl {
         Decl::Use(_) | Decl::Moved(_) | Decl::Require(_) | Decl::For(_) | Decl::If(_) => {
@@ -87,23 +25,14 @@ fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
         }
         Decl::Cluster(cluster) => {
             let fields = of_block(view, cluster.block());
-            return Some(symbol(
-                view,
-                decl,
-                None,
-                "cluster",
-                SymbolKind::NAMESPACE,
-                fields,
-            ));
+            return Some(symbol(view, decl, "cluster", SymbolKind::NAMESPACE, fields));
         }
         Decl::Test(test) => {
-            let name = test
-                .name()
-                .and_then(|name| name.plain_text())
-                .unwrap_or_else(|| "test".to_owned());
+            let name = test.name().and_then(|name| name.plain_text());
+            let name = name.as_deref().unwrap_or("test");
             return Some(DocumentSymbol {
                 detail: Some("test".to_owned()),
-                ..symbol(view, decl, None, &name, SymbolKind::EVENT, Vec::new())
+                ..symbol(view, decl, name, SymbolKind::EVENT, Vec::new())
             });
         }
         Decl::Param(_) => (SymbolKind::VARIABLE, Vec::new()),
@@ -126,7 +55,7 @@ fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
     };
     let name = decl.name()?;
     let detail = view
-        .use_of(&name)
+        .use_at(name.span(view.source()).start)
         .and_then(|found| view.index()?.named(&found.symbol).ty);
     Some(DocumentSymbol {
         detail,
@@ -182,7 +111,7 @@ fn of_item(view: &View, item: &Item) -> Option<DocumentSymbol> {
         Item::Require(_) => return None,
     };
     let inside = of_block(view, block);
-    (!inside.is_empty()).then(|| symbol(view, item, None, keyword, SymbolKind::OPERATOR, inside))
+    (!inside.is_empty()).then(|| symbol(view, item, keyword, SymbolKind::OPERATOR, inside))
 }
 
 fn of_field(view: &View, field: &ast::Field) -> Option<DocumentSymbol> {
@@ -199,28 +128,27 @@ fn named(
     inside: Vec<DocumentSymbol>,
 ) -> DocumentSymbol {
     match name {
-        FieldKey::Name(name) => symbol(view, node, Some(&name), name.text(), kind, inside),
-        FieldKey::String(text) => {
-            symbol(view, node, None, &text.syntax().to_string(), kind, inside)
-        }
+        FieldKey::Name(name) => DocumentSymbol {
+            selection_range: view.range_of(name.token().text_range()),
+            ..symbol(view, node, name.text(), kind, inside)
+        },
+        FieldKey::String(text) => symbol(view, node, &text.syntax().to_string(), kind, inside),
     }
 }
 
 fn symbol(
     view: &View,
     node: &impl AstNode,
-    name: Option<&ast::Name>,
     text: &str,
     kind: SymbolKind,
     inside: Vec<DocumentSymbol>,
 ) -> DocumentSymbol {
     let place = node.syntax().text_range();
-    let selected = match name {
-        Some(name) => Some(name.token().clone()),
-        // Select only the first word, because editors jump to this range.
-        None => node.syntax().first_token(),
-    };
-    let selected = selected.map_or(TextRange::empty(place.start()), |token| token.text_range());
+    // Select only the first word, because editors jump to this range.
+    let selected = node
+        .syntax()
+        .first_token()
+        .map_or(place, |token| token.text_range());
     #[allow(deprecated, reason = "the struct still has the field")]
     DocumentSymbol {
         // Editors reject an empty name.

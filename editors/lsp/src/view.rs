@@ -6,12 +6,13 @@ use kit_compiler::{Index, Use};
 use kit_lang::ast::{self, AstNode as _};
 use kit_lang::{SourceId, Span, SyntaxKind, SyntaxNode, SyntaxToken, TextRange, TextSize};
 use lsp_server::ErrorCode;
-use lsp_types::{Location, Position, Range, TextDocumentPositionParams, Url};
+use lsp_types::{Range, TextDocumentPositionParams, Url};
 
 use crate::documents::Document;
 use crate::program::Program;
 use crate::server::RequestError;
 use crate::state::State;
+use crate::text;
 
 /// An open document and its analysis result.
 pub(crate) struct View {
@@ -22,21 +23,12 @@ pub(crate) struct View {
 impl View {
     /// Analyses an open document, or uses the cached result.
     pub(crate) fn new(state: &mut State, url: &Url) -> Result<View, RequestError> {
-        let document = state.open.get(url).cloned();
-        let program = state.program(url);
-        let (Some(document), Some(program)) = (document, program) else {
-            return Err(RequestError::new(
-                ErrorCode::InvalidParams,
-                format!("{url} is not open"),
-            ));
+        let Some(document) = state.open.get(url).cloned() else {
+            let message = format!("{url} is not open");
+            return Err(RequestError::new(ErrorCode::InvalidParams, message));
         };
+        let program = state.program(&document);
         Ok(View { document, program })
-    }
-
-    /// Analyses a text that the client does not have, without caching the result.
-    pub(crate) fn analyse(state: &mut State, document: Document) -> View {
-        let program = Rc::new(state.analyse(&document));
-        View { document, program }
     }
 
     /// Returns the view of a request's document, and the offset of its position.
@@ -45,7 +37,7 @@ impl View {
         at: &TextDocumentPositionParams,
     ) -> Result<(View, u32), RequestError> {
         let view = View::new(state, &at.text_document.uri)?;
-        let offset = view.offset(at.position);
+        let offset = text::offset(&view.document.source, at.position);
         Ok((view, offset))
     }
 
@@ -60,31 +52,11 @@ impl View {
     }
 
     pub(crate) fn text(&self) -> &str {
-        &self.document.text
-    }
-
-    pub(crate) fn offset(&self, position: Position) -> u32 {
-        self.document
-            .lines
-            .offset(self.text(), position, self.program.encoding)
-    }
-
-    /// Converts an LSP range to byte offsets.
-    pub(crate) fn bytes(&self, range: Range) -> (u32, u32) {
-        let start = self.offset(range.start);
-        (start, self.offset(range.end).max(start))
+        self.document.text()
     }
 
     pub(crate) fn range(&self, start: u32, end: u32) -> Range {
-        self.document
-            .lines
-            .range(self.text(), start, end, self.program.encoding)
-    }
-
-    pub(crate) fn position(&self, offset: u32) -> Position {
-        self.document
-            .lines
-            .position(self.text(), offset, self.program.encoding)
+        text::range(&self.document.source, start, end)
     }
 
     pub(crate) fn span_of(&self, node: &SyntaxNode) -> Span {
@@ -96,24 +68,6 @@ impl View {
         self.range(range.start().into(), range.end().into())
     }
 
-    /// Start and end of the line at an offset, without the line break.
-    pub(crate) fn line_at(&self, offset: u32) -> Option<(u32, u32)> {
-        let lines = &self.document.lines;
-        lines.bounds(self.text(), lines.line_of(offset))
-    }
-
-    /// The indentation of the line at an offset.
-    pub(crate) fn indent_at(&self, offset: u32) -> Option<&str> {
-        let (start, end) = self.line_at(offset)?;
-        let line = self.slice(start, end);
-        line.strip_suffix(line.trim_start())
-    }
-
-    /// Converts a span of any source to a URL and range.
-    pub(crate) fn location(&self, span: Span) -> Option<Location> {
-        self.program.location(span)
-    }
-
     pub(crate) fn root(&self) -> SyntaxNode {
         self.document.parsed.syntax()
     }
@@ -122,19 +76,9 @@ impl View {
         self.document.parsed.file()
     }
 
-    /// The token at an offset. Between two tokens, a word is preferred.
-    pub(crate) fn token_at(&self, offset: u32) -> Option<SyntaxToken> {
-        token_at(&self.root(), offset)
-    }
-
     /// The name at an offset.
     pub(crate) fn use_at(&self, offset: u32) -> Option<&Use> {
         self.index()?.use_at(self.source(), offset)
-    }
-
-    /// The use or declaration of a name in the syntax tree.
-    pub(crate) fn use_of(&self, name: &ast::Name) -> Option<&Use> {
-        self.use_at(name.span(self.source()).start)
     }
 
     /// A part of the document's text.

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use lsp_types::{Location, Url, WorkspaceFolder};
 
+use crate::documents::by_path;
 use crate::program::Program;
 use crate::state::State;
 use crate::view::View;
@@ -33,7 +34,7 @@ impl DeclarationSite {
     pub(crate) fn at(view: &View, offset: u32) -> Option<Self> {
         let index = view.index()?;
         let name = view.use_at(offset)?;
-        let only_here = index.kind(&name.symbol).0 == kit_compiler::SymbolKind::Module;
+        let only_here = index.kind(&name.symbol) == kit_compiler::SymbolKind::Module;
         let declared = view.program.declared(&name.symbol)?;
         let url = view.program.urls.get(&declared.source)?.clone();
         Some(Self {
@@ -110,10 +111,10 @@ fn references_in(program: &Program, place: &DeclarationSite) -> Vec<Reference> {
 
 /// Analyses all open documents and all files in the workspace folders.
 pub(crate) fn programs(state: &mut State) -> Vec<Rc<Program>> {
-    let urls = state.open.urls();
-    let mut all: Vec<Rc<Program>> = urls.iter().filter_map(|url| state.program(url)).collect();
-    for path in files_where(state, |name| name.ends_with(".kit")) {
-        if state.open.by_path(&path).is_none() {
+    let open = state.open.clone();
+    let mut all = Vec::from_iter(open.values().map(|document| state.program(document)));
+    for path in kit_files(&state.folders) {
+        if by_path(&open, &path).is_none() {
             all.extend(state.closed_program(&path));
         }
     }
@@ -128,12 +129,12 @@ pub(crate) fn folder_paths(folders: &[WorkspaceFolder]) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Canonical paths of the files in the workspace folders whose name `keep` accepts.
-pub(crate) fn files_where(state: &State, keep: fn(&str) -> bool) -> Vec<PathBuf> {
+/// Canonical paths of the `.kit` files in the workspace folders.
+fn kit_files(folders: &[PathBuf]) -> Vec<PathBuf> {
     let mut all = Vec::new();
-    for folder in &state.folders {
+    for folder in folders {
         if let Ok(folder) = fs::canonicalize(folder) {
-            collect_files(&folder, keep, 0, &mut all);
+            collect_files(&folder, 0, &mut all);
         }
     }
     all.sort();
@@ -141,7 +142,7 @@ pub(crate) fn files_where(state: &State, keep: fn(&str) -> bool) -> Vec<PathBuf>
     all
 }
 
-fn collect_files(directory: &Path, keep: fn(&str) -> bool, depth: usize, all: &mut Vec<PathBuf>) {
+fn collect_files(directory: &Path, depth: usize, all: &mut Vec<PathBuf>) {
     let Ok(entries) = fs::read_dir(directory) else {
         return;
     };
@@ -159,8 +160,8 @@ fn collect_files(directory: &Path, keep: fn(&str) -> bool, depth: usize, all: &m
             && !name.starts_with('.')
             && !SKIPPED_DIRECTORIES.contains(&name)
         {
-            collect_files(&entry.path(), keep, depth + 1, all);
-        } else if kind.is_file() && keep(name) {
+            collect_files(&entry.path(), depth + 1, all);
+        } else if kind.is_file() && name.ends_with(".kit") {
             all.push(entry.path());
         }
     }

@@ -126,7 +126,7 @@ fn dialogue(case: &Path, asked: &mut std::collections::BTreeSet<String>) -> Vec<
         fs::write(&at, &script.text).unwrap();
         scripts.push((file, script));
     }
-    let mut client = Client::start(&[&work], &real.join("pages"), &["utf-8", "utf-16"]);
+    let mut client = Client::start(&[&work], &real.join("pages"));
     for (_, script) in &scripts {
         // Files without requests stay closed, to test modules that are not open.
         if !script.questions.is_empty() {
@@ -169,17 +169,10 @@ const METHODS: &[(&str, &str)] = &[
     ("diagnostics", ""),
     ("hover", "textDocument/hover"),
     ("definition", "textDocument/definition"),
-    ("type-definition", "textDocument/typeDefinition"),
     ("references", "textDocument/references"),
-    ("highlight", "textDocument/documentHighlight"),
-    ("prepare-rename", "textDocument/prepareRename"),
     ("rename", "textDocument/rename"),
     ("symbols", "textDocument/documentSymbol"),
-    ("workspace-symbols", "workspace/symbol"),
-    ("links", "textDocument/documentLink"),
     ("format", "textDocument/formatting"),
-    ("range-format", "textDocument/rangeFormatting"),
-    ("type-format", "textDocument/onTypeFormatting"),
     ("complete", "textDocument/completion"),
     ("actions", "textDocument/codeAction"),
     ("apply", "textDocument/codeAction"),
@@ -219,19 +212,9 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
             "textDocument": document, "position": position, "context": { "includeDeclaration": true }
         }),
         "rename" => json!({ "textDocument": document, "position": position, "newName": rest[0] }),
-        "workspace-symbols" => json!({ "query": rest.first().copied().unwrap_or_default() }),
         "format" => {
             json!({ "textDocument": document, "options": { "tabSize": 2, "insertSpaces": true } })
         }
-        "range-format" => json!({
-            "textDocument": document,
-            "range": { "start": position, "end": { "line": line + length, "character": 0 } },
-            "options": { "tabSize": 2, "insertSpaces": true }
-        }),
-        "type-format" => json!({
-            "textDocument": document, "position": position, "ch": rest[0].replace("\\n", "\n"),
-            "options": { "tabSize": 2, "insertSpaces": true }
-        }),
         "actions" | "apply" => {
             let context = json!({ "diagnostics": [] });
             json!({ "textDocument": document, "range": if word == "apply" { json!({ "start": position, "end": position }) } else { selected }, "context": context })
@@ -251,35 +234,11 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
                 .chain(text.lines().map(str::to_owned))
                 .collect()
         }
-        "definition" | "type-definition" => places(&json!([answer]), root),
+        "definition" => places(&json!([answer]), root),
         "references" => places(&answer, root),
-        "highlight" => each(&answer, |one| {
-            format!("{} {}", range(&one["range"], &lines), one["kind"])
-        }),
-        "prepare-rename" if answer.is_null() => Vec::new(),
-        "prepare-rename" => vec![format!(
-            "{} {}",
-            range(&answer["range"], &lines),
-            answer["placeholder"]
-        )],
         "rename" => changes(&answer, script, root),
         "symbols" => symbols(&answer, 0, &lines),
-        "workspace-symbols" => each(&answer, |one| {
-            format!(
-                "{} {} {}",
-                one["name"],
-                one["containerName"],
-                place(&one["location"], root)
-            )
-        }),
-        "links" => each(&answer, |one| {
-            format!(
-                "{} -> {}",
-                range(&one["range"], &lines),
-                file(one["target"].as_str().unwrap(), root)
-            )
-        }),
-        "format" | "range-format" | "type-format" => edits(&answer, &lines),
+        "format" => edits(&answer, &lines),
         "complete" => {
             let mut items: Vec<&Value> = answer.as_array().into_iter().flatten().collect();
             items.sort_by_key(|item| item["sortText"].as_str().unwrap_or_default().to_owned());

@@ -37,11 +37,11 @@ fn messages(client: &Client, path: &Path) -> Vec<String> {
 #[test]
 fn shutdown_and_exit() {
     let (_kept, real) = directory();
-    let client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let client = Client::start(&[&real], &real.join("pages"));
     assert_eq!(client.initialized["serverInfo"]["name"], "kitc lsp");
     assert_eq!(client.end(), Ended::Properly);
 
-    let mut client = Client::start(&[], &real.join("pages"), &[]);
+    let mut client = Client::start(&[], &real.join("pages"));
     client.request("shutdown", Value::Null).unwrap();
     // After `shutdown`, requests fail and notifications are ignored.
     assert!(
@@ -59,7 +59,7 @@ fn shutdown_and_exit() {
 #[test]
 fn server_continues_after_invalid_messages() {
     let (_kept, real) = directory();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     assert!(
         client
             .request("textDocument/nothing", json!({}))
@@ -92,52 +92,43 @@ fn server_continues_after_invalid_messages() {
 }
 
 #[test]
-fn positions_use_negotiated_encoding() {
+fn positions_count_units_of_utf_16() {
     let (_kept, real) = directory();
     let path = real.join("a.kit");
     // Before the unknown name: an umlaut (2 bytes, 1 UTF-16 unit) and an emoji (4 bytes, 2 units).
     let text = "let a = \"\u{e4}\u{1f600}\" + unknown\n";
-    for (offered, agreed, column) in [
-        (&["utf-8", "utf-16"][..], "utf-8", 19),
-        (&["utf-16"][..], "utf-16", 16),
-        (&[][..], "utf-16", 16),
-    ] {
-        let mut client = Client::start(&[&real], &real.join("pages"), offered);
-        assert_eq!(
-            client.initialized["capabilities"]["positionEncoding"],
-            agreed
-        );
-        client.open(&path, text);
-        client.settle();
-        let found = &client.diagnostics[&url(&path)];
-        let wrong = found
+    let column = 16;
+    let mut client = Client::start(&[&real], &real.join("pages"));
+    client.open(&path, text);
+    client.settle();
+    let found = &client.diagnostics[&url(&path)];
+    let wrong = found
+        .iter()
+        .find(|one| one["message"].as_str().unwrap().contains("unknown"))
+        .unwrap();
+    assert_eq!(
+        wrong["range"]["start"],
+        json!({ "line": 0, "character": column })
+    );
+    // Remove the name by its position.
+    let range = json!({
+        "start": { "line": 0, "character": column - 3 }, "end": { "line": 0, "character": column + 7 }
+    });
+    client.change(&path, 2, json!([{ "range": range, "text": "" }]));
+    client.settle();
+    assert!(
+        !messages(&client, &path)
             .iter()
-            .find(|one| one["message"].as_str().unwrap().contains("unknown"))
-            .unwrap();
-        assert_eq!(
-            wrong["range"]["start"],
-            json!({ "line": 0, "character": column })
-        );
-        // Remove the name by its position.
-        let range = json!({
-            "start": { "line": 0, "character": column - 3 }, "end": { "line": 0, "character": column + 7 }
-        });
-        client.change(&path, 2, json!([{ "range": range, "text": "" }]));
-        client.settle();
-        assert!(
-            !messages(&client, &path)
-                .iter()
-                .any(|message| message.contains("unknown"))
-        );
-        assert_eq!(client.end(), Ended::Properly);
-    }
+            .any(|message| message.contains("unknown"))
+    );
+    assert_eq!(client.end(), Ended::Properly);
 }
 
 #[test]
 fn cancelled_request_returns_error() {
     let (_kept, real) = directory();
     let path = real.join("a.kit");
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     // The file is large enough that the following requests are queued.
     client.open(&path, &"let a = b\n".repeat(20_000));
     let at =
@@ -169,7 +160,7 @@ fn open_documents_override_files() {
         real.join("unsaved.kit"),
     );
     fs::write(&part, "let x = 1\n").unwrap();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     client.open(
         &main,
         "use \"./part.kit\"\nuse \"./unsaved.kit\"\nlet a = part.x + unsaved.z\n",
@@ -221,7 +212,7 @@ fn files_of_the_repository_are_watched_and_get_diagnostics() {
     let (main, ports) = (real.join("main.kit"), real.join("ports.yaml"));
     fs::write(&ports, "[80]").unwrap();
     fs::write(real.join("motd"), "hello").unwrap();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     client.open(
         &main,
         "let ports: list<int> = file(\"ports.yaml\")\nlet motd = file(\"motd\")\n",
@@ -242,7 +233,7 @@ fn files_of_the_repository_are_watched_and_get_diagnostics() {
 #[test]
 fn large_file_analyses_names_on_request() {
     let (_kept, real) = directory();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     let path = real.join("large.kit");
     let many: String = (0..5_000)
         .map(|number| format!("let number_{number} = {number}\n"))
@@ -274,7 +265,7 @@ fn module_errors_appear_in_module() {
     let (_kept, real) = directory();
     let (main, part) = (real.join("main.kit"), real.join("part.kit"));
     fs::write(&part, "let x = unknown\n").unwrap();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     client.open(&main, "use \"./part.kit\"\nlet a = part.x\n");
     client.settle();
     assert_eq!(messages(&client, &main), [""; 0]);
@@ -290,7 +281,7 @@ fn module_errors_appear_in_module() {
 fn remote_modules_come_from_lock_file() {
     let (_kept, real) = directory();
     let main = real.join("main.kit");
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     client.open(
         &main,
         "use \"https://example.invalid/net.kit\"\nlet a = net.size\n",
@@ -326,34 +317,42 @@ fn workspace_folders_can_change() {
     for folder in [&first, &second] {
         fs::create_dir(folder).unwrap();
     }
-    fs::write(first.join("a.kit"), "let apple = 1\n").unwrap();
-    fs::write(second.join("b.kit"), "let apricot = 1\n").unwrap();
-    let mut client = Client::start(&[&first], &real.join("pages"), &["utf-16"]);
+    let shared = real.join("shared.kit");
+    for file in [first.join("a.kit"), second.join("b.kit")] {
+        fs::write(file, "use \"../shared.kit\"\nlet own = shared.size\n").unwrap();
+    }
+    let mut client = Client::start(&[&first], &real.join("pages"));
+    client.open(&shared, "let size = 1\n");
+    // The names of the files that refer to `size`.
     let names = |client: &mut Client| -> Vec<String> {
-        let found = client
-            .request("workspace/symbol", json!({ "query": "ap" }))
-            .unwrap();
-        found
+        let asked = json!({
+            "textDocument": { "uri": url(&shared) },
+            "position": { "line": 0, "character": 4 },
+            "context": { "includeDeclaration": false },
+        });
+        let found = client.request("textDocument/references", asked).unwrap();
+        let uris = found
             .as_array()
             .unwrap()
             .iter()
-            .map(|one| one["name"].as_str().unwrap().to_owned())
+            .map(|one| one["uri"].as_str().unwrap());
+        uris.map(|uri| uri.rsplit('/').next().unwrap().to_owned())
             .collect()
     };
-    assert_eq!(names(&mut client), ["apple"]);
+    assert_eq!(names(&mut client), ["a.kit"]);
     let folder = |path: &Path| json!({ "uri": url(path), "name": "x" });
     let event = json!({ "added": [folder(&second)], "removed": [] });
     client.notify(
         "workspace/didChangeWorkspaceFolders",
         json!({ "event": event }),
     );
-    assert_eq!(names(&mut client), ["apple", "apricot"]);
+    assert_eq!(names(&mut client), ["a.kit", "b.kit"]);
     let event = json!({ "added": [], "removed": [folder(&first)] });
     client.notify(
         "workspace/didChangeWorkspaceFolders",
         json!({ "event": event }),
     );
-    assert_eq!(names(&mut client), ["apricot"]);
+    assert_eq!(names(&mut client), ["b.kit"]);
     assert_eq!(client.end(), Ended::Properly);
 }
 
@@ -361,7 +360,7 @@ fn workspace_folders_can_change() {
 fn stdlib_module_opens_as_file() {
     let (_kept, real) = directory();
     let main = real.join("main.kit");
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-8"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     client.open(&main, "use std/swarm\n");
     let at =
         json!({ "textDocument": { "uri": url(&main) }, "position": { "line": 0, "character": 6 } });
@@ -392,7 +391,7 @@ fn stdlib_module_opens_as_file() {
 #[test]
 fn untitled_document_is_checked() {
     let (_kept, real) = directory();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     let document = json!({ "uri": "untitled:Untitled-1", "languageId": "kit", "version": 1, "text": "let a = b\n" });
     client.notify("textDocument/didOpen", json!({ "textDocument": document }));
     client.settle();
@@ -410,7 +409,7 @@ fn untitled_document_is_checked() {
 fn test_file_uses_open_tested_file() {
     let (_kept, real) = directory();
     let (file, tests) = (real.join("one.kit"), real.join("one.test.kit"));
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     client.open(
         &tests,
         "test \"a\" {\n  require total == 3 else \"no\"\n}\n",
@@ -449,7 +448,7 @@ fn rename_checks_conflicts_in_declaring_file() {
     let (_kept, real) = directory();
     let (main, shape) = (real.join("main.kit"), real.join("shape.kit"));
     fs::write(&shape, "let width = 3\nlet height = 4\n").unwrap();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     client.open(
         &main,
         "let own = shape.width\nuse \"./shape.kit\"\nlet depth = 1\n",
@@ -483,7 +482,7 @@ fn rename_fails_on_syntax_errors_in_users() {
     )
     .unwrap();
     fs::write(&other, "let alone = [1,\n").unwrap();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     client.open(&shape, "let width = 3\n");
     let refused = rename(&mut client, &shape, 4, "breadth").unwrap_err();
     assert!(
@@ -525,7 +524,7 @@ fn parameter_rename_edits_the_files_of_its_cluster() {
     )
     .unwrap();
     fs::write(real.join("others.kit"), "sizes = 4\n").unwrap();
-    let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
+    let mut client = Client::start(&[&real], &real.join("pages"));
     let text = "param size: int = 3\nparam name: string = \"b\"\ncluster {}\n";
     fs::create_dir_all(real.join("envs/dev")).unwrap();
     fs::write(

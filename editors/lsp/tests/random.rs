@@ -62,17 +62,10 @@ const PIECES: &[&str] = &[
 const REQUESTS: &[&str] = &[
     "textDocument/hover",
     "textDocument/definition",
-    "textDocument/typeDefinition",
     "textDocument/references",
-    "textDocument/documentHighlight",
-    "textDocument/prepareRename",
     "textDocument/rename",
     "textDocument/documentSymbol",
-    "workspace/symbol",
-    "textDocument/documentLink",
     "textDocument/formatting",
-    "textDocument/rangeFormatting",
-    "textDocument/onTypeFormatting",
     "textDocument/completion",
     "textDocument/codeAction",
 ];
@@ -122,17 +115,14 @@ fn at_boundary(text: &str, thousandth: u32) -> usize {
     }
 }
 
-fn params(method: &str, uri: &str, line: u32, column: u32) -> Value {
+fn params(uri: &str, line: u32, column: u32) -> Value {
     let position = json!({ "line": line, "character": column });
     let range = json!({ "start": position, "end": { "line": line + 2, "character": column } });
     let options = json!({ "tabSize": 2, "insertSpaces": true });
-    let item =
-        json!({ "name": "f", "kind": 12, "uri": uri, "range": range, "selectionRange": range });
     json!({
-        "textDocument": { "uri": uri }, "position": position, "positions": [position], "range": range,
-        "context": { "diagnostics": [], "includeDeclaration": true, "triggerKind": 1, "isRetrigger": false }, "newName": "renamed", "query": "m",
-        "options": options, "ch": if method.ends_with("onTypeFormatting") && line.is_multiple_of(2) { "}" } else { "\n" },
-        "item": item,
+        "textDocument": { "uri": uri }, "position": position, "range": range,
+        "context": { "diagnostics": [], "includeDeclaration": true, "triggerKind": 1, "isRetrigger": false }, "newName": "renamed",
+        "options": options,
     })
 }
 
@@ -230,7 +220,7 @@ proptest! {
             fs::write(work.join("one.kit"), TESTED).unwrap();
         }
         fs::write(work.join("other.kit"), "let shared = 7\n").unwrap();
-        let mut client = Client::start(&[&work], &real.join("pages"), &["utf-16"]);
+        let mut client = Client::start(&[&work], &real.join("pages"));
         let mut text = begin.to_owned();
         client.open(&path, &text);
         let uri = url(&path);
@@ -240,7 +230,7 @@ proptest! {
                 Step::Cut(at, length) => edit(&mut client, &path, &mut text, version, (*at, *length), ""),
                 Step::Ask(request, line, column) => {
                     let method = REQUESTS[*request];
-                    let answer = client.request(method, params(method, &uri, *line, *column));
+                    let answer = client.request(method, params(&uri, *line, *column));
                     if let Err(message) = answer {
                         prop_assert!(!message.contains("bug in kitc"), "{method} at {line}:{column} of\n{text}");
                         prop_assert!(!message.contains("missing field"), "{message}");

@@ -39,48 +39,27 @@ ast_enum! {
     /// An item of a block.
     Item {
         /// A field or an entry.
-        Field(Field) = FIELD,
+        Field(Field),
         /// A member of a group.
-        Member(Member) = MEMBER,
+        Member(Member),
         /// Repeated items.
-        For(For) = FOR,
+        For(For),
         /// Conditional items.
-        If(If) = IF,
+        If(If),
         /// A condition.
-        Require(Require) = REQUIRE,
+        Require(Require),
     }
 }
 
-/// An element of a list.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Element {
-    /// One value.
-    Expr(Expr),
-    /// Repeated elements.
-    For(For),
-    /// Conditional elements.
-    If(If),
-}
-
-impl AstNode for Element {
-    fn can_cast(kind: SyntaxKind) -> bool {
-        matches!(kind, SyntaxKind::FOR | SyntaxKind::IF) || Expr::can_cast(kind)
-    }
-
-    fn cast(node: SyntaxNode) -> Option<Self> {
-        match node.kind() {
-            SyntaxKind::FOR => For::cast(node).map(Self::For),
-            SyntaxKind::IF => If::cast(node).map(Self::If),
-            _ => Expr::cast(node).map(Self::Expr),
-        }
-    }
-
-    fn syntax(&self) -> &SyntaxNode {
-        match self {
-            Self::Expr(node) => node.syntax(),
-            Self::For(node) => node.syntax(),
-            Self::If(node) => node.syntax(),
-        }
+ast_enum! {
+    /// An element of a list.
+    Element {
+        /// One value.
+        Expr(Expr),
+        /// Repeated elements.
+        For(For),
+        /// Conditional elements.
+        If(If),
     }
 }
 

@@ -1,11 +1,11 @@
 //! Declarations in files, components and externs.
 
 use crate::ast::{
-    AstNode, Block, Expr, Field, For, If, LiteralExpr, Name, StringExpr, Type, TypePath, ast_enum,
-    ast_nodes, child, children, children_in, name, nth_child, token,
+    AstNode, Block, Expr, Field, For, If, Name, StringExpr, Type, TypePath, ast_enum, ast_nodes,
+    child, children, children_in, name, nth_child, token, tokens,
 };
 use crate::source::{SourceId, Span};
-use crate::syntax_kind::{SyntaxKind, SyntaxNode, SyntaxToken};
+use crate::syntax_kind::{SyntaxKind, SyntaxToken};
 
 ast_nodes! {
     File = FILE,
@@ -40,6 +40,8 @@ ast_nodes! {
         result: Type[0],
         body: Expr[0],
     },
+    /// `(a: T, b: U)`
+    FnParams = FN_PARAMS,
     /// `a: T`, of a function or a data source with parameters.
     FnParam = FN_PARAM {
         /// Returns the type annotation.
@@ -125,41 +127,41 @@ ast_nodes! {
 ast_enum! {
     Decl {
         /// `use`
-        Use(Use) = USE,
+        Use(Use),
         /// `param`
-        Param(Param) = PARAM,
+        Param(Param),
         /// `let`
-        Let(Let) = LET,
+        Let(Let),
         /// `type`
-        Type(TypeDecl) = TYPE_DECL,
+        Type(TypeDecl),
         /// `fn`
-        Fn(Fn) = FN,
+        Fn(Fn),
         /// `cluster`
-        Cluster(Cluster) = CLUSTER,
+        Cluster(Cluster),
         /// `resource`
-        Resource(Resource) = RESOURCE,
+        Resource(Resource),
         /// `group`
-        Group(Group) = GROUP,
+        Group(Group),
         /// `component`
-        Component(Component) = COMPONENT,
+        Component(Component),
         /// `metadata`
-        Metadata(Metadata) = METADATA,
+        Metadata(Metadata),
         /// `require`
-        Require(Require) = REQUIRE,
+        Require(Require),
         /// Repeated requires.
-        For(For) = FOR,
+        For(For),
         /// Conditional requires and groups.
-        If(If) = IF,
+        If(If),
         /// `output`
-        Output(Output) = OUTPUT,
+        Output(Output),
         /// `moved`
-        Moved(Moved) = MOVED,
+        Moved(Moved),
         /// `test`
-        Test(Test) = TEST,
+        Test(Test),
         /// `extern resource`
-        ExternResource(ExternResource) = EXTERN_RESOURCE,
+        ExternResource(ExternResource),
         /// `extern role`
-        ExternRole(ExternRole) = EXTERN_ROLE,
+        ExternRole(ExternRole),
     }
 }
 
@@ -167,13 +169,13 @@ ast_enum! {
     /// An item of an `extern` or a record type.
     ExternItem {
         /// A declared field.
-        Field(FieldDecl) = FIELD_DECL,
+        Field(FieldDecl),
         /// A condition on the fields.
-        Require(Require) = REQUIRE,
+        Require(Require),
         /// Repeated requires.
-        For(For) = FOR,
+        For(For),
         /// Conditional requires.
-        If(If) = IF,
+        If(If),
     }
 }
 
@@ -286,10 +288,8 @@ impl Use {
 impl Moved {
     /// Returns the former and the new address.
     pub fn addresses(&self) -> Option<(SyntaxToken, SyntaxToken)> {
-        let tokens = self.syntax().children_with_tokens();
-        let mut addresses = tokens
-            .filter_map(|child| child.into_token())
-            .filter(|token| token.kind() == SyntaxKind::ADDRESS);
+        let mut addresses =
+            tokens(self.syntax()).filter(|token| token.kind() == SyntaxKind::ADDRESS);
         addresses.next().zip(addresses.next())
     }
 }
@@ -309,15 +309,8 @@ named! { Param Let TypeDecl Fn FnParam Resource Group Component Metadata Metadat
 impl Fn {
     /// Returns the parameters.
     pub fn params(&self) -> impl Iterator<Item = FnParam> + use<> {
-        fn_params(self.syntax())
+        children_in::<FnParams, _>(self.syntax())
     }
-}
-
-/// Returns the parameters in the parentheses of a node.
-fn fn_params(node: &SyntaxNode) -> impl Iterator<Item = FnParam> + use<> {
-    node.children()
-        .filter(|child| child.kind() == SyntaxKind::FN_PARAMS)
-        .flat_map(|list| list.children().filter_map(FnParam::cast))
 }
 
 impl Component {
@@ -332,12 +325,6 @@ impl Metadata {
     }
 }
 
-impl MetadataBlock {
-    pub fn entries(&self) -> impl Iterator<Item = MetadataEntry> + use<> {
-        children(self.syntax())
-    }
-}
-
 impl MetadataEntry {
     /// True for `ambient`: the entry needs no provider.
     pub fn is_ambient(&self) -> bool {
@@ -346,19 +333,17 @@ impl MetadataEntry {
 
     /// True if the entry has parentheses, with or without parameters.
     pub fn is_lookup(&self) -> bool {
-        self.syntax()
-            .children()
-            .any(|child| child.kind() == SyntaxKind::FN_PARAMS)
+        child::<FnParams>(self.syntax()).is_some()
     }
 
     /// Returns the parameters.
     pub fn params(&self) -> impl Iterator<Item = FnParam> + use<> {
-        fn_params(self.syntax())
+        children_in::<FnParams, _>(self.syntax())
     }
 
     /// Returns the nested entries, if there are any.
     pub fn entries(&self) -> Option<impl Iterator<Item = MetadataEntry> + use<>> {
-        child::<MetadataBlock>(self.syntax()).map(|block| block.entries())
+        child::<MetadataBlock>(self.syntax()).map(|block| children(block.syntax()))
     }
 }
 
@@ -437,11 +422,5 @@ impl FieldDecl {
     /// True for `mutable`: a change of the value does not replace the resource.
     pub fn is_mutable(&self) -> bool {
         token(self.syntax(), SyntaxKind::MUTABLE_KW).is_some()
-    }
-}
-
-impl From<LiteralExpr> for Expr {
-    fn from(literal: LiteralExpr) -> Expr {
-        Expr::Literal(literal)
     }
 }

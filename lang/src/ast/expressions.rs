@@ -81,6 +81,8 @@ ast_nodes! {
         /// Returns the matched value.
         scrutinee: Expr[0],
     },
+    /// `{ p => a, q => b }`
+    MatchArms = MATCH_ARMS,
     /// `p | q => b`
     MatchArm = MATCH_ARM {
         pattern: Pattern[0],
@@ -93,37 +95,37 @@ ast_nodes! {
 ast_enum! {
     Expr {
         /// A number, an address, `true`, `none`, …
-        Literal(LiteralExpr) = LITERAL_EXPR,
+        Literal(LiteralExpr),
         /// `"…"`
-        String(StringExpr) = STRING,
+        String(StringExpr),
         /// `sh"""…"""`
-        Script(Script) = SCRIPT,
+        Script(Script),
         /// `name`
-        Name(NameExpr) = NAME_EXPR,
+        Name(NameExpr),
         /// `{ … }`
-        Record(RecordExpr) = RECORD_EXPR,
+        Record(RecordExpr),
         /// `[ … ]`
-        List(ListExpr) = LIST_EXPR,
+        List(ListExpr),
         /// `( … )`
-        Paren(ParenExpr) = PAREN_EXPR,
+        Paren(ParenExpr),
         /// `aws.Machine { … }`
-        Construct(ConstructExpr) = CONSTRUCT_EXPR,
+        Construct(ConstructExpr),
         /// `!a`, `-a`
-        Unary(UnaryExpr) = UNARY_EXPR,
+        Unary(UnaryExpr),
         /// `a + b`
-        Binary(BinaryExpr) = BINARY_EXPR,
+        Binary(BinaryExpr),
         /// `a.name`
-        Field(FieldExpr) = FIELD_EXPR,
+        Field(FieldExpr),
         /// `f(a, b)`
-        Call(CallExpr) = CALL_EXPR,
+        Call(CallExpr),
         /// `a["key"]`
-        Index(IndexExpr) = INDEX_EXPR,
+        Index(IndexExpr),
         /// `a with { … }`
-        With(WithExpr) = WITH_EXPR,
+        With(WithExpr),
         /// `if c then a else b`
-        If(IfExpr) = IF_EXPR,
+        If(IfExpr),
         /// `match a { p => b }`
-        Match(MatchExpr) = MATCH_EXPR,
+        Match(MatchExpr),
     }
 }
 
@@ -267,10 +269,7 @@ impl CallExpr {
 
 impl MatchExpr {
     pub fn arms(&self) -> impl Iterator<Item = MatchArm> + use<> {
-        self.syntax()
-            .children()
-            .filter(|node| node.kind() == SyntaxKind::MATCH_ARMS)
-            .flat_map(|arms| arms.children().filter_map(MatchArm::cast))
+        children_in::<MatchArms, _>(self.syntax())
     }
 }
 

@@ -10,13 +10,13 @@ mod types;
 pub use blocks::{Block, Element, ElementBlock, Field, FieldKey, For, If, Item, Member};
 pub use declarations::{
     Cluster, Component, Decl, DeclBlock, ExternItem, ExternResource, ExternRole, FieldDecl,
-    FieldDecls, File, Fn, FnParam, Group, Let, Metadata, MetadataBlock, MetadataEntry, Moved,
-    Output, Param, Refinement, Require, Resource, Test, TypeDecl, Use, UsePath,
+    FieldDecls, File, Fn, FnParam, FnParams, Group, Let, Metadata, MetadataBlock, MetadataEntry,
+    Moved, Output, Param, Refinement, Require, Resource, Test, TypeDecl, Use, UsePath,
 };
 pub use expressions::{
     ArgList, BinaryExpr, BinaryOp, CallExpr, ConstructExpr, Expr, FieldExpr, IfExpr, IndexExpr,
-    ListExpr, MatchArm, MatchExpr, NameExpr, ParenExpr, Pattern, PatternAlternative, RecordExpr,
-    TypePath, UnaryExpr, UnaryOp, WithExpr,
+    ListExpr, MatchArm, MatchArms, MatchExpr, NameExpr, ParenExpr, Pattern, PatternAlternative,
+    RecordExpr, TypePath, UnaryExpr, UnaryOp, WithExpr,
 };
 pub use strings::{Interpolation, Script, StringExpr, StringPart};
 pub use types::{
@@ -111,21 +111,22 @@ macro_rules! ast_nodes {
 }
 
 macro_rules! ast_enum {
-    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident($node:ident) = $kind:ident,)* }) => {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident($node:ident),)* }) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash)]
         pub enum $name { $($(#[$variant_doc])* $variant($node),)* }
 
         impl crate::ast::AstNode for $name {
             fn can_cast(kind: crate::SyntaxKind) -> bool {
-                matches!(kind, $(crate::SyntaxKind::$kind)|*)
+                $($node::can_cast(kind))||*
             }
 
             fn cast(node: crate::SyntaxNode) -> Option<Self> {
-                match node.kind() {
-                    $(crate::SyntaxKind::$kind => <$node as crate::ast::AstNode>::cast(node).map($name::$variant),)*
-                    _ => None,
-                }
+                let kind = node.kind();
+                $(if $node::can_cast(kind) {
+                    return $node::cast(node).map($name::$variant);
+                })*
+                None
             }
 
             fn syntax(&self) -> &crate::SyntaxNode {

@@ -32,9 +32,7 @@ impl StringExpr {
             .children_with_tokens()
             .filter_map(|element| match element {
                 rowan::NodeOrToken::Token(token) if token.kind() == SyntaxKind::STRING_TEXT => {
-                    Some(StringPart::Text(
-                        string_escape::unescape(token.text()).into_owned(),
-                    ))
+                    Some(StringPart::Text(string_escape::unescape(token.text())))
                 }
                 rowan::NodeOrToken::Token(_) => None,
                 rowan::NodeOrToken::Node(node) => {

@@ -1,8 +1,7 @@
 //! Types in declarations.
 
 use crate::ast::{
-    AstNode, FieldDecls, LiteralExpr, Name, StringExpr, ast_enum, ast_nodes, child, children,
-    names, token,
+    AstNode, FieldDecls, LiteralExpr, Name, StringExpr, ast_enum, ast_nodes, children, names, token,
 };
 use crate::syntax_kind::SyntaxKind;
 
@@ -24,7 +23,10 @@ ast_nodes! {
         fields: FieldDecls[0],
     },
     /// `"t3.small"`, `1`
-    LiteralType = LITERAL_TYPE,
+    LiteralType = LITERAL_TYPE {
+        /// Returns the only value of the type.
+        value: LiteralTypeValue[0],
+    },
     /// `(T)`
     ParenType = PAREN_TYPE {
         /// Returns the type in the parentheses.
@@ -35,17 +37,17 @@ ast_nodes! {
 ast_enum! {
     Type {
         /// `int`, `list<T>`, `aws.Machine`
-        Named(NamedType) = NAMED_TYPE,
+        Named(NamedType),
         /// `T?`
-        Optional(OptionalType) = OPTIONAL_TYPE,
+        Optional(OptionalType),
         /// `A | B`
-        Union(UnionType) = UNION_TYPE,
+        Union(UnionType),
         /// `{ a: int }`
-        Record(RecordType) = RECORD_TYPE,
+        Record(RecordType),
         /// `"t3.small"`
-        Literal(LiteralType) = LITERAL_TYPE,
+        Literal(LiteralType),
         /// `(T)`
-        Paren(ParenType) = PAREN_TYPE,
+        Paren(ParenType),
     }
 }
 
@@ -68,20 +70,11 @@ impl UnionType {
     }
 }
 
-/// The value that a literal type allows.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum LiteralTypeValue {
-    String(StringExpr),
-    /// Another literal.
-    Literal(LiteralExpr),
-}
-
-impl LiteralType {
-    /// Returns the only value of the type.
-    pub fn value(&self) -> Option<LiteralTypeValue> {
-        if let Some(string) = child(self.syntax()) {
-            return Some(LiteralTypeValue::String(string));
-        }
-        child(self.syntax()).map(LiteralTypeValue::Literal)
+ast_enum! {
+    /// The value that a literal type allows.
+    LiteralTypeValue {
+        String(StringExpr),
+        /// Another literal.
+        Literal(LiteralExpr),
     }
 }

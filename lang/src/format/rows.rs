@@ -67,38 +67,37 @@ impl Row {
     }
 }
 
-impl Formatter<'_> {
-    pub(super) fn brackets(&mut self, node: &GreenNodeData, start: usize, style: Style) {
-        let end = start + usize::from(node.text_len());
-        if self.text[start..end].contains('\n') {
-            self.broken(node, start, style);
+impl Formatter {
+    pub(super) fn brackets(&mut self, node: &GreenNodeData, style: Style) {
+        if has_line_break(node) {
+            self.broken(node, style);
         } else {
-            self.inline(node, start, style);
+            self.inline(node, style);
         }
     }
 
-    fn inline(&mut self, node: &GreenNodeData, start: usize, style: Style) {
+    fn inline(&mut self, node: &GreenNodeData, style: Style) {
         let mut first = true;
-        for child in children(node, start) {
+        for child in children(node) {
             match child {
-                NodeOrToken::Node((item, at)) => {
+                NodeOrToken::Node(item) => {
                     if !first {
                         self.out.push_str(", ");
                     } else if style.padded {
                         self.out.push(' ');
                     }
                     first = false;
-                    self.node(item, at);
+                    self.node(item);
                 }
-                NodeOrToken::Token((kind, at, end)) => match kind {
+                NodeOrToken::Token((kind, text)) => match kind {
                     SyntaxKind::L_BRACE | SyntaxKind::L_BRACKET | SyntaxKind::L_PAREN => {
-                        self.out.push_str(&self.text[at..end])
+                        self.out.push_str(text)
                     }
                     SyntaxKind::R_BRACE | SyntaxKind::R_BRACKET | SyntaxKind::R_PAREN => {
                         if !first && style.padded {
                             self.out.push(' ');
                         }
-                        self.out.push_str(&self.text[at..end]);
+                        self.out.push_str(text);
                     }
                     _ => {}
                 },
@@ -106,29 +105,27 @@ impl Formatter<'_> {
         }
     }
 
-    fn broken(&mut self, node: &GreenNodeData, start: usize, style: Style) {
+    fn broken(&mut self, node: &GreenNodeData, style: Style) {
         let mut row = Row::new(style);
-        for child in children(node, start) {
+        for child in children(node) {
             match child {
                 NodeOrToken::Token((
                     SyntaxKind::L_BRACE | SyntaxKind::L_BRACKET | SyntaxKind::L_PAREN,
-                    at,
-                    end,
+                    text,
                 )) => {
-                    self.out.push_str(&self.text[at..end]);
+                    self.out.push_str(text);
                     self.level += 1;
                 }
                 NodeOrToken::Token((
                     SyntaxKind::R_BRACE | SyntaxKind::R_BRACKET | SyntaxKind::R_PAREN,
-                    at,
-                    end,
+                    text,
                 )) => {
                     self.end_run(&mut row.run);
                     self.level -= 1;
                     if !row.empty {
                         self.line_break();
                     }
-                    self.out.push_str(&self.text[at..end]);
+                    self.out.push_str(text);
                 }
                 other => self.row_child(&mut row, other),
             }
@@ -138,9 +135,9 @@ impl Formatter<'_> {
     /// Writes an item or a comment, or counts a line break.
     pub(super) fn row_child(&mut self, row: &mut Row, child: Child<'_>) {
         match child {
-            NodeOrToken::Node((item, at)) => {
+            NodeOrToken::Node(item) => {
                 let follows = row.newlines <= 1 && !row.after_comment;
-                if !row.style.commas && !row.empty && self.text[at..].starts_with('-') {
+                if !row.style.commas && !row.empty && begins_with_minus(item) {
                     // Without a comma, the minus would continue the previous line.
                     self.comma_of_row(row);
                 }
@@ -151,7 +148,7 @@ impl Formatter<'_> {
                 }
                 self.begin_line(row);
                 let begin = self.out.len();
-                self.statement(item, at);
+                self.statement(item);
                 row.item_end = self.out.len();
                 if row.style.commas {
                     self.out.push(',');
@@ -159,9 +156,9 @@ impl Formatter<'_> {
                 self.align(row, item, begin);
                 row.after_comment = false;
             }
-            NodeOrToken::Token((SyntaxKind::NEWLINE, ..)) => row.newlines += 1,
-            NodeOrToken::Token((kind, at, end)) if kind.is_comment() => {
-                let comment = self.text[at..end].trim_end();
+            NodeOrToken::Token((SyntaxKind::NEWLINE, _)) => row.newlines += 1,
+            NodeOrToken::Token((kind, text)) if kind.is_comment() => {
+                let comment = text.trim_end();
                 let begins_file = row.empty && self.out.is_empty();
                 if row.newlines == 0 && !begins_file {
                     self.out.push(' ');
@@ -204,10 +201,10 @@ impl Formatter<'_> {
     }
 
     /// Writes an item. Its continuation lines are indented by one level.
-    fn statement(&mut self, item: &GreenNodeData, at: usize) {
+    fn statement(&mut self, item: &GreenNodeData) {
         let (level, continued) = (self.level, self.continued);
         self.continued = false;
-        self.node(item, at);
+        self.node(item);
         self.level = level;
         self.continued = continued;
     }
@@ -253,4 +250,18 @@ impl Formatter<'_> {
         run.clear();
         missing
     }
+}
+
+fn has_line_break(node: &GreenNodeData) -> bool {
+    children(node).any(|child| match child {
+        NodeOrToken::Node(inner) => has_line_break(inner),
+        NodeOrToken::Token((_, text)) => text.contains('\n'),
+    })
+}
+
+fn begins_with_minus(node: &GreenNodeData) -> bool {
+    children(node).next().is_some_and(|first| match first {
+        NodeOrToken::Node(inner) => begins_with_minus(inner),
+        NodeOrToken::Token((kind, _)) => kind == SyntaxKind::MINUS,
+    })
 }

@@ -88,7 +88,7 @@ impl TreeBuilder<'_> {
     }
 
     /// Adds an incomplete operator. Each one becomes a level of the tree.
-    pub(super) fn push_operator(
+    fn push_operator(
         &mut self,
         kind: OperatorKind,
         checkpoint: Checkpoint,
@@ -107,7 +107,7 @@ impl TreeBuilder<'_> {
     }
 
     /// The innermost operator of the current expression.
-    pub(super) fn top(&mut self) -> Option<OperatorKind> {
+    fn top(&mut self) -> Option<OperatorKind> {
         let first = self.expr()?.operators;
         self.operators
             .get(first..)?
@@ -115,7 +115,7 @@ impl TreeBuilder<'_> {
             .map(|operator| operator.kind)
     }
 
-    pub(super) fn begin_binary(&mut self, precedence: Precedence, start: usize) {
+    fn begin_binary(&mut self, precedence: Precedence, start: usize) {
         while let Some(top) = self.top() {
             let binds = match top {
                 OperatorKind::Prefix => true,
@@ -146,7 +146,7 @@ impl TreeBuilder<'_> {
     }
 
     /// Completes the innermost operator. Its node becomes the current operand.
-    pub(super) fn reduce(&mut self) {
+    fn reduce(&mut self) {
         let Some(operator) = self.operators.pop() else {
             return;
         };
@@ -175,7 +175,7 @@ impl TreeBuilder<'_> {
     }
 
     /// True if the current expression has an operator of this kind.
-    pub(super) fn has_operator(&mut self, kind: OperatorKind) -> bool {
+    fn has_operator(&mut self, kind: OperatorKind) -> bool {
         let Some(first) = self.expr().map(|expr| expr.operators) else {
             return false;
         };
@@ -184,20 +184,20 @@ impl TreeBuilder<'_> {
             .is_some_and(|all| all.iter().any(|operator| operator.kind == kind))
     }
 
-    pub(super) fn reduce_until(&mut self, kind: OperatorKind) {
+    fn reduce_until(&mut self, kind: OperatorKind) {
         while self.top().is_some_and(|top| top != kind) {
             self.reduce();
         }
     }
 
-    pub(super) fn reduce_all(&mut self) {
+    fn reduce_all(&mut self) {
         while self.top().is_some() {
             self.reduce();
         }
     }
 
     /// Handles `then`, which ends the condition of the innermost `if`.
-    pub(super) fn then(&mut self, start: usize) {
+    fn then(&mut self, start: usize) {
         let height = self.height();
         if self.has_operator(OperatorKind::Condition) {
             self.reduce_until(OperatorKind::Condition);
@@ -219,7 +219,7 @@ impl TreeBuilder<'_> {
     }
 
     /// Handles the `else` of the innermost `if`, or the one before the message of a condition.
-    pub(super) fn otherwise(&mut self, start: usize) {
+    fn otherwise(&mut self, start: usize) {
         let height = self.height();
         if self.has_operator(OperatorKind::Then) {
             self.reduce_until(OperatorKind::Then);
@@ -242,14 +242,14 @@ impl TreeBuilder<'_> {
         self.next_operand();
     }
 
-    pub(super) fn next_operand(&mut self) {
+    fn next_operand(&mut self) {
         if let Some(expr) = self.expr() {
             expr.expects_operand = true;
         }
     }
 
     /// True if the current expression belongs to a `require` or a `where`.
-    pub(super) fn expr_belongs_to_condition(&self) -> bool {
+    fn expr_belongs_to_condition(&self) -> bool {
         let parent = self.frames.iter().rev().nth(1).map(|frame| &frame.kind);
         matches!(
             parent,

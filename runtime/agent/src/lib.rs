@@ -6,7 +6,18 @@
 //!
 //! ```
 //! let directory = tempfile::tempdir()?;
-//! let paths = kit_agent::BootPaths::in_directory(directory.path());
+//! let at = |name| directory.path().join(name);
+//! let paths = kit_agent::BootPaths {
+//!     document: at("boot.json"),
+//!     state: at("docker"),
+//!     engine_config: at("daemon.json"),
+//!     ssh: at("ssh"),
+//!     console: at("console"),
+//!     units: at("systemd"),
+//!     run: at("run"),
+//!     socket: at("docker.sock"),
+//!     program: at("kitc"),
+//! };
 //! // A machine that has never booted has no error to report.
 //! assert_eq!(kit_agent::last_boot_error(&paths), None);
 //! # Ok::<(), std::io::Error>(())
@@ -22,7 +33,7 @@ mod services;
 mod traffic;
 
 pub use boot::{
-    BootPaths, Booted, HOST_RECORD, Installation, InstallationError, boot_machine, cluster_key,
+    BootPaths, HOST_RECORD, Installation, InstallationError, boot_machine, cluster_key,
     keep_host_name, last_boot_error, maintenance_report, manager_state, receive_backup,
     report_facts, report_rebalance, run_service, take_backup,
 };

@@ -4,9 +4,9 @@
 //! Each request is sent once. After a timeout, its result is unknown.
 
 use std::collections::{BTreeSet, HashMap};
+use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use kit_system::clock::Clock;
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::{Id, JoinError, JoinSet};
+use tokio::task::{Id, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument as _, debug, info_span};
 
@@ -75,12 +75,6 @@ pub enum IfRunning {
     Wait,
 }
 
-/// Reason why the work of one boot ended.
-enum BootEnd {
-    Stopped,
-    MachineGone,
-}
-
 impl Controller {
     /// Runs until `stop` is set. Continues after errors.
     ///
@@ -95,53 +89,63 @@ impl Controller {
             match self.state.lock()? {
                 Some(lock) => break lock,
                 None if if_running == IfRunning::Exit => return Ok(ControllerExit::AlreadyRunning),
-                None if pause(POLL_INTERVAL, &mut stop).await.is_break() => {
-                    return Ok(ControllerExit::Stopped);
-                }
-                None => {}
+                None if *stop.borrow() => return Ok(ControllerExit::Stopped),
+                None => sleep(POLL_INTERVAL).await,
             }
         };
-        let controller = Arc::new(self);
-        let log = Arc::new(EventLog::in_directory(controller.state.path()));
+        let mut work = JoinSet::new();
+        tokio::select! {
+            biased;
+            true = async { stop.wait_for(|stop| *stop).await.is_ok() } => {}
+            never = Arc::new(self).follow_machine(&mut work) => match never {},
+        }
+        // The lock is held until the work has ended.
+        work.shutdown().await;
+        Ok(ControllerExit::Stopped)
+    }
+
+    /// Runs the work of each boot of the machine in a task of `work`, so that a panic ends only
+    /// that.
+    async fn follow_machine(self: Arc<Self>, work: &mut JoinSet<()>) -> Infallible {
+        let log = Arc::new(EventLog::in_directory(self.state.path()));
         let mut restart_after = RESTART_AFTER.0;
         // A machine that never ran is not reported as down.
         let mut reported_down = true;
         loop {
-            let state = controller.machine().await;
+            let emit = |level, kind, message| self.emit(&log, report(level, kind, message), None);
+            let state = self.machine().await;
             if let HostState::Down(why) = &state
                 && !reported_down
             {
                 reported_down = true;
-                let message = format!("machine is down: {why}");
-                controller.emit(&log, report(Level::Info, "machine-down", message));
+                emit(
+                    Level::Info,
+                    "machine-down",
+                    format!("machine is down: {why}"),
+                );
             }
             let HostState::Running(boot_id) = state else {
-                if pause(POLL_INTERVAL, &mut stop).await.is_break() {
-                    return Ok(ControllerExit::Stopped);
-                }
+                sleep(POLL_INTERVAL).await;
                 continue;
             };
             reported_down = false;
-            controller.emit(&log, report(Level::Info, "started", "machine is running"));
-            // In a task of its own, so that a panic ends the work of this boot and not the process.
-            let span = info_span!("controller", member = controller.member.as_str());
-            let work = Arc::clone(&controller).work(boot_id, Arc::clone(&log), stop.clone());
-            let work = tokio::spawn(work.instrument(span));
-            match work.await {
-                Ok(BootEnd::Stopped) => return Ok(ControllerExit::Stopped),
-                Ok(BootEnd::MachineGone) => restart_after = RESTART_AFTER.0,
-                Err(error) => {
-                    let message = format!(
-                        "the controller crashed because of a bug in kitc ({}); restarting in {} s",
-                        panic_message(error),
-                        restart_after.as_secs()
-                    );
-                    controller.emit(&log, report(Level::Error, "restart", message));
-                    if pause(restart_after, &mut stop).await.is_break() {
-                        return Ok(ControllerExit::Stopped);
-                    }
-                    restart_after = (restart_after * 2).min(RESTART_AFTER.1);
-                }
+            emit(Level::Info, "started", "machine is running".to_owned());
+            let span = info_span!("controller", member = self.member.as_str());
+            work.spawn(
+                Arc::clone(&self)
+                    .work(boot_id, Arc::clone(&log))
+                    .instrument(span),
+            );
+            if let Some(Err(error)) = work.join_next().await {
+                let message = format!(
+                    "the controller crashed because of a bug in kitc ({error}); restarting in {} s",
+                    restart_after.as_secs()
+                );
+                emit(Level::Error, "restart", message);
+                sleep(restart_after).await;
+                restart_after = (restart_after * 2).min(RESTART_AFTER.1);
+            } else {
+                restart_after = RESTART_AFTER.0;
             }
         }
     }
@@ -170,13 +174,10 @@ impl Controller {
                     && kit_planner::may_restore(document, &cached.value)
             })
         });
-        let uid = document
-            .as_ref()
-            .map(|document| &document.uid)
-            .or(cached
-                .as_ref()
-                .map(|cluster_state| &cluster_state.value.uid))
-            .cloned();
+        let uid = match &document {
+            Some(document) => Some(document.uid.clone()),
+            None => cached.as_ref().map(|cached| cached.value.uid.clone()),
+        };
         let executor = Arc::new(Executor::new(
             self.context.clone(),
             Arc::clone(&self.state),
@@ -200,13 +201,8 @@ impl Controller {
         (reconciler, executor)
     }
 
-    /// The work of one boot of the machine, with a reconciler of its own.
-    async fn work(
-        self: Arc<Self>,
-        boot_id: BootId,
-        log: Arc<EventLog>,
-        mut stop: watch::Receiver<bool>,
-    ) -> BootEnd {
+    /// The work of one boot of the machine, with a reconciler of its own. It ends with that boot.
+    async fn work(self: Arc<Self>, boot_id: BootId, log: Arc<EventLog>) {
         let (mut reconciler, executor) = self.restore(&boot_id).await;
         let mut files = StatusFiles::new(
             Arc::clone(&self.state),
@@ -225,7 +221,6 @@ impl Controller {
                     let nap = until_wake.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
                     tokio::select! {
                         biased;
-                        () = stopped(&mut stop) => return BootEnd::Stopped,
                         Some(event) = effects_running.next() => Some(event),
                         () = sleep(nap) => {
                             let due = wake_time.is_some_and(|due| due <= self.context.clock.now().boot);
@@ -240,15 +235,13 @@ impl Controller {
             match self.machine().await {
                 HostState::Running(current) if current == boot_id => {}
                 HostState::Running(_) | HostState::Down(_) => {
-                    executor.publish(LeaseGuard::closed());
-                    return BootEnd::MachineGone;
+                    executor.publish(LeaseGuard::Closed);
+                    return;
                 }
                 HostState::Frozen => {
                     // The controller of a frozen machine does nothing. It handles the event later.
                     next = event;
-                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
-                        return BootEnd::Stopped;
-                    }
+                    sleep(POLL_INTERVAL).await;
                     continue;
                 }
             }
@@ -257,7 +250,7 @@ impl Controller {
                 files.write_status(&reconciler, self.context.clock.now());
                 continue;
             };
-            let reconcile = info_span!("reconcile", trigger = trigger(&event));
+            let reconcile = info_span!("reconcile", trigger = <&str>::from(&event));
             let effects = reconcile.in_scope(|| executor.handle(&mut reconciler, event));
             reconcile.in_scope(|| debug!(effects = effects.len(), "reconciled"));
             // Before any effect starts, because this gate admits the requests.
@@ -267,7 +260,7 @@ impl Controller {
                 .set_traffic_plan(reconciler.traffic_plan());
             for effect in effects {
                 match effect {
-                    Effect::Report(report) => self.emit_with(&log, report, reconciler.moves()),
+                    Effect::Report(report) => self.emit(&log, report, reconciler.moves()),
                     Effect::WakeAt { at } => wake_time = Some(at),
                     effect => {
                         reconcile.in_scope(|| effects_running.begin(&executor, self.hooks, effect))
@@ -280,12 +273,8 @@ impl Controller {
         }
     }
 
-    fn emit(&self, log: &EventLog, report: Report) {
-        self.emit_with(log, report, None);
-    }
-
     /// Logs an event with the addresses that the committed revision has now.
-    fn emit_with(&self, log: &EventLog, report: Report, moves: Option<&Moves>) {
+    fn emit(&self, log: &EventLog, report: Report, moves: Option<&Moves>) {
         let unmoved = Moves::default();
         let moves = moves.unwrap_or(&unmoved);
         let report = Report {
@@ -393,46 +382,6 @@ impl RunningEffects {
     }
 }
 
-/// Returns the name of an event for the log.
-const fn trigger(event: &Event) -> &'static str {
-    match event {
-        Event::Tick => "tick",
-        Event::Observed(..) => "observed",
-        Event::Revision(..) => "revision",
-        Event::Committed(..) => "committed",
-        Event::Called(..) => "called",
-        Event::EngineStopped(..) => "engine-stopped",
-        Event::EngineStarted(..) => "engine-started",
-        Event::HookAnswered(..) => "hook",
-    }
-}
-
-fn panic_message(error: JoinError) -> String {
-    match error.try_into_panic() {
-        Ok(cause) => cause
-            .downcast_ref::<&str>()
-            .map(|text| (*text).to_owned())
-            .or_else(|| cause.downcast_ref::<String>().cloned())
-            .unwrap_or_else(|| "panic without a message".to_owned()),
-        Err(error) => error.to_string(),
-    }
-}
-
-/// Returns when `stop` is set. Never returns if the sender is gone.
-pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
-    if stop.wait_for(|stop| *stop).await.is_err() {
-        std::future::pending::<()>().await;
-    }
-}
-
-async fn pause(how_long: Duration, stop: &mut watch::Receiver<bool>) -> ControlFlow<()> {
-    tokio::select! {
-        biased;
-        () = stopped(stop) => ControlFlow::Break(()),
-        () = sleep(how_long) => ControlFlow::Continue(()),
-    }
-}
-
 /// Access of one controller to its cluster.
 #[derive(Clone)]
 pub struct Context {
@@ -484,7 +433,7 @@ impl Executor {
             context,
             state,
             policy,
-            lease_guard: Mutex::new(LeaseGuard::closed()),
+            lease_guard: Mutex::new(LeaseGuard::Closed),
             calls: Semaphore::new(MAX_CALLS),
             ips: Mutex::new(BTreeSet::new()),
             cached: Mutex::new(None),
@@ -741,20 +690,18 @@ impl Executor {
     ) -> Event {
         fail_point(Point::FirstStateToWrite, "");
         let write = async {
-            match self.state.revisions().revision(revision).await {
-                Ok(bytes) => match self.context.store.put_revision(revision, &bytes).await {
-                    Ok(()) => {
-                        fail_point(Point::FirstRevisionPut, "");
-                        self.context.store.create_state(cluster_state).await
-                    }
-                    Err(error) => {
-                        CommitResult::Unknown(format!("cannot store the revision: {error}"))
-                    }
-                },
-                Err(error) => CommitResult::Unknown(format!(
-                    "the first revision is missing on this machine: {error}"
-                )),
+            let bytes = match self.state.revisions().revision(revision).await {
+                Ok(bytes) => bytes,
+                Err(error) => {
+                    let why = format!("the first revision is missing on this machine: {error}");
+                    return CommitResult::Unknown(why);
+                }
+            };
+            if let Err(error) = self.context.store.put_revision(revision, &bytes).await {
+                return CommitResult::Unknown(format!("cannot store the revision: {error}"));
             }
+            fail_point(Point::FirstRevisionPut, "");
+            self.context.store.create_state(cluster_state).await
         };
         Event::Committed(id, self.committed(write).await)
     }
@@ -766,11 +713,11 @@ impl Executor {
         base: StateVersion,
         cluster_state: &ClusterState,
     ) -> Event {
-        fail_point(Point::StateToWrite, cluster_state.lease.word());
+        fail_point(Point::StateToWrite, cluster_state.lease.into());
         let result = self
             .committed(self.context.store.update_state(base, cluster_state))
             .await;
-        fail_point(Point::StateConfirmed, cluster_state.lease.word());
+        fail_point(Point::StateConfirmed, cluster_state.lease.into());
         Event::Committed(id, result)
     }
 
@@ -781,14 +728,20 @@ impl Executor {
     }
 
     /// Sends a request once. The provider asks the lease guard right before that.
-    pub(crate) async fn send(&self, call: Call) -> Event {
-        let not_sent = |why: &str| Event::Called(call.id, Outcome::NotSent(why.to_owned()));
+    pub(crate) async fn send(&self, mut call: Call) -> Event {
+        let id = call.id;
+        let not_sent = |why: &str| Event::Called(id, Outcome::NotSent(why.to_owned()));
         let Some(uid) = self.uid.lock().clone() else {
             return not_sent("the cluster's ID is not known yet");
         };
         let Ok(_turn) = self.calls.acquire().await else {
             return not_sent("the controller is stopping");
         };
+        fail_point(Point::CallToSend, call.action.verb());
+        // Before the lease guard is asked, which must be last.
+        if let Err(error) = self.add_join_ticket(&mut call).await {
+            return not_sent(&format!("cannot create its join ticket: {error}"));
+        }
         let admission = || {
             let lease_guard = *self.lease_guard.lock();
             let admitted = lease_guard.admit(&call, &self.policy, self.context.clock.now());
@@ -796,13 +749,6 @@ impl Executor {
                 fail_point(Point::CallAdmitted, call.action.verb());
             }
             admitted.map_err(|refusal| refusal.to_string())
-        };
-        fail_point(Point::CallToSend, call.action.verb());
-        // Before the lease guard is asked, which must be last.
-        let call = match self.with_join_ticket(&call).await {
-            Ok(None) => call.clone(),
-            Ok(Some(whole)) => whole,
-            Err(error) => return not_sent(&format!("cannot create its join ticket: {error}")),
         };
         let send = async {
             let sent = async {
@@ -821,22 +767,20 @@ impl Executor {
         Event::Called(call.id, outcome)
     }
 
-    /// Adds the join ticket to the request for a new machine. None if the request needs no change.
+    /// Adds the join ticket to the request for a new machine.
     /// During quorum recovery, a machine gets no ticket, because it continues as the same node.
-    async fn with_join_ticket(&self, call: &Call) -> Result<Option<Call>, EffectError> {
-        let mut call = call.clone();
+    async fn add_join_ticket(&self, call: &mut Call) -> Result<(), EffectError> {
         let verb = call.action.verb();
         let (Action::CreateMachine(request) | Action::ReserveMachine(request), Authority::Lease(_)) =
             (&mut call.action, call.authority)
         else {
-            return Ok(None);
+            return Ok(());
         };
         let request_for_ticket = self.context.swarm.join_credentials(&request.boot);
         let entry = self.answer_of("the Swarm", request_for_ticket).await?;
         fail_point(Point::TicketCreated, verb);
-        let Some(entry) = entry else { return Ok(None) };
-        Arc::make_mut(request).boot.join = Some(Box::new(entry));
-        Ok(Some(call))
+        Arc::make_mut(request).boot.join = entry.map(Box::new);
+        Ok(())
     }
 
     /// Stops the Docker Engine of this machine.

@@ -2,12 +2,12 @@
 //! notifications. Both work without a quorum, and with a full disk.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kit_join::{NodeAnswer, NodeIdentity, NodeRequest, PORT, ask_as_node};
+use kit_join::{NodeAnswer, NodeIdentity, NodeRequest, ask_managers};
 use kit_model::{
     MachineFacts, Monitoring, NodeContents, NodeId, NotifierState, ProbeTarget, ProbeTargets,
     Timestamp,
@@ -16,8 +16,7 @@ use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{atomic_file, private_directory};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::traffic_board::TrafficBoard;
 
@@ -68,15 +67,13 @@ impl ReceivedFacts {
     }
 }
 
-/// Last contents of each node, with the time of its last report.
-type ReceivedContents = BTreeMap<NodeId, (Timestamp, NodeContents)>;
-
 /// Content of [`kit_system::machine::MONITOR_FILE`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishedMonitor {
     nodes: BTreeMap<NodeId, ReceivedFacts>,
+    /// Last contents of each node, with the time of its last report.
     #[serde(default)]
-    contents: ReceivedContents,
+    contents: BTreeMap<NodeId, (Timestamp, NodeContents)>,
     /// Error of the last run of the script `notify`.
     pub notify_failure: Option<String>,
 }
@@ -118,27 +115,30 @@ impl PublishedMonitor {
 }
 
 /// Facts and the state of notifications, in the memory of a manager's controller.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Monitor {
     /// Directory with the certificate of this node.
     certificates: PathBuf,
-    nodes: Mutex<BTreeMap<NodeId, ReceivedFacts>>,
-    contents: Mutex<ReceivedContents>,
+    received: Mutex<PublishedMonitor>,
     /// Nodes that have reported as managers.
     managers: Mutex<BTreeSet<NodeId>>,
     notifier: Mutex<NotifierState>,
-    pub(crate) traffic: TrafficBoard,
+    traffic: TrafficBoard,
 }
 
 impl Monitor {
-    pub(crate) fn new(certificates: PathBuf) -> Self {
+    /// Returns a monitor with the facts in the file of the previous process, so that a restart
+    /// leaves no gap.
+    pub(crate) fn new(
+        certificates: PathBuf,
+        former: PublishedMonitor,
+        traffic: TrafficBoard,
+    ) -> Self {
         Self {
             certificates,
-            nodes: Mutex::default(),
-            contents: Mutex::default(),
-            managers: Mutex::default(),
-            notifier: Mutex::default(),
-            traffic: TrafficBoard::default(),
+            received: Mutex::new(former),
+            traffic,
+            ..Self::default()
         }
     }
 
@@ -159,8 +159,9 @@ impl Monitor {
             NodeRequest::Facts { group, facts } => {
                 let mut facts = facts.sanitized();
                 if let Some(contents) = facts.contents.take() {
-                    self.contents
+                    self.received
                         .lock()
+                        .contents
                         .insert(sender.node.clone(), (now, contents));
                 }
                 let received = ReceivedFacts {
@@ -168,7 +169,10 @@ impl Monitor {
                     facts,
                     from: Some(from),
                 };
-                self.nodes.lock().insert(sender.node.clone(), received);
+                self.received
+                    .lock()
+                    .nodes
+                    .insert(sender.node.clone(), received);
                 if sender.is_manager && managers.contains(&from) {
                     self.managers.lock().insert(sender.node.clone());
                 }
@@ -196,7 +200,7 @@ impl Monitor {
     /// Returns the nodes that `sender` probes: the managers, and those that follow it in a ring.
     /// None until a manager has reported the Swarm's port for overlay networks.
     fn probes_of(&self, sender: &NodeId, now: Timestamp) -> Option<ProbeTargets> {
-        let (nodes, mut managers) = (self.nodes.lock(), self.managers.lock());
+        let (nodes, mut managers) = (&self.received.lock().nodes, self.managers.lock());
         managers.retain(|manager| nodes.contains_key(manager));
         let of_managers = || managers.iter().filter_map(|it| nodes.get_key_value(it));
         let data_path_port =
@@ -223,22 +227,22 @@ impl Monitor {
         managers: &[IpAddr],
     ) -> BTreeMap<IpAddr, NotifierState> {
         let request = NodeRequest::Notifier(self.notifier().clone());
-        let exchanges = managers.iter().filter(|ip| **ip != own).map(|&ip| {
-            let (certificates, request) = (self.certificates.clone(), request.clone());
-            let manager = SocketAddr::new(ip, PORT);
-            async move {
-                let answer = ask_as_node(manager, Some(own), &certificates, &request);
-                match timeout(EXCHANGE_TIMEOUT, answer).await {
-                    Ok(Ok(NodeAnswer::Notifier(theirs))) => Some((ip, theirs)),
-                    _ => None,
-                }
+        let others = Vec::from_iter(managers.iter().copied().filter(|ip| *ip != own));
+        let answers = ask_managers(
+            &others,
+            Some(own),
+            &self.certificates,
+            &request,
+            EXCHANGE_TIMEOUT,
+        );
+        let mut peers = BTreeMap::new();
+        for (ip, answer) in answers.await {
+            if let NodeAnswer::Notifier(theirs) = answer {
+                self.notifier()
+                    .sent
+                    .merge(theirs.sent.clone(), SystemClock.now().wall);
+                peers.insert(ip, theirs);
             }
-        });
-        let answers = JoinSet::from_iter(exchanges).join_all().await;
-        let peers: BTreeMap<_, _> = answers.into_iter().flatten().collect();
-        for peer in peers.values() {
-            let now = SystemClock.now().wall;
-            self.notifier().sent.merge(peer.sent.clone(), now);
         }
         peers
     }
@@ -259,24 +263,15 @@ impl Monitor {
         }
     }
 
-    /// Adds the facts in the file of the previous process, so that a restart leaves no gap.
-    pub(crate) fn restore(&self, path: &Path) {
-        let former = PublishedMonitor::read(path);
-        self.nodes.lock().extend(former.nodes);
-        self.contents.lock().extend(former.contents);
-    }
-
     fn content(&self, now: Timestamp) -> PublishedMonitor {
         let notify_failure = self.notifier().failure.clone();
-        let mut nodes = self.nodes.lock();
-        nodes.retain(|_, received| received.is_recent(now));
-        let mut contents = self.contents.lock();
-        contents.retain(|_, (at, _)| now - *at < CONTENTS_LIFETIME);
-        PublishedMonitor {
-            nodes: nodes.clone(),
-            contents: contents.clone(),
-            notify_failure,
-        }
+        let mut received = self.received.lock();
+        received.nodes.retain(|_, node| node.is_recent(now));
+        received
+            .contents
+            .retain(|_, (at, _)| now - *at < CONTENTS_LIFETIME);
+        received.notify_failure = notify_failure;
+        received.clone()
     }
 }
 
@@ -298,7 +293,7 @@ mod tests {
 
     #[test]
     fn facts_belong_to_their_sender_and_become_unknown() {
-        let monitor = Monitor::new(PathBuf::new());
+        let monitor = Monitor::default();
         let (group, facts) = ("managers".to_owned(), MachineFacts::default());
         send(
             &monitor,
@@ -341,7 +336,7 @@ mod tests {
 
     #[test]
     fn only_a_manager_chooses_the_port_that_nodes_probe() {
-        let monitor = Monitor::new(PathBuf::new());
+        let monitor = Monitor::default();
         assert_eq!(report(&monitor, "a", 53), None);
         report(&monitor, "manager", 4790);
         assert_eq!(report(&monitor, "a", 53).unwrap().data_path_port, 4790);
@@ -349,7 +344,7 @@ mod tests {
 
     #[test]
     fn node_of_a_large_swarm_probes_the_managers_and_its_successors() {
-        let monitor = Monitor::new(PathBuf::new());
+        let monitor = Monitor::default();
         report(&monitor, "manager", 4789);
         for n in 100..200 {
             report(&monitor, &format!("w{n}"), 4789);
@@ -362,7 +357,7 @@ mod tests {
 
     #[test]
     fn only_a_present_manager_can_mark_an_alert_as_sent() {
-        let monitor = Monitor::new(PathBuf::new());
+        let monitor = Monitor::default();
         let mut state = NotifierState::default();
         let message = Some(String::new());
         state.sent.record("no-leader", message, Timestamp::ZERO);

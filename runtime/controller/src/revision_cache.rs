@@ -4,7 +4,6 @@
 //! have its kind and the hash of the rest, so that damage is detected.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -12,7 +11,6 @@ use std::{fs, io};
 
 use kit_graph::sha256_hex;
 use kit_model::{RevisionId, StoreError};
-use kit_system::file_lock::FileLock;
 use kit_system::machine::MAX_REVISION_BYTES;
 use kit_system::{atomic_file, file_name, private_directory};
 
@@ -23,11 +21,8 @@ const RETAINED_REVISIONS: usize = 10;
 /// state that refers to it.
 const PRUNE_AFTER: Duration = Duration::from_secs(3600);
 
-/// Timeout for the lock of another process, which writes a small file.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Maximum size of the lines before the content, in bytes.
-const MAX_PREFACE_BYTES: usize = 256;
+const MAX_PREFACE_BYTES: usize = 512;
 
 /// A cache in a directory, shared by the processes of one machine.
 #[derive(Debug)]
@@ -41,15 +36,13 @@ impl RevisionCache {
     /// # Errors
     /// If the directory cannot be created.
     pub fn open(directory: impl Into<PathBuf>) -> io::Result<Self> {
-        let directory = directory.into();
-        private_directory::create(&directory.join("revisions"))?;
+        let directory = directory.into().join("revisions");
+        private_directory::create(&directory)?;
         Ok(Self { directory })
     }
 
     fn revision_path(&self, revision: &RevisionId) -> PathBuf {
-        self.directory
-            .join("revisions")
-            .join(file_name::of(revision.as_str()))
+        self.directory.join(file_name::of(revision.as_str()))
     }
 
     /// Deletes revisions that are not in `named` and older than an hour, while there are more than
@@ -57,12 +50,11 @@ impl RevisionCache {
     pub fn prune_unnamed<'a>(
         &self,
         named: impl IntoIterator<Item = &'a RevisionId>,
-    ) -> Result<(), StoreError> {
+    ) -> io::Result<()> {
         let named: BTreeSet<&RevisionId> = named.into_iter().collect();
-        let directory = self.directory.join("revisions");
         let mut spare = Vec::new();
-        for entry in fs::read_dir(&directory).map_err(unavailable(&directory))? {
-            let entry = entry.map_err(unavailable(&directory))?;
+        for entry in fs::read_dir(&self.directory)? {
+            let entry = entry?;
             if let Some(revision) = entry.file_name().to_str().and_then(file_name::text_of)
                 && !named.contains(&RevisionId::new(revision))
                 && let Ok(written) = fs::metadata(entry.path()).and_then(|file| file.modified())
@@ -85,13 +77,19 @@ impl RevisionCache {
     /// Reads a revision.
     pub async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
         let path = self.revision_path(revision);
-        let bytes =
-            read(&path)?.ok_or_else(|| StoreError::NoRevision(revision.as_str().to_owned()))?;
-        let (name, content) = open_envelope(&path, &bytes, "kit-revision")?;
-        if name != revision.as_str() {
-            return Err(corrupt(&path, format!("it has revision {name}")));
-        }
-        Ok(content.into())
+        let corrupt = || {
+            let why = "the file is damaged or was edited: its hash does not match";
+            StoreError::Corrupt(format!("{}: {why}", path.display()))
+        };
+        let file = match atomic_file::read_limited(&path, MAX_REVISION_BYTES + MAX_PREFACE_BYTES) {
+            Ok(Some(file)) => file,
+            Ok(None) => return Err(StoreError::NoRevision(revision.to_string())),
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => return Err(corrupt()),
+            Err(error) => return Err(unavailable(&path, &error)),
+        };
+        let content = file.splitn(3, |byte| *byte == b'\n').nth(2);
+        let content = content.filter(|content| envelope(revision, content) == file);
+        content.map(Arc::from).ok_or_else(corrupt)
     }
 
     /// Stores a revision. Storing it again is no error.
@@ -101,87 +99,31 @@ impl RevisionCache {
         bytes: &[u8],
     ) -> Result<(), StoreError> {
         StoreError::check_size(bytes, MAX_REVISION_BYTES)?;
-        let lock = self.directory.join("lock");
-        let _lock = FileLock::take(&lock, LOCK_TIMEOUT)
-            .await
-            .map_err(unavailable(&lock))?;
         let path = self.revision_path(revision);
         // A revision never changes, so an existing file stays. A damaged one is written again.
-        if matches!(
-            self.revision(revision).await,
-            Err(StoreError::NoRevision(_) | StoreError::Corrupt(_))
-        ) {
-            let content = envelope("kit-revision", revision.as_str(), bytes);
-            atomic_file::replace(&path, &content).map_err(unavailable(&path))?;
-        } else {
+        let stored = match self.revision(revision).await {
+            Err(StoreError::NoRevision(_) | StoreError::Corrupt(_)) => {
+                atomic_file::replace(&path, &envelope(revision, bytes))
+            }
             // The new time prevents its deletion until the cluster state refers to it.
-            let renewed = fs::File::options()
+            _ => fs::File::options()
                 .append(true)
                 .open(&path)
-                .and_then(|file| file.set_modified(SystemTime::now()));
-            renewed.map_err(unavailable(&path))?;
-        }
-        Ok(())
+                .and_then(|file| file.set_modified(SystemTime::now())),
+        };
+        stored.map_err(|error| unavailable(&path, &error))
     }
 }
 
-/// Wraps `content` with its kind, its name and a checksum. [`open_envelope`] detects a file that
-/// was damaged or renamed.
-fn envelope(kind: &str, name: &str, content: &[u8]) -> Vec<u8> {
-    let first = format!("{kind} {name}\n");
-    let mut bytes = format!(
-        "{first}{}\n",
-        sha256_hex(&[first.as_bytes(), content].concat())
-    )
-    .into_bytes();
-    bytes.extend_from_slice(content);
-    bytes
+/// Returns the file of a revision. Its first lines show if it was damaged or renamed.
+fn envelope(revision: &RevisionId, content: &[u8]) -> Vec<u8> {
+    let first = format!("kit-revision {revision}\n");
+    let hash = sha256_hex(&[first.as_bytes(), content].concat());
+    [format!("{first}{hash}\n").as_bytes(), content].concat()
 }
 
-/// Returns the name and the content of a file of this kind.
-fn open_envelope<'a>(
-    path: &Path,
-    bytes: &'a [u8],
-    kind: &str,
-) -> Result<(&'a str, &'a [u8]), StoreError> {
-    let line = |bytes: &'a [u8]| {
-        let end = bytes
-            .iter()
-            .take(MAX_PREFACE_BYTES)
-            .position(|byte| *byte == b'\n')?;
-        Some((std::str::from_utf8(&bytes[..end]).ok()?, &bytes[end + 1..]))
-    };
-    let (name, hash, content) = line(bytes)
-        .and_then(|(first, rest)| {
-            let name = first.strip_prefix(kind)?.strip_prefix(' ')?;
-            let (hash, content) = line(rest)?;
-            Some((name, hash, content))
-        })
-        .ok_or_else(|| corrupt(path, format!("not a {kind} file")))?;
-    if sha256_hex(&[kind.as_bytes(), b" ", name.as_bytes(), b"\n", content].concat()) != hash {
-        return Err(corrupt(
-            path,
-            "the file is damaged or was edited: its hash does not match",
-        ));
-    }
-    Ok((name, content))
-}
-
-fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
-    atomic_file::read_limited(path, MAX_REVISION_BYTES + 2 * MAX_PREFACE_BYTES).map_err(|error| {
-        match error.kind() {
-            io::ErrorKind::FileTooLarge => corrupt(path, error),
-            _ => unavailable(path)(error),
-        }
-    })
-}
-
-fn corrupt(path: &Path, why: impl Display) -> StoreError {
-    StoreError::Corrupt(format!("{}: {why}", path.display()))
-}
-
-fn unavailable(path: &Path) -> impl Fn(io::Error) -> StoreError {
-    move |error| StoreError::Unavailable(format!("{}: {error}", path.display()))
+fn unavailable(path: &Path, error: &io::Error) -> StoreError {
+    StoreError::Unavailable(format!("{}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -200,7 +142,7 @@ mod tests {
 
     fn cached(cache: &RevisionCache) -> Vec<RevisionId> {
         let mut revisions = Vec::new();
-        for entry in fs::read_dir(cache.directory.join("revisions")).unwrap() {
+        for entry in fs::read_dir(&cache.directory).unwrap() {
             let name = entry.unwrap().file_name();
             revisions.push(RevisionId::new(
                 file_name::text_of(name.to_str().unwrap()).unwrap(),

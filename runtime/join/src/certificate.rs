@@ -1,11 +1,10 @@
 //! Certificate and key of this node in its Swarm. Docker stores and renews them.
 
 use std::collections::VecDeque;
-use std::fs;
-use std::io::Read as _;
+use std::io;
 use std::path::{Path, PathBuf};
 
-use kit_system::PathError;
+use kit_system::{PathError, atomic_file};
 use parking_lot::Mutex;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -17,7 +16,7 @@ const KEY: &str = "swarm-node.key";
 const CA: &str = "swarm-root-ca.crt";
 
 /// Maximum size of each file. Real ones have 2 KiB at most.
-const MAX_FILE_BYTES: u64 = 64 << 10;
+const MAX_FILE_BYTES: usize = 64 << 10;
 
 /// Maximum number of known CA certificates: two during a rotation, and earlier ones. Clients accept
 /// one more, that of the node.
@@ -28,8 +27,6 @@ const MAX_CAS: usize = 4;
 pub(crate) enum CertificateError {
     #[error(transparent)]
     Read(#[from] PathError),
-    #[error("{}: too large", .0.display())]
-    TooLarge(PathBuf),
     #[error("{}: not a certificate", .0.display())]
     NotCertificate(PathBuf),
     #[error("{}: not a key, or the Swarm is locked: {source}", path.display())]
@@ -78,13 +75,11 @@ impl NodeCertificate {
         let path = directory.join(KEY);
         let text = read(&path)?;
         // A manager stores other keys in the headers of this file.
-        let bare: Zeroizing<String> = Zeroizing::new(
-            text.lines()
-                .filter(|line| !line.contains(':'))
-                .flat_map(|line| [line, "\n"])
-                .collect(),
-        );
-        let key = PrivateKeyDer::from_pem_slice(bare.as_bytes())
+        let lines = text
+            .split_inclusive(|byte| *byte == b'\n')
+            .filter(|line| !line.contains(&b':'));
+        let bare = Zeroizing::new(Vec::from_iter(lines.flatten().copied()));
+        let key = PrivateKeyDer::from_pem_slice(&bare)
             .map_err(|source| CertificateError::NotKey { path, source })?;
         Ok(Self { chain, key })
     }
@@ -92,23 +87,16 @@ impl NodeCertificate {
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let text = read(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
         _ => Err(CertificateError::NotCertificate(path.to_owned())),
     }
 }
 
-fn read(path: &Path) -> Result<Zeroizing<String>, CertificateError> {
-    let failed = PathError::at(path);
-    let mut text = Zeroizing::new(String::new());
-    let read = fs::File::open(path)
-        .map_err(failed)?
-        .take(MAX_FILE_BYTES + 1)
-        .read_to_string(&mut text)
-        .map_err(failed)?;
-    if read as u64 > MAX_FILE_BYTES {
-        return Err(CertificateError::TooLarge(path.to_owned()));
-    }
-    Ok(text)
+fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, PathError> {
+    atomic_file::read_limited(path, MAX_FILE_BYTES)
+        .and_then(|bytes| bytes.ok_or_else(|| io::Error::other("it does not exist")))
+        .map(Zeroizing::new)
+        .map_err(PathError::at(path))
 }

@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use kit_model::SwarmPin;
 use kit_system::tls;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::pin::{MANAGER, PinnedManager};
-use super::wire::{Answer, Request, read_answer, write_request};
+use super::wire::{Answer, MAX_ANSWER_BYTES, Request, read, write};
 
 /// Timeout for the connection. A running manager answers in milliseconds, and there are others to
 /// ask.
@@ -22,7 +25,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
 /// Timeout for the answer. The manager lists machines and nodes, and writes the cluster state. It
 /// has a shorter timeout of its own.
-pub(crate) const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
+const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Reason why there is no answer.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -49,28 +52,47 @@ pub async fn ask(
     pin: &SwarmPin,
     request: &Request,
 ) -> Result<Answer, JoinRequestError> {
-    let stream = connect(manager, from).await?;
-    timeout(ANSWERED_WITHIN, exchange(stream, pin, request))
+    let config = tls::client(PinnedManager { pin: pin.clone() }).map_err(broken)?;
+    exchange(
+        manager,
+        from,
+        config.with_no_client_auth(),
+        request,
+        MAX_ANSWER_BYTES,
+    )
+    .await
+}
+
+/// Sends one request, and reads an answer of at most `max_bytes`.
+pub(crate) async fn exchange<T: DeserializeOwned>(
+    manager: SocketAddr,
+    from: Option<IpAddr>,
+    config: ClientConfig,
+    request: &impl Serialize,
+    max_bytes: usize,
+) -> Result<T, JoinRequestError> {
+    let stream = timeout(CONNECT_WITHIN, open_socket(manager, from))
+        .await
+        .map_err(|_| JoinRequestError::Unreachable(timed_out(CONNECT_WITHIN)))?
+        .map_err(|error| JoinRequestError::Unreachable(error.to_string()))?;
+    let answer = async {
+        let name = ServerName::try_from(MANAGER).map_err(broken)?;
+        let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
+        let mut stream = handshake.await.map_err(handshake_error)?;
+        write(&mut stream, request).await.map_err(broken)?;
+        read(&mut stream, max_bytes).await.map_err(broken)
+    };
+    timeout(ANSWERED_WITHIN, answer)
         .await
         .map_err(|_| broken(timed_out(ANSWERED_WITHIN)))?
 }
 
-pub(crate) fn broken(why: impl ToString) -> JoinRequestError {
+fn broken(why: impl ToString) -> JoinRequestError {
     JoinRequestError::Broken(why.to_string())
 }
 
 fn timed_out(limit: Duration) -> String {
     format!("timeout after {} s", limit.as_secs())
-}
-
-pub(crate) async fn connect(
-    manager: SocketAddr,
-    from: Option<IpAddr>,
-) -> Result<TcpStream, JoinRequestError> {
-    timeout(CONNECT_WITHIN, open_socket(manager, from))
-        .await
-        .map_err(|_| JoinRequestError::Unreachable(timed_out(CONNECT_WITHIN)))?
-        .map_err(|error| JoinRequestError::Unreachable(error.to_string()))
 }
 
 async fn open_socket(manager: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStream> {
@@ -85,36 +107,11 @@ async fn open_socket(manager: SocketAddr, from: Option<IpAddr>) -> io::Result<Tc
     socket.connect(manager).await
 }
 
-async fn exchange(
-    stream: TcpStream,
-    pin: &SwarmPin,
-    request: &Request,
-) -> Result<Answer, JoinRequestError> {
-    let config = tls::client(PinnedManager { pin: pin.clone() })
-        .map_err(broken)?
-        .with_no_client_auth();
-    let mut stream = handshake(stream, config).await?;
-    write_request(&mut stream, request).await.map_err(broken)?;
-    read_answer(&mut stream).await.map_err(broken)
-}
-
-pub(crate) async fn handshake(
-    stream: TcpStream,
-    config: rustls::ClientConfig,
-) -> Result<tokio_rustls::client::TlsStream<TcpStream>, JoinRequestError> {
-    let name = ServerName::try_from(MANAGER).map_err(broken)?;
-    TlsConnector::from(Arc::new(config))
-        .connect(name, stream)
-        .await
-        .map_err(|error| {
-            match error
-                .get_ref()
-                .and_then(|error| error.downcast_ref::<rustls::Error>())
-            {
-                Some(rustls::Error::InvalidCertificate(why)) => {
-                    JoinRequestError::NoManager(why.to_string())
-                }
-                _ => broken(error),
-            }
-        })
+fn handshake_error(error: io::Error) -> JoinRequestError {
+    match error.get_ref().and_then(|error| error.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(why)) => {
+            JoinRequestError::NoManager(why.to_string())
+        }
+        _ => broken(error),
+    }
 }

@@ -32,7 +32,7 @@ mod wire;
 
 pub use client::{JoinRequestError, ask};
 pub use kit_system::machine::JOIN_PORT as PORT;
-pub use node::{NodeAnswer, NodeIdentity, NodeRequest, ask_as_node};
+pub use node::{NodeAnswer, NodeIdentity, NodeRequest, ask_as_node, ask_managers};
 pub use server::{JoinHandler, Rejected, serve};
 pub use wire::{Answer, JoinGrant, Request};
 

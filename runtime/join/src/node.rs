@@ -4,7 +4,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use kit_model::{
     CaDigest, MachineFacts, NodeId, NotifierState, ProbeTargets, SwarmPin, TrafficOrder,
     TrafficReport,
@@ -20,9 +22,8 @@ use tokio::time::timeout;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate};
 
 use super::certificate::{CertificateError, KnownCas, NodeCertificate};
-use super::client::{ANSWERED_WITHIN, JoinRequestError, broken, connect, handshake};
+use super::client::{JoinRequestError, exchange};
 use super::pin::{MANAGER, PinnedManager};
-use super::wire::{read, write_json};
 
 /// Maximum size of a message of a manager, in bytes. It has the record of sent notifications.
 const MAX_MANAGER_BYTES: usize = 1 << 20;
@@ -138,11 +139,26 @@ pub async fn ask_as_node(
     let config = tls::client(PinnedManager { pin })
         .and_then(|config| config.with_client_auth_cert(chain, key))
         .map_err(|error| unusable(&error))?;
-    let stream = connect(manager, from).await?;
-    let exchange = async {
-        let mut stream = handshake(stream, config).await?;
-        write_json(&mut stream, request).await.map_err(broken)?;
-        read(&mut stream, MAX_MANAGER_BYTES).await.map_err(broken)
-    };
-    timeout(ANSWERED_WITHIN, exchange).await.map_err(broken)?
+    exchange(manager, from, config, request, MAX_MANAGER_BYTES).await
+}
+
+/// Sends a request to all `managers` at once, as [`ask_as_node`] does. Returns the answers that
+/// arrive within `time_limit`.
+pub async fn ask_managers(
+    managers: &[IpAddr],
+    from: Option<IpAddr>,
+    certificates: &Path,
+    request: &NodeRequest,
+    time_limit: Duration,
+) -> Vec<(IpAddr, NodeAnswer)> {
+    let answers = managers.iter().copied().map(|ip| async move {
+        let answer = ask_as_node(
+            SocketAddr::new(ip, crate::PORT),
+            from,
+            certificates,
+            request,
+        );
+        Some((ip, timeout(time_limit, answer).await.ok()?.ok()?))
+    });
+    join_all(answers).await.into_iter().flatten().collect()
 }

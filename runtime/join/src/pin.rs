@@ -9,7 +9,8 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, Error, OtherError, RootCertStore};
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+use crate::NodeIdentity;
 
 /// Name and organizational unit that the Swarm's CA only gives to managers.
 pub(crate) const MANAGER: &str = "swarm-manager";
@@ -23,15 +24,9 @@ pub(crate) struct PinnedManager {
     pub pin: SwarmPin,
 }
 
-/// Reason why a certificate is refused.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Untrusted(String);
-
 fn untrusted(why: impl ToString) -> Error {
-    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Untrusted(
-        why.to_string(),
-    )))))
+    let why = Arc::new(std::io::Error::other(why.to_string()));
+    Error::InvalidCertificate(CertificateError::Other(OtherError(why)))
 }
 
 impl ServerPin for PinnedManager {
@@ -65,26 +60,20 @@ impl ServerPin for PinnedManager {
         .map_err(untrusted)?;
         let manager = ServerName::try_from(MANAGER).map_err(untrusted)?;
         verifier.verify_server_cert(presented, others, &manager, &[], now)?;
-        let (_, certificate) = X509Certificate::from_der(presented).map_err(untrusted)?;
-        let subject = certificate.subject();
-        let mut units = subject.iter_organizational_unit().map(|unit| unit.as_str());
-        if units.next() != Some(Ok(MANAGER)) || units.next().is_some() {
+        let Some(NodeIdentity {
+            node,
+            is_manager: true,
+            swarm,
+        }) = NodeIdentity::from_chain(std::slice::from_ref(presented))
+        else {
             return Err(untrusted("its certificate is not that of a manager"));
-        }
-        let mut swarms = subject.iter_organization().map(|swarm| swarm.as_str());
-        if swarms.next() != Some(Ok(self.pin.swarm.as_str())) || swarms.next().is_some() {
+        };
+        if swarm != self.pin.swarm {
             return Err(untrusted("its certificate belongs to another Swarm"));
         }
-        let mut names = subject.iter_common_name().map(|name| name.as_str());
-        let name = names.next().and_then(Result::ok).unwrap_or_default();
-        let is_known = self
-            .pin
-            .managers
-            .iter()
-            .any(|manager| manager.as_str() == name);
-        if !self.pin.managers.is_empty() && (!is_known || names.next().is_some()) {
+        if !self.pin.managers.is_empty() && !self.pin.managers.contains(&node) {
             return Err(untrusted(format!(
-                "node {name} was not a manager when this machine was created"
+                "node {node} was not a manager when this machine was created"
             )));
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Server side: a manager answers requests, with limits.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,8 +11,9 @@ use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::NoServerSessionStorage;
 use rustls::version::TLS13;
+use serde::Serialize;
 use thiserror::Error;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
@@ -22,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use super::certificate::{CertificateError, KnownCas, NodeCertificate};
 use super::node::{NodeAnswer, NodeIdentity, NodeRequest, client_verifier};
 use super::program;
-use super::wire::{Answer, ReadError, Request, read, read_request, write_answer, write_json};
+use super::wire::{Answer, ReadError, Request, read, read_request, write};
 
 /// Maximum number of open connections, with those that wait for a place: half of the usual limit of
 /// file descriptors.
@@ -133,16 +134,21 @@ impl Rejected {
 /// Serves requests on `listener` with the node's certificate in `certificates`. `handler` decides
 /// about them. Runs until it is dropped.
 pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dyn JoinHandler>) {
-    let [open, requests, downloads] =
-        [MAX_OPEN, MAX_REQUESTS, MAX_DOWNLOADS].map(|max| Arc::new(Semaphore::new(max)));
+    let open = Arc::new(Semaphore::new(MAX_OPEN));
+    let server = Arc::new(Server {
+        certificates,
+        cas: KnownCas::default(),
+        handler,
+        requests: Semaphore::new(MAX_REQUESTS),
+        downloads: Semaphore::new(MAX_DOWNLOADS),
+    });
+    let handler = &server.handler;
     let mut connections = Vec::new();
-    let certificates: Arc<Path> = certificates.into();
-    let cas = Arc::new(KnownCas::default());
     let mut answering = tokio::task::JoinSet::new();
     loop {
         while answering.try_join_next().is_some() {}
         // The next request reports an error.
-        let _ = cas.update(&certificates);
+        let _ = server.cas.update(&server.certificates);
         let Ok(accepted) = timeout(CA_EVERY, listener.accept()).await else {
             continue;
         };
@@ -155,56 +161,20 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
             handler.rejected(from, Rejected::TooMany);
             continue;
         }
-        let is_reserved = handler.is_reserved(from);
-        let Ok(permit) = (!is_reserved)
+        let Ok(permit) = (!handler.is_reserved(from))
             .then(|| Arc::clone(&open).try_acquire_owned())
             .transpose()
         else {
             handler.rejected(from, Rejected::Full);
             continue;
         };
-        let (certificates, cas, handler) = (
-            Arc::clone(&certificates),
-            Arc::clone(&cas),
-            Arc::clone(&handler),
-        );
-        let (requests, downloads) = (Arc::clone(&requests), Arc::clone(&downloads));
         let has_asked = Arc::new(AtomicBool::new(false));
-        let connection_has_asked = Arc::clone(&has_asked);
-        let task = answering.spawn(async move {
-            let _held: Option<OwnedSemaphorePermit> = permit;
-            let mut first = [0];
-            if let Ok(Ok(0) | Err(_)) = timeout(REQUEST_WITHIN, stream.peek(&mut first)).await {
-                // A check of the port, such as Kit's own, is no request.
-                return;
-            }
-            // HTTP starts with its method, and TLS with the byte 22.
-            let is_download = first[0].is_ascii_uppercase();
-            let places = if is_download { &downloads } else { &requests };
-            let _place = if is_reserved {
-                None
-            } else {
-                let Ok(place) = timeout(PLACE_WITHIN, places.acquire()).await else {
-                    return;
-                };
-                place.ok()
-            };
-            if is_download {
-                return program::serve(stream, &handler).await;
-            }
-            if let Err(why) = answer(
-                stream,
-                from,
-                &certificates,
-                &cas,
-                &*handler,
-                &connection_has_asked,
-            )
-            .await
-            {
-                handler.rejected(from, why);
-            }
-        });
+        let task = answering.spawn(Arc::clone(&server).serve(
+            stream,
+            from,
+            permit,
+            Arc::clone(&has_asked),
+        ));
         connections.push(Connection {
             from,
             task,
@@ -213,50 +183,109 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
     }
 }
 
-async fn answer(
-    stream: TcpStream,
-    from: IpAddr,
-    certificates: &Path,
-    cas: &KnownCas,
-    handler: &dyn JoinHandler,
-    has_asked: &AtomicBool,
-) -> Result<(), Rejected> {
-    // Read for each connection, because Docker renews it.
-    let (acceptor, own) =
-        acceptor(certificates, cas).map_err(|error| Rejected::NoCertificate(error.to_string()))?;
-    let deadline = Instant::now() + REQUEST_WITHIN;
-    let mut stream = timeout_at(deadline, acceptor.accept(stream))
-        .await
-        .map_err(|_| Rejected::TooSlow)?
-        .map_err(|error| Rejected::NoTls(error.to_string()))?;
-    if let Some(chain) = stream.get_ref().1.peer_certificates() {
-        // Several Swarms may share an external CA.
-        let sender = NodeIdentity::from_chain(chain)
-            .filter(|sender| own.is_some_and(|own| own.swarm == sender.swarm))
-            .ok_or_else(|| Rejected::NoTls("not a node of this Swarm".to_owned()))?;
-        has_asked.store(true, Ordering::Relaxed);
-        let request = read_until(deadline, read(&mut stream, sender.max_request_bytes())).await?;
-        let answer = handler.answer_node(request, sender, from);
-        // The node repeats its request anyway.
-        let _ = timeout(SENT_WITHIN, async {
-            write_json(&mut stream, &answer).await?;
-            stream.shutdown().await
-        })
-        .await;
-        return Ok(());
+/// State that all connections share.
+struct Server {
+    certificates: PathBuf,
+    cas: KnownCas,
+    handler: Arc<dyn JoinHandler>,
+    requests: Semaphore,
+    downloads: Semaphore,
+}
+
+impl Server {
+    /// Serves one connection. That of a reserved address has no `permit`, and needs no place.
+    async fn serve(
+        self: Arc<Self>,
+        stream: TcpStream,
+        from: IpAddr,
+        permit: Option<OwnedSemaphorePermit>,
+        has_asked: Arc<AtomicBool>,
+    ) {
+        let mut first = [0];
+        if let Ok(Ok(0) | Err(_)) = timeout(REQUEST_WITHIN, stream.peek(&mut first)).await {
+            // A check of the port, such as Kit's own, is no request.
+            return;
+        }
+        // HTTP starts with its method, and TLS with the byte 22.
+        let is_download = first[0].is_ascii_uppercase();
+        let places = if is_download {
+            &self.downloads
+        } else {
+            &self.requests
+        };
+        let _place = if permit.is_none() {
+            None
+        } else {
+            let Ok(place) = timeout(PLACE_WITHIN, places.acquire()).await else {
+                return;
+            };
+            place.ok()
+        };
+        if is_download {
+            program::serve(stream, &self.handler).await;
+        } else if let Err(why) = self.answer(stream, from, &has_asked).await {
+            self.handler.rejected(from, why);
+        }
     }
-    let request = read_until(deadline, read_request(&mut stream)).await?;
-    has_asked.store(true, Ordering::Relaxed);
-    let answer = timeout(ANSWER_WITHIN, handler.answer(request, from))
-        .await
-        .unwrap_or_else(|_| Answer::try_again("no-answer", "the manager timed out"));
-    // If the machine is gone, it asks again.
+
+    async fn answer(
+        &self,
+        stream: TcpStream,
+        from: IpAddr,
+        has_asked: &AtomicBool,
+    ) -> Result<(), Rejected> {
+        // Read for each connection, because Docker renews it.
+        let (acceptor, own) = self
+            .acceptor()
+            .map_err(|error| Rejected::NoCertificate(error.to_string()))?;
+        let deadline = Instant::now() + REQUEST_WITHIN;
+        let mut stream = timeout_at(deadline, acceptor.accept(stream))
+            .await
+            .map_err(|_| Rejected::TooSlow)?
+            .map_err(|error| Rejected::NoTls(error.to_string()))?;
+        if let Some(chain) = stream.get_ref().1.peer_certificates() {
+            // Several Swarms may share an external CA.
+            let sender = NodeIdentity::from_chain(chain)
+                .filter(|sender| own.is_some_and(|own| own.swarm == sender.swarm))
+                .ok_or_else(|| Rejected::NoTls("not a node of this Swarm".to_owned()))?;
+            has_asked.store(true, Ordering::Relaxed);
+            let request =
+                read_until(deadline, read(&mut stream, sender.max_request_bytes())).await?;
+            send(stream, &self.handler.answer_node(request, sender, from)).await;
+            return Ok(());
+        }
+        let request = read_until(deadline, read_request(&mut stream)).await?;
+        has_asked.store(true, Ordering::Relaxed);
+        let answer = timeout(ANSWER_WITHIN, self.handler.answer(request, from))
+            .await
+            .unwrap_or_else(|_| Answer::try_again("no-answer", "the manager timed out"));
+        send(stream, &answer).await;
+        Ok(())
+    }
+
+    /// Returns the TLS settings, and the identity of this node.
+    fn acceptor(&self) -> Result<(TlsAcceptor, Option<NodeIdentity>), CertificateError> {
+        let NodeCertificate { chain, key } =
+            NodeCertificate::in_directory(&self.certificates, &self.cas)?;
+        let own = NodeIdentity::from_chain(&chain);
+        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(client_verifier(&self.certificates)?)
+            .with_single_cert(chain, key)?;
+        // No session resumption.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok((TlsAcceptor::from(Arc::new(config)), own))
+    }
+}
+
+/// Sends an answer. After an error, the client asks again.
+async fn send(mut stream: impl AsyncWrite + Unpin, answer: &impl Serialize) {
     let _ = timeout(SENT_WITHIN, async {
-        write_answer(&mut stream, answer).await?;
+        write(&mut stream, answer).await?;
         stream.shutdown().await
     })
     .await;
-    Ok(())
 }
 
 async fn read_until<T>(
@@ -269,29 +298,6 @@ async fn read_until<T>(
         Ok(Err(error)) => Err(Rejected::Invalid(error.to_string())),
         Err(_) => Err(Rejected::TooSlow),
     }
-}
-
-/// Returns the TLS settings, and the identity of this node.
-fn acceptor(
-    certificates: &Path,
-    cas: &KnownCas,
-) -> Result<(TlsAcceptor, Option<NodeIdentity>), CertificateError> {
-    let NodeCertificate { chain, key } = NodeCertificate::in_directory(certificates, cas)?;
-    let (own, clients) = (
-        NodeIdentity::from_chain(&chain),
-        client_verifier(certificates)?,
-    );
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_protocol_versions(&[&TLS13])
-        .and_then(|config| {
-            config
-                .with_client_cert_verifier(clients)
-                .with_single_cert(chain, key)
-        })?;
-    // No session resumption.
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.send_tls13_tickets = 0;
-    Ok((TlsAcceptor::from(Arc::new(config)), own))
 }
 
 /// An open connection.

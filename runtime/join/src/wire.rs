@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 
-use kit_graph::{Script, SecretText, Secrets, Value};
+use kit_graph::{SecretText, Secrets, Value};
 use kit_model::{
     Address, BootReport, ClusterUid, Generation, Nonce, ServiceOrders, Ticket, Timestamp,
 };
 use kit_system::event_log::EventRecord;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use zeroize::Zeroizing;
@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 10;
 
 /// The maximum size of an answer, in bytes: 64 secrets of the maximum size.
-const MAX_ANSWER_BYTES: usize = 4 << 20;
+pub(crate) const MAX_ANSWER_BYTES: usize = 4 << 20;
 
 /// Version of the format.
 const FORMAT: u32 = 1;
@@ -98,26 +98,33 @@ impl Request {
     }
 }
 
-/// Answer of a manager.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Answer of a manager. Its JSON has tokens and secrets in plain text, and is only sent inside TLS.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Answer {
     /// The machine may join.
+    #[serde(rename = "welcome")]
     Granted(JoinGrant),
     /// This manager is not the Swarm leader.
+    #[serde(rename = "not-here")]
     NotLeader {
         /// The leader's IP address, if it is known.
         leader: Option<IpAddr>,
     },
     /// The secrets that its `setup` reads, by name.
-    Secrets(Secrets),
+    Secrets {
+        #[serde(serialize_with = "expose_all", deserialize_with = "hide_all")]
+        secrets: Secrets,
+    },
     /// The report was stored.
-    Stored,
+    #[serde(rename = "heard")]
+    Stored {},
     /// Orders for the machine of a stateful service, as the answer to its report.
-    Orders(Box<ServiceOrders>),
+    Orders { orders: Box<ServiceOrders> },
     /// The group's `health` script, while an update waits for its result on this machine.
-    HealthScript(Box<Script>),
+    Health { script: Value },
     /// Events of this manager, the oldest first.
-    Events(Vec<EventRecord>),
+    Events { events: Vec<EventRecord> },
     /// The request is refused.
     Refused {
         /// A stable code.
@@ -140,53 +147,38 @@ impl Answer {
 }
 
 /// Parameters for joining the Swarm.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct JoinGrant {
     /// The Swarm's join token.
+    #[serde(serialize_with = "expose", deserialize_with = "hide")]
     pub token: SecretText,
     /// IP addresses of the managers.
     pub managers: Vec<IpAddr>,
     /// The IP address that the machine advertises.
     pub ip: IpAddr,
     /// Its address for overlay networks, if the file sets one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_path_ip: Option<IpAddr>,
 }
 
-/// An answer as it is sent. Only here are tokens and secrets in plain text, inside TLS.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-enum Message {
-    #[serde(rename = "welcome")]
-    Granted {
-        token: String,
-        managers: Vec<IpAddr>,
-        ip: IpAddr,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        data_path_ip: Option<IpAddr>,
-    },
-    #[serde(rename = "not-here")]
-    NotLeader {
-        leader: Option<IpAddr>,
-    },
-    Secrets {
-        secrets: BTreeMap<String, String>,
-    },
-    #[serde(rename = "heard")]
-    Stored {},
-    Orders {
-        orders: Box<ServiceOrders>,
-    },
-    Health {
-        script: Value,
-    },
-    Events {
-        events: Vec<EventRecord>,
-    },
-    Refused {
-        code: String,
-        message: String,
-        passes: bool,
-    },
+fn expose<S: Serializer>(text: &SecretText, out: S) -> Result<S::Ok, S::Error> {
+    out.serialize_str(text.expose())
+}
+
+fn hide<'de, D: Deserializer<'de>>(input: D) -> Result<SecretText, D::Error> {
+    String::deserialize(input).map(SecretText::new)
+}
+
+fn expose_all<S: Serializer>(secrets: &Secrets, out: S) -> Result<S::Ok, S::Error> {
+    out.collect_map(secrets.iter().map(|(name, text)| (name, text.expose())))
+}
+
+fn hide_all<'de, D: Deserializer<'de>>(input: D) -> Result<Secrets, D::Error> {
+    let secrets = BTreeMap::<String, String>::deserialize(input)?.into_iter();
+    Ok(secrets
+        .map(|(name, text)| (name, SecretText::new(text)))
+        .collect())
 }
 
 /// Reason why a message cannot be read.
@@ -213,111 +205,6 @@ pub(crate) async fn read_request(
     Ok(request)
 }
 
-pub(crate) async fn write_request(
-    stream: &mut (impl AsyncWrite + Unpin),
-    request: &Request,
-) -> io::Result<()> {
-    write(stream, &Zeroizing::new(serde_json::to_vec(request)?)).await
-}
-
-pub(crate) async fn read_answer(
-    stream: &mut (impl AsyncRead + Unpin),
-) -> Result<Answer, ReadError> {
-    Ok(match read(stream, MAX_ANSWER_BYTES).await? {
-        Message::Granted {
-            token,
-            managers,
-            ip,
-            data_path_ip,
-        } => Answer::Granted(JoinGrant {
-            token: SecretText::new(token),
-            managers,
-            ip,
-            data_path_ip,
-        }),
-        Message::NotLeader { leader } => Answer::NotLeader { leader },
-        Message::Secrets { secrets } => Answer::Secrets(
-            secrets
-                .into_iter()
-                .map(|(name, text)| (name, SecretText::new(text)))
-                .collect(),
-        ),
-        Message::Stored {} => Answer::Stored,
-        Message::Orders { orders } => Answer::Orders(orders),
-        Message::Health {
-            script: Value::Script(script),
-        } => Answer::HealthScript(script),
-        Message::Health { .. } => return Err(ReadError::Invalid("expected a script".to_owned())),
-        Message::Events { events } => Answer::Events(events),
-        Message::Refused {
-            code,
-            message,
-            passes,
-        } => Answer::Refused {
-            code,
-            message,
-            passes,
-        },
-    })
-}
-
-pub(crate) async fn write_answer(
-    stream: &mut (impl AsyncWrite + Unpin),
-    answer: Answer,
-) -> io::Result<()> {
-    let message = match answer {
-        Answer::Granted(JoinGrant {
-            token,
-            managers,
-            ip,
-            data_path_ip,
-        }) => Message::Granted {
-            token: token.expose().to_owned(),
-            managers,
-            ip,
-            data_path_ip,
-        },
-        Answer::NotLeader { leader } => Message::NotLeader { leader },
-        Answer::Secrets(secrets) => {
-            let exposed = secrets
-                .iter()
-                .map(|(name, text)| (name.to_owned(), text.expose().to_owned()));
-            Message::Secrets {
-                secrets: exposed.collect(),
-            }
-        }
-        Answer::Stored => Message::Stored {},
-        Answer::Orders(orders) => Message::Orders { orders },
-        Answer::HealthScript(script) => Message::Health {
-            script: Value::Script(script),
-        },
-        Answer::Events(events) => Message::Events { events },
-        Answer::Refused {
-            code,
-            message,
-            passes,
-        } => Message::Refused {
-            code,
-            message,
-            passes,
-        },
-    };
-    let bytes = Zeroizing::new(serde_json::to_vec(&message)?);
-    match message {
-        Message::Granted { token, .. } => drop(Zeroizing::new(token)),
-        Message::Secrets { secrets } => secrets
-            .into_values()
-            .for_each(|text| drop(Zeroizing::new(text))),
-        Message::NotLeader { .. }
-        | Message::Stored {}
-        | Message::Orders { .. }
-        | Message::Health { .. }
-        | Message::Events { .. }
-        | Message::Refused { .. } => {}
-    }
-    write(stream, &bytes).await
-}
-
 pub(crate) async fn read<T: DeserializeOwned>(
     stream: &mut (impl AsyncRead + Unpin),
     max: usize,
@@ -338,17 +225,14 @@ pub(crate) async fn read<T: DeserializeOwned>(
         .map_err(|error| ReadError::Invalid(format!("JSON error at character {}", error.column())))
 }
 
-pub(crate) async fn write_json(
+pub(crate) async fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     message: &impl Serialize,
 ) -> io::Result<()> {
-    write(stream, &serde_json::to_vec(message)?).await
-}
-
-async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    let bytes = Zeroizing::new(serde_json::to_vec(message)?);
     let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
     stream.write_u32(length).await?;
-    stream.write_all(bytes).await?;
+    stream.write_all(&bytes).await?;
     stream.flush().await
 }
 
@@ -367,7 +251,7 @@ mod tests {
     #[tokio::test]
     async fn messages_round_trip() {
         let mut wire = Vec::new();
-        write_request(&mut wire, &request()).await.unwrap();
+        write(&mut wire, &request()).await.unwrap();
         assert_eq!(read_request(&mut wire.as_slice()).await.unwrap(), request());
         let grant = JoinGrant {
             data_path_ip: None,
@@ -388,14 +272,36 @@ mod tests {
         .collect();
         for answer in [
             Answer::Granted(grant),
-            Answer::Secrets(secrets),
+            Answer::Secrets { secrets },
             Answer::NotLeader { leader: None },
             refused,
         ] {
             let mut wire = Vec::new();
-            write_answer(&mut wire, answer.clone()).await.unwrap();
-            assert_eq!(read_answer(&mut wire.as_slice()).await.unwrap(), answer);
+            write(&mut wire, &answer).await.unwrap();
+            assert_eq!(
+                read::<Answer>(&mut wire.as_slice(), MAX_ANSWER_BYTES)
+                    .await
+                    .unwrap(),
+                answer
+            );
             assert!(!format!("{answer:?}").contains("SWMTKN"));
+        }
+    }
+
+    /// Machines and managers have different versions of `kitc`.
+    #[test]
+    fn json_of_answers_never_changes() {
+        for json in [
+            r#"{"welcome":{"token":"t","managers":["10.0.0.1"],"ip":"10.0.0.2"}}"#,
+            r#"{"not-here":{"leader":null}}"#,
+            r#"{"secrets":{"secrets":{"name":"text"}}}"#,
+            r#"{"heard":{}}"#,
+            r#"{"health":{"script":{"$script":{"text":"true"}}}}"#,
+            r#"{"events":{"events":[]}}"#,
+            r#"{"refused":{"code":"busy","message":"why","passes":true}}"#,
+        ] {
+            let answer: Answer = serde_json::from_str(json).unwrap();
+            assert_eq!(serde_json::to_string(&answer).unwrap(), json);
         }
     }
 

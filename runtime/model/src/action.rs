@@ -45,7 +45,7 @@ pub enum Action {
         /// Fixed IP address of the member.
         ip: Option<IpAddr>,
         /// The snapshot with its first content. Without one, it is blank.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         snapshot: Option<SnapshotId>,
         /// Idempotency token.
         token: Token,
@@ -198,7 +198,7 @@ pub enum ServiceChange {
     LeaveNode(NodeId),
     /// Excludes these nodes instead of those that it leaves, so that Docker keeps the former tasks
     /// and stops their successors.
-    TurnBack(std::collections::BTreeSet<NodeId>),
+    TurnBack(BTreeSet<NodeId>),
     /// Keeps its tasks on their nodes. No task restarts.
     Pin(Pin),
     /// Restores its own settings. No task restarts.
@@ -362,19 +362,12 @@ impl Action {
             Self::SetRole { .. } => "set role",
             Self::SetLabels { .. } => "set labels",
             Self::RemoveNode { .. } => "remove node",
-            Self::ChangeService {
-                change: ServiceChange::Restore,
-                ..
-            } => "restore service",
-            Self::ChangeService {
-                change: ServiceChange::TurnBack(_),
-                ..
-            } => "keep former tasks",
-            Self::ChangeService {
-                change: ServiceChange::Pin(_),
-                ..
-            } => "pin service",
-            Self::ChangeService { .. } => "move tasks",
+            Self::ChangeService { change, .. } => match change {
+                ServiceChange::LeaveNode(_) => "move tasks",
+                ServiceChange::TurnBack(_) => "keep former tasks",
+                ServiceChange::Pin(_) => "pin service",
+                ServiceChange::Restore => "restore service",
+            },
         }
     }
 

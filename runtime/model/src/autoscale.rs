@@ -74,7 +74,7 @@ pub struct Scaling {
     )]
     pub cooldown_from: Option<Timestamp>,
     /// Size of its nodes as they reported it last, for the time when it has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<Resources>,
 }
 

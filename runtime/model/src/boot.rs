@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Boot document. It has no time and no leader address, so every controller renders the same bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootDocument {
     pub uid: ClusterUid,
     /// Member or slot.
@@ -40,25 +40,25 @@ pub struct BootDocument {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub health: bool,
     /// The first numbers of the version of Docker that it installs, such as `26.1`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub docker_version: Option<String>,
     /// Directory where the volume of a stateful service is mounted. `None` for Docker's data
     /// directory. Kit leaves Docker alone on these machines.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
     /// Disk with its state, if the provider only attaches it. The provider adds this field, and it
     /// is not part of the hash.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<BootDisk>,
     /// Disk of its data volume. The provider adds this field, and it is not part of the hash.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub data_disk: Option<Box<DataDisk>>,
     /// True for a spot instance, which reports rebalance recommendations. The provider adds this
     /// field, and it is not part of the hash.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spot: bool,
     /// Work of a host before it starts Docker, once for this generation.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<Maintenance>,
     /// Join ticket and pinned managers. Missing for the first manager, and for machines of a quorum
     /// recovery. The sender adds this field, and it is not part of the hash.
@@ -81,10 +81,10 @@ pub struct BootDisk {
     /// Serial number, unique among the disks of the machine.
     pub serial: String,
     /// Device name of the attachment. It counts only if that disk has no serial number.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub device: Option<String>,
     /// Size. A blank disk of another size does not belong to the member.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// True if the volume was created for this member and never formed. Only then may it be
     /// formatted, if it is also blank.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use crate::{
     Address, Batch, BootId, ClusterUid, Epoch, Generation, LastGood, MachineId, MaintenanceOrder,
@@ -42,7 +43,7 @@ impl<T> Versioned<T> {
 }
 
 /// Cluster state. It is never deleted: on a formed cluster, a missing one is lost.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct ClusterState {
     /// Format, at most [`STATE_FORMAT`]. A controller that does not know it stops acting.
@@ -109,7 +110,7 @@ pub struct ClusterState {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub skipped: BTreeMap<String, SkippedSlots>,
     /// Reason of a pause, if an operator paused the cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub paused: Option<String>,
     /// Members that Kit leaves alone, each with the operator's reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -135,7 +136,7 @@ pub struct ClusterState {
 pub struct VoterRecord {
     pub members: BTreeSet<Address>,
     /// The manager that Kit has stopped or demoted last, until its operation ends.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub turn: Option<Address>,
 }
 
@@ -156,7 +157,7 @@ pub struct ServiceMember {
     pub stage: ServiceStage,
     /// Order to remove it from the service: the IP address of the member that does it. No other
     /// member's report counts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub removed_by: Option<IpAddr>,
 }
 
@@ -192,23 +193,14 @@ pub struct LeaseHolder {
     pub boot_id: BootId,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum LeaseState {
     /// Open for [`crate::Policy::lease_duration`] from the start of the write, by the holder's clock.
     Open,
+    #[default]
     Closed,
-}
-
-impl LeaseState {
-    /// Returns the state as it is written.
-    #[must_use]
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Open => "open",
-            Self::Closed => "closed",
-        }
-    }
 }
 
 /// Stopped rolling update.
@@ -399,30 +391,8 @@ impl ClusterState {
         Self {
             format: STATE_FORMAT,
             uid,
-            epoch: Epoch(0),
-            holder: None,
-            lease: LeaseState::Closed,
             revision,
-            history: Vec::new(),
-            commits: BTreeMap::new(),
-            last_good: LastGood::default(),
-            operations: BTreeMap::new(),
-            batches: Vec::new(),
-            voters: VoterRecord::default(),
-            redeemed: BTreeMap::new(),
-            tokens_used: BTreeSet::new(),
-            stopped_updates: BTreeMap::new(),
-            guard: ServiceGuard::default(),
-            failures: BTreeMap::new(),
-            approvals: BTreeSet::new(),
-            services: BTreeMap::new(),
-            scaling: BTreeMap::new(),
-            skipped: BTreeMap::new(),
-            paused: None,
-            paused_members: BTreeMap::new(),
-            maintenance: BTreeMap::new(),
-            destroying: false,
-            ended: BTreeSet::new(),
+            ..Self::default()
         }
     }
 
@@ -501,13 +471,23 @@ impl ClusterState {
     pub fn revisions(&self) -> impl Iterator<Item = &RevisionId> {
         std::iter::once(&self.revision)
             .chain(&self.history)
-            .chain(self.last_good.revisions())
-            .chain(
-                self.operations
-                    .values()
-                    .map(|operation| &operation.revision),
-            )
-            .chain(self.batches.iter().map(|batch| &batch.revision))
+            .chain(self.revisions_in_use())
+    }
+
+    /// Returns the revisions of open operations, and the last good ones.
+    pub fn revisions_in_use(&self) -> impl Iterator<Item = &RevisionId> {
+        let operations = self
+            .operations
+            .values()
+            .map(|operation| &operation.revision);
+        let batches = self.batches.iter().map(|batch| &batch.revision);
+        self.last_good.revisions().chain(operations).chain(batches)
+    }
+
+    /// True while an update of a member or a wave is open.
+    #[must_use]
+    pub fn has_open_update(&self) -> bool {
+        self.operations.values().any(Operation::is_update) || self.waves().next().is_some()
     }
 
     /// Returns the size in the store in bytes, also if it exceeds [`MAX_STATE_BYTES`].

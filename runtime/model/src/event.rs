@@ -34,7 +34,8 @@ pub struct Observation {
 }
 
 /// Event for the reconciler.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Event {
     /// The time of [`Effect::WakeAt`], or the start of the controller.
     Tick,
@@ -126,7 +127,7 @@ pub struct Report {
     pub reason: Option<Condition>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ControllerIdentity {
     /// Member on which it runs.
     pub member: Address,

@@ -10,7 +10,7 @@ macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[derive(Display)]
+        #[derive(Default, Display)]
         #[display("{}", self.as_str())]
         #[serde(transparent)]
         pub struct $name(Text);

@@ -220,6 +220,13 @@ pub enum MachineState {
     Unknown,
 }
 
+impl Machine {
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.state == MachineState::Running
+    }
+}
+
 impl MachineState {
     /// True if the machine no longer exists.
     #[must_use]
@@ -341,19 +348,16 @@ impl Inventory {
     }
 
     /// Returns the machines of a member or slot that are not terminated.
-    pub fn live_machines_of<'a>(
-        &'a self,
-        address: &'a Address,
-    ) -> impl Iterator<Item = &'a Machine> {
+    pub fn live_machines_of(&self, address: &Address) -> impl Iterator<Item = &Machine> {
         self.machines_of(address)
             .filter(|machine| !machine.state.is_terminal())
     }
 
     /// Returns a running machine of a member or slot.
     #[must_use]
-    pub fn running_machine_of<'a>(&'a self, address: &'a Address) -> Option<&'a Machine> {
+    pub fn running_machine_of(&self, address: &Address) -> Option<&Machine> {
         self.machines_of(address)
-            .find(|machine| machine.state == MachineState::Running)
+            .find(|machine| machine.is_running())
     }
 
     /// True if the tag of its volume shows that `member` has joined the Swarm as a manager.
@@ -376,7 +380,7 @@ impl Inventory {
     }
 
     /// Returns the machines of `address`, including terminated ones.
-    pub fn machines_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Machine> {
+    pub fn machines_of(&self, address: &Address) -> impl Iterator<Item = &Machine> {
         self.machines
             .iter()
             .filter(move |machine| machine.ownership.address == *address)

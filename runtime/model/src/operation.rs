@@ -33,7 +33,7 @@ pub struct Operation {
     )]
     pub pending_termination: BTreeSet<MachineId>,
     /// Availability of the node before it was drained.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub availability: Option<Availability>,
     /// Start by the clock of the controller.
     #[serde(rename = "begun_wall_ms")]
@@ -119,6 +119,11 @@ impl Operation {
         }
     }
 
+    #[must_use]
+    pub fn is_update(&self) -> bool {
+        self.kind == OperationKind::Update
+    }
+
     /// True from the decision to reboot the machine until the next phase.
     #[must_use]
     pub const fn reboots(&self) -> bool {
@@ -141,7 +146,7 @@ impl Operation {
 impl Batch {
     #[must_use]
     pub fn is_wave(&self) -> bool {
-        self.kind == OperationKind::Update
+        self.is_update()
     }
 
     /// Returns the addresses of its slots.

@@ -514,110 +514,40 @@ pub enum Condition {
     WatchingTasks { service: String },
 }
 
+/// Meaning of a [`Condition`] for an operator.
+#[derive(Clone, Copy)]
+enum Kind {
+    NeedsAction,
+    Routine,
+    Autoscaling,
+    Postponed,
+    /// Kit handles it by itself, but a change without faults does not have it.
+    Other,
+}
+
 impl Condition {
     /// True if an operator must decide or fix something.
     #[must_use]
     pub const fn needs_action(&self) -> bool {
-        matches!(
-            self,
-            Self::StoreLost
-                | Self::StoreCorrupt { .. }
-                | Self::TooOld { .. }
-                | Self::PausedAfterFailures { .. }
-                | Self::RecoveryFailed { .. }
-                | Self::NeedsRecovery { .. }
-                | Self::PromotedByHand { .. }
-                | Self::WrongIp { .. }
-                | Self::VolumeDeleted { .. }
-                | Self::NewNode { .. }
-                | Self::MassFailure { .. }
-                | Self::UpdateStopped { .. }
-                | Self::IpHeldByUnmanaged { .. }
-                | Self::VolumeInUse {
-                    is_unmanaged: true,
-                    ..
-                }
-                | Self::RevisionUnreadable { .. }
-                | Self::NeedsOutage
-                | Self::HostUnreachable { .. }
-                | Self::ServiceNotStarted { .. }
-                | Self::StateFull { .. }
-                | Self::ServiceHarmed(_)
-                | Self::ServiceWouldEnd { .. }
-                | Self::DataAtRisk { .. }
-                | Self::DataKept { .. }
-                | Self::NotServing { .. }
-        )
+        matches!(self.code_and_kind().1, Kind::NeedsAction)
     }
 
     /// True for a wait that creations, updates and removals have without any fault.
     #[must_use]
     pub const fn is_routine(&self) -> bool {
-        matches!(
-            self,
-            Self::NotFormed
-                | Self::NoQuorum { .. }
-                | Self::WouldLoseQuorum { .. }
-                | Self::ServiceQuorum { .. }
-                | Self::PreviousLease { .. }
-                | Self::MachinePending { .. }
-                | Self::ShuttingDown { .. }
-                | Self::VolumeCreating
-                | Self::VolumeBusy { .. }
-                | Self::IpHeldByMachine { .. }
-                | Self::Joining { .. }
-                | Self::AfterElection { .. }
-                | Self::Stabilizing { .. }
-                | Self::AnotherDisrupted { .. }
-                | Self::Budget { .. }
-                | Self::Draining { .. }
-                | Self::NoEffectYet { .. }
-                | Self::TooManyOperations
-                | Self::DependsOn { .. }
-                | Self::TransferringLeadership
-                | Self::NodeUnknown { .. }
-                | Self::Demoting { .. }
-                | Self::CreatingNodes { .. }
-                | Self::NextAfter { .. }
-                | Self::WaitingForRemoval { .. }
-                | Self::LeavingService { .. }
-                | Self::LeavingLoadBalancer { .. }
-                | Self::JoiningLoadBalancer { .. }
-                | Self::SetupRunning { .. }
-                | Self::HostBusy { .. }
-                | Self::PlannedReboot { .. }
-                | Self::NodeStillReady { .. }
-                | Self::WaitingForSuccessor { .. }
-                | Self::ServiceBudget { .. }
-                | Self::WaitingForTasks { .. }
-                | Self::MovingTasks { .. }
-                | Self::RestoringService { .. }
-                | Self::HealthCheck { .. }
-                | Self::PinningService { .. }
-                | Self::Withdrawing { .. }
-                | Self::Announcing { .. }
-                | Self::NoStandby { .. }
-                | Self::ProbingPorts { .. }
-                | Self::RolloutRunning { .. }
-                | Self::ElectionUnsafe { .. }
-                | Self::WatchingTasks { .. }
-                | Self::ServiceDown {
-                    grace_left: None,
-                    ..
-                }
-        )
+        matches!(self.code_and_kind().1, Kind::Routine)
     }
 
     /// True if it only explains the count of a group. The cluster is up to date nevertheless.
     #[must_use]
     pub const fn is_about_autoscaling(&self) -> bool {
-        matches!(self, Self::AutoscalingOnHold { .. } | Self::NoRoom { .. })
+        matches!(self.code_and_kind().1, Kind::Autoscaling)
     }
 
     /// True if the file or an operator has put off the change, perhaps for days.
     #[must_use]
     pub const fn is_postponed(&self) -> bool {
-        matches!(self, Self::OutsideWindow { .. } | Self::MemberPaused { .. })
+        matches!(self.code_and_kind().1, Kind::Postponed)
     }
 
     /// Returns the command that resolves it for `address`, if there is one. `FILE` is the cluster's
@@ -672,94 +602,108 @@ impl Condition {
     /// Stable code, such as `KIT7001`.
     #[must_use]
     pub const fn code(&self) -> &'static str {
+        self.code_and_kind().0
+    }
+
+    const fn code_and_kind(&self) -> (&'static str, Kind) {
+        use Kind::{Autoscaling, NeedsAction, Other, Postponed, Routine};
         match self {
-            Self::Paused { .. } => "KIT7001",
-            Self::Destroying => "KIT7002",
-            Self::TooOld { .. } => "KIT7003",
-            Self::StoreLost => "KIT7004",
-            Self::NotFormed => "KIT7005",
-            Self::PreviousLease { .. } => "KIT7007",
-            Self::PartialListing => "KIT7008",
-            Self::ListingFailed { .. } => "KIT7009",
-            Self::SwarmUnreadable { .. } => "KIT7010",
-            Self::RevisionUnreadable { .. } => "KIT7011",
-            Self::ConfirmingAbsence { .. } => "KIT7012",
-            Self::StateUnknown { .. } | Self::VolumeUnknown { .. } => "KIT7013",
-            Self::MachinePending { .. } => "KIT7014",
-            Self::MachineStopping { .. } => "KIT7015",
-            Self::ShuttingDown { .. } => "KIT7016",
-            Self::VolumeBusy { .. } | Self::VolumeCreating => "KIT7018",
-            Self::VolumeInUse { .. } => "KIT7019",
-            Self::VolumeDeleted { .. } => "KIT7020",
-            Self::IpHeldByMachine { .. } => "KIT7021",
-            Self::IpHeldByUnmanaged { .. } => "KIT7022",
-            Self::TwoMachines { .. } => "KIT7023",
-            Self::NewNode { .. } => "KIT7024",
-            Self::Joining { .. } => "KIT7025",
-            Self::NodeDown { .. } => "KIT7026",
-            Self::AfterElection { .. } => "KIT7027",
-            Self::Rebooting { .. } => "KIT7028",
-            Self::Stabilizing { .. } => "KIT7029",
-            Self::OutcomeUnknown { .. } | Self::LateRequest { .. } => "KIT7030",
-            Self::WouldLoseQuorum { .. } | Self::ServiceQuorum { .. } => "KIT7031",
-            Self::StaleVoter { .. } => "KIT7032",
-            Self::AnotherDisrupted { .. } | Self::NextAfter { .. } => "KIT7033",
-            Self::Budget { .. } => "KIT7034",
-            Self::Draining { .. } => "KIT7035",
-            Self::MassFailure { .. } => "KIT7036",
-            Self::PausedAfterFailures { .. } => "KIT7037",
-            Self::UpdateStopped { .. } => "KIT7038",
-            Self::Backoff { .. } | Self::NoEffectYet { .. } => "KIT7039",
-            Self::NeedsOutage | Self::OperatorTerminates { .. } => "KIT7040",
-            Self::CannotReproduce => "KIT7041",
-            Self::TooManyOperations => "KIT7042",
-            Self::NoQuorum { .. } => "KIT7044",
-            Self::RecoveryPending { .. } => "KIT7045",
-            Self::DependsOn { .. } | Self::WaitingForRemoval { .. } => "KIT7046",
-            Self::TransferringLeadership => "KIT7047",
-            Self::NodeUnknown { .. } => "KIT7048",
-            Self::Demoting { .. } => "KIT7049",
-            Self::CreatingNodes { .. } => "KIT7050",
-            Self::StoreCorrupt { .. } => "KIT7054",
-            Self::RecoveryFailed { .. } => "KIT7056",
-            Self::NodeStillReady { .. } => "KIT7057",
-            Self::HostRestarts { .. } => "KIT7063",
-            Self::HostUnreachable { .. } => "KIT7064",
-            Self::BootFailed { .. } => "KIT7065",
-            Self::StateFull { .. } => "KIT7066",
-            Self::WaitingForSuccessor { .. } => "KIT7067",
-            Self::NeedsRecovery { .. } => "KIT7071",
-            Self::PromotedByHand { .. } => "KIT7072",
-            Self::UnmanagedNode { .. } => "KIT7073",
-            Self::WrongIp { .. } => "KIT7074",
-            Self::SetupRunning { .. } => "KIT7081",
-            Self::HostBusy { .. } | Self::PlannedReboot { .. } => "KIT7082",
-            Self::OutsideWindow { .. } => "KIT7083",
-            Self::MemberPaused { .. } => "KIT7084",
-            Self::TasksUnknown { .. }
-            | Self::ServiceBudget { .. }
+            Self::Paused { .. } => ("KIT7001", Other),
+            Self::Destroying => ("KIT7002", Other),
+            Self::TooOld { .. } => ("KIT7003", NeedsAction),
+            Self::StoreLost => ("KIT7004", NeedsAction),
+            Self::NotFormed => ("KIT7005", Routine),
+            Self::PreviousLease { .. } => ("KIT7007", Routine),
+            Self::PartialListing => ("KIT7008", Other),
+            Self::ListingFailed { .. } => ("KIT7009", Other),
+            Self::SwarmUnreadable { .. } => ("KIT7010", Other),
+            Self::RevisionUnreadable { .. } => ("KIT7011", NeedsAction),
+            Self::ConfirmingAbsence { .. } => ("KIT7012", Other),
+            Self::StateUnknown { .. } | Self::VolumeUnknown { .. } => ("KIT7013", Other),
+            Self::MachinePending { .. } => ("KIT7014", Routine),
+            Self::MachineStopping { .. } => ("KIT7015", Other),
+            Self::ShuttingDown { .. } => ("KIT7016", Routine),
+            Self::VolumeBusy { .. } | Self::VolumeCreating => ("KIT7018", Routine),
+            Self::VolumeInUse {
+                is_unmanaged: true, ..
+            } => ("KIT7019", NeedsAction),
+            Self::VolumeInUse { .. } => ("KIT7019", Other),
+            Self::VolumeDeleted { .. } => ("KIT7020", NeedsAction),
+            Self::IpHeldByMachine { .. } => ("KIT7021", Routine),
+            Self::IpHeldByUnmanaged { .. } => ("KIT7022", NeedsAction),
+            Self::TwoMachines { .. } => ("KIT7023", Other),
+            Self::NewNode { .. } => ("KIT7024", NeedsAction),
+            Self::Joining { .. } => ("KIT7025", Routine),
+            Self::NodeDown { .. } => ("KIT7026", Other),
+            Self::AfterElection { .. } => ("KIT7027", Routine),
+            Self::Rebooting { .. } => ("KIT7028", Other),
+            Self::Stabilizing { .. } => ("KIT7029", Routine),
+            Self::OutcomeUnknown { .. } | Self::LateRequest { .. } => ("KIT7030", Other),
+            Self::WouldLoseQuorum { .. } | Self::ServiceQuorum { .. } => ("KIT7031", Routine),
+            Self::StaleVoter { .. } => ("KIT7032", Other),
+            Self::AnotherDisrupted { .. } | Self::NextAfter { .. } => ("KIT7033", Routine),
+            Self::Budget { .. } => ("KIT7034", Routine),
+            Self::Draining { .. } => ("KIT7035", Routine),
+            Self::MassFailure { .. } => ("KIT7036", NeedsAction),
+            Self::PausedAfterFailures { .. } => ("KIT7037", NeedsAction),
+            Self::UpdateStopped { .. } => ("KIT7038", NeedsAction),
+            Self::Backoff { .. } => ("KIT7039", Other),
+            Self::NoEffectYet { .. } => ("KIT7039", Routine),
+            Self::NeedsOutage => ("KIT7040", NeedsAction),
+            Self::OperatorTerminates { .. } => ("KIT7040", Other),
+            Self::CannotReproduce => ("KIT7041", Other),
+            Self::TooManyOperations => ("KIT7042", Routine),
+            Self::NoQuorum { .. } => ("KIT7044", Routine),
+            Self::RecoveryPending { .. } => ("KIT7045", Other),
+            Self::DependsOn { .. } | Self::WaitingForRemoval { .. } => ("KIT7046", Routine),
+            Self::TransferringLeadership => ("KIT7047", Routine),
+            Self::NodeUnknown { .. } => ("KIT7048", Routine),
+            Self::Demoting { .. } => ("KIT7049", Routine),
+            Self::CreatingNodes { .. } => ("KIT7050", Routine),
+            Self::StoreCorrupt { .. } => ("KIT7054", NeedsAction),
+            Self::RecoveryFailed { .. } => ("KIT7056", NeedsAction),
+            Self::NodeStillReady { .. } => ("KIT7057", Routine),
+            Self::HostRestarts { .. } => ("KIT7063", Other),
+            Self::HostUnreachable { .. } => ("KIT7064", NeedsAction),
+            Self::BootFailed { .. } => ("KIT7065", Other),
+            Self::StateFull { .. } => ("KIT7066", NeedsAction),
+            Self::WaitingForSuccessor { .. } => ("KIT7067", Routine),
+            Self::NeedsRecovery { .. } => ("KIT7071", NeedsAction),
+            Self::PromotedByHand { .. } => ("KIT7072", NeedsAction),
+            Self::UnmanagedNode { .. } => ("KIT7073", Other),
+            Self::WrongIp { .. } => ("KIT7074", NeedsAction),
+            Self::SetupRunning { .. } => ("KIT7081", Routine),
+            Self::HostBusy { .. } | Self::PlannedReboot { .. } => ("KIT7082", Routine),
+            Self::OutsideWindow { .. } => ("KIT7083", Postponed),
+            Self::MemberPaused { .. } => ("KIT7084", Postponed),
+            Self::TasksUnknown { .. } | Self::RolloutStuck { .. } => ("KIT7091", Other),
+            Self::ServiceBudget { .. }
             | Self::WaitingForTasks { .. }
             | Self::MovingTasks { .. }
             | Self::PinningService { .. }
             | Self::RolloutRunning { .. }
             | Self::ElectionUnsafe { .. }
-            | Self::RolloutStuck { .. }
             | Self::WatchingTasks { .. }
-            | Self::RestoringService { .. } => "KIT7091",
-            Self::HealthCheck { .. } | Self::ProbingPorts | Self::Announcing { .. } => "KIT7094",
-            Self::NotServing { .. } => "KIT7102",
-            Self::NoSurge { .. } | Self::NoSuccessor { .. } => "KIT7095",
-            Self::ServiceHarmed(_) => "KIT7092",
-            Self::ServiceWouldEnd { .. } => "KIT7093",
-            Self::DataAtRisk { .. } | Self::DataKept { .. } => "KIT7096",
-            Self::ServiceDown { .. } => "KIT7058",
-            Self::LeavingService { .. } => "KIT7059",
-            Self::ServiceNotStarted { .. } => "KIT7060",
-            Self::AutoscalingOnHold { .. } | Self::NoRoom { .. } => "KIT7062",
+            | Self::RestoringService { .. } => ("KIT7091", Routine),
+            Self::HealthCheck { .. } | Self::ProbingPorts | Self::Announcing { .. } => {
+                ("KIT7094", Routine)
+            }
+            Self::NotServing { .. } => ("KIT7102", NeedsAction),
+            Self::NoSurge { .. } | Self::NoSuccessor { .. } => ("KIT7095", Other),
+            Self::ServiceHarmed(_) => ("KIT7092", NeedsAction),
+            Self::ServiceWouldEnd { .. } => ("KIT7093", NeedsAction),
+            Self::DataAtRisk { .. } | Self::DataKept { .. } => ("KIT7096", NeedsAction),
+            Self::ServiceDown {
+                grace_left: None, ..
+            } => ("KIT7058", Routine),
+            Self::ServiceDown { .. } => ("KIT7058", Other),
+            Self::LeavingService { .. } => ("KIT7059", Routine),
+            Self::ServiceNotStarted { .. } => ("KIT7060", NeedsAction),
+            Self::AutoscalingOnHold { .. } | Self::NoRoom { .. } => ("KIT7062", Autoscaling),
             Self::LeavingLoadBalancer { .. }
             | Self::JoiningLoadBalancer { .. }
             | Self::NoStandby { .. }
-            | Self::Withdrawing { .. } => "KIT7061",
+            | Self::Withdrawing { .. } => ("KIT7061", Routine),
         }
     }
 }

@@ -43,7 +43,7 @@ pub struct ServiceGuard {
     pub moving: bool,
     /// The harm that has stopped all voluntary disruptions. A resume or a new revision continues
     /// them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub stopped: Option<ServiceHarm>,
 }
 
@@ -75,7 +75,7 @@ pub struct ServiceShortage {
     /// Tasks that it should have.
     pub wanted: u32,
     /// Docker's reason. `None` while tasks only need time to start.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
 

@@ -15,12 +15,12 @@ use kit_graph::{Instance, Moves, Properties, Script, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, Autoscale, Availability, ContentHash, MaintenanceWindow, RevisionId, SkippedSlots,
-    millis,
+    Address, Autoscale, Availability, ContentHash, MaintenanceWindow, Node, RevisionId,
+    SkippedSlots, millis,
 };
 
 /// Desired state of one revision.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Spec {
     pub cluster: String,
     pub revision: RevisionId,
@@ -84,12 +84,13 @@ impl ResourceSpec {
 }
 
 /// Role of a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// Managers of the Swarm.
     Manager,
     /// Workers of the Swarm.
+    #[default]
     Worker,
     /// Machines outside of the Swarm.
     Plain,
@@ -106,7 +107,7 @@ pub enum Amount {
     Percent(u32),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupSpec {
     pub name: String,
     pub role: Role,
@@ -279,6 +280,12 @@ pub const SERVICE_TIMEOUT: Duration = Duration::from_mins(5);
 /// Default time that a machine may need to start and join.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_mins(5);
 
+impl Default for Amount {
+    fn default() -> Self {
+        Self::Count(0)
+    }
+}
+
 impl Amount {
     /// Returns the number for a group of `total` members.
     #[must_use]
@@ -296,6 +303,17 @@ impl Amount {
 }
 
 impl GroupSpec {
+    /// Returns the settings for the machines of a group that no known revision has.
+    #[must_use]
+    pub fn of_removed_workers() -> Self {
+        Self {
+            drain_timeout: DRAIN_TIMEOUT,
+            service_timeout: SERVICE_TIMEOUT,
+            tasks: true,
+            ..Self::default()
+        }
+    }
+
     /// Returns the address that one of its ready nodes has.
     #[must_use]
     pub fn floating_ip(&self) -> Option<IpAddr> {
@@ -385,6 +403,18 @@ impl Spec {
     #[must_use]
     pub fn managers(&self) -> &[Address] {
         self.manager_group().map_or(&[], |group| &group.members)
+    }
+
+    /// True for an address in the managers' group, also if the revision does not have it.
+    #[must_use]
+    pub fn is_in_manager_group(&self, address: &Address) -> bool {
+        self.leader.as_deref() == Some(address.group())
+    }
+
+    /// True for the node of a member or slot that the revision does not have.
+    #[must_use]
+    pub fn removes(&self, node: &Node) -> bool {
+        node.address.iter().any(|address| !self.contains(address))
     }
 
     /// True if the Swarm has no other manager than this member.

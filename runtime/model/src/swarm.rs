@@ -97,7 +97,7 @@ pub struct Node {
     /// connection.
     pub ip: Option<IpAddr>,
     /// Host name, as its Docker Engine reports it. `None` for simulated nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub host_name: Option<String>,
     /// Memory and CPUs, as its Docker Engine reports them. Root on its machine can change that.
     #[serde(default)]
@@ -172,6 +172,11 @@ pub enum Reachability {
 }
 
 impl Node {
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.state == NodeState::Ready
+    }
+
     /// True if its Docker Engine claims to run on a machine of `address`.
     #[must_use]
     pub fn claims(&self, address: &Address) -> bool {
@@ -206,7 +211,7 @@ impl Node {
     /// True if it is ready, and reachable in the Raft group.
     #[must_use]
     pub fn is_healthy_voter(&self) -> bool {
-        self.state == NodeState::Ready
+        self.is_ready()
             && self
                 .manager
                 .is_some_and(|status| status.reachability == Reachability::Reachable)
@@ -241,7 +246,7 @@ impl SwarmView {
     }
 
     /// Returns the nodes of `address`.
-    pub fn nodes_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Node> {
+    pub fn nodes_of(&self, address: &Address) -> impl Iterator<Item = &Node> {
         self.nodes
             .iter()
             .filter(move |node| node.address.as_ref() == Some(address))

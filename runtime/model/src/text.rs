@@ -1,9 +1,7 @@
 //! Text of an identifier. Plans clone and compare identifiers far more often than they create or
 //! print them.
 
-use std::cmp::Ordering;
 use std::fmt;
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
@@ -12,11 +10,11 @@ use serde::{Deserialize, Serialize, Serializer};
 const PREFIX_BYTES: usize = size_of::<u128>();
 
 /// Shared, immutable text with the order of `str`. `Arc` tests for equal pointers first.
-#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(from = "String")]
 pub(crate) struct Text(Arc<Inner>);
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Inner {
     /// The first bytes as a big-endian number, padded with zeros. It decides most comparisons.
     prefix: u128,
@@ -39,29 +37,6 @@ impl Text {
     #[inline]
     pub(crate) fn as_str(&self) -> &str {
         &self.0.text
-    }
-}
-
-impl Ord for Text {
-    #[inline]
-    fn cmp(&self, other: &Self) -> Ordering {
-        if Arc::ptr_eq(&self.0, &other.0) {
-            return Ordering::Equal;
-        }
-        self.0.cmp(&other.0)
-    }
-}
-
-impl PartialOrd for Text {
-    #[inline]
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Hash for Text {
-    fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.as_str().hash(hasher);
     }
 }
 

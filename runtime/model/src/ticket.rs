@@ -155,7 +155,7 @@ pub struct JoinCredentials {
     /// Expected managers.
     pub pin: SwarmPin,
     /// Host name of the member's node, if that is not [`Address::host_name`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub host_name: Option<String>,
 }
 

@@ -10,8 +10,8 @@ use ipnet::IpNet;
 use crate::{
     Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid,
     CommitResult, Console, EffectError, Hosts, Inventory, JoinCredentials, Leadership,
-    MachineRequest, MonthlyCost, NodeContents, NodeId, Outcome, Permissions, RevisionId,
-    SecretStore, Snapshots, Spec, StateVersion, StoreError, SwarmView, Versioned,
+    MachineRequest, NodeContents, NodeId, Outcome, Permissions, RevisionId, SecretStore, Snapshots,
+    Spec, StateVersion, StoreError, SwarmView, Versioned,
 };
 
 /// Final check of a provider before it sends a signed request. An error has the reason why the
@@ -95,12 +95,6 @@ pub trait Provider: Send + Sync {
         _spec: &Spec,
     ) -> Result<Vec<crate::Difference>, ProviderError> {
         Ok(Vec::new())
-    }
-
-    /// Returns the price of the machines, volumes and resources of `spec`, if the provider has
-    /// prices. Changes nothing.
-    async fn monthly_cost(&self, _spec: &Spec) -> Result<Option<MonthlyCost>, ProviderError> {
-        Ok(None)
     }
 
     /// Returns what a person must do about an error with this code. None if it can end by itself,

@@ -41,7 +41,7 @@ pub enum Workload {
     Services(Arc<[SwarmService]>),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmService {
     /// Unique name, such as `shop_web`.
     pub name: String,
@@ -104,12 +104,13 @@ pub struct Pin {
     pub generation: Generation,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ServiceMode {
     /// This number of tasks on any eligible nodes.
     Replicated(u32),
     /// One task on each eligible node.
+    #[default]
     Global,
     /// Tasks that run to their end. A drain does not stop them.
     Job,
@@ -223,26 +224,8 @@ impl SwarmService {
     pub fn new(name: impl Into<String>, mode: ServiceMode) -> Self {
         Self {
             name: name.into(),
-            version: 0,
             mode,
-            budget_label: None,
-            order_label: None,
-            leaving: None,
-            is_updating: false,
-            eligible: None,
-            constraints: Vec::new(),
-            data: Vec::new(),
-            data_label: None,
-            used_nodes: BTreeSet::new(),
-            was_placed: false,
-            has_stale_task: false,
-            pin: None,
-            max_per_node: None,
-            reserved: Resources::NONE,
-            ports: Vec::new(),
-            has_virtual_ip: false,
-            hazard: None,
-            tasks: Vec::new(),
+            ..Self::default()
         }
     }
 

@@ -53,7 +53,7 @@ impl Operator {
             Some(manager) => self.reach(&[manager]).await?.via,
             None => self.reach_for(None).await?.via,
         };
-        let archive = within(TRANSFER_TIMEOUT, self.connection.backup_archive(&member))
+        let archive = within(TRANSFER_TIMEOUT, self.backup_archive(&member))
             .await
             .context(
                 codes::BACKUP_FAILED,

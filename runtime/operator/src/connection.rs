@@ -2,7 +2,7 @@
 
 pub(crate) mod clusters;
 pub(crate) mod credentials;
-pub(crate) mod logins;
+mod logins;
 pub(crate) mod manager;
 pub(crate) mod reach;
 pub(crate) mod remote_files;
@@ -18,35 +18,45 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_controller::{Context, StateDirectory};
-use kit_model::{Address, MachineId, Now, Policy, Provider};
-use kit_provider::{AccessError, Bootstrap, MachineAccess, Registry, Revision, Shell};
+use kit_model::{Address, Now, Policy};
+use kit_provider::{Bootstrap, MachineAccess, Registry, Revision};
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::SshLogin;
 use kit_system::{OperatorError, ResultExt as _, codes};
 use parking_lot::Mutex;
+use strum::EnumDiscriminants;
 
-use self::logins::Logins;
 use self::manager::Manager;
 use self::simulated::SimulatedCloud;
 use self::transport::RemoteManager;
-use crate::Result;
+use crate::{Operator, Result};
 
-/// The way from this process to the Swarm of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Route {
+/// The open ends of a [`Route`].
+#[derive(EnumDiscriminants)]
+#[strum_discriminants(name(Route), vis(pub))]
+#[strum_discriminants(doc = "The way from this process to the Swarm of a cluster.")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "an operator has one, in an `Arc`"
+)]
+pub(crate) enum Endpoints {
     /// The cloud and the Swarm are files on this computer. The controllers run in a `kitc apply`
     /// here.
-    Simulated,
+    Simulated(SimulatedCloud),
     /// This machine is a manager. It cannot reach the other machines.
-    OnManager,
+    OnManager(Manager),
     /// An SSH tunnel leads to one manager. Commands on the others go through it, or through logins
     /// of the provider.
-    ThroughManager,
+    ThroughManager(RemoteManager),
     /// The provider reaches each machine, as with containers and hosts.
-    Direct,
+    Direct(Arc<dyn MachineAccess>),
     /// Only the provider's API answers. That is enough to create, recover and destroy a cluster,
     /// but not to change it.
-    ProviderOnly,
+    ProviderOnly {
+        providers: &'static Registry,
+        /// Why the last attempt to connect failed, for each manager.
+        errors: Mutex<BTreeMap<Address, String>>,
+    },
 }
 
 impl Route {
@@ -58,43 +68,7 @@ impl Route {
     }
 }
 
-/// The open ends of a [`Route`].
-enum Endpoints {
-    Simulated(Box<SimulatedCloud>),
-    OnManager(Manager),
-    ThroughManager(Box<RemoteManager>),
-    Direct(Arc<dyn MachineAccess>),
-    ProviderOnly {
-        providers: &'static Registry,
-        logins: Logins,
-        /// Why the last attempt to connect failed, for each manager.
-        errors: Mutex<BTreeMap<Address, String>>,
-    },
-}
-
-/// Connection to one cluster. Opening one sends no request, unless it goes to a manager.
-pub struct Connection {
-    cluster: String,
-    directory: PathBuf,
-    provider: Arc<dyn Provider>,
-    /// None if the cluster is simulated, or this machine is one of its managers.
-    pub(crate) bootstrap: Option<Arc<dyn Bootstrap>>,
-    endpoints: Endpoints,
-}
-
-impl Connection {
-    /// Returns the cluster's name.
-    #[must_use]
-    pub fn cluster(&self) -> &str {
-        &self.cluster
-    }
-
-    /// Returns the provider, with the credentials of this process.
-    #[must_use]
-    pub fn provider(&self) -> &Arc<dyn Provider> {
-        &self.provider
-    }
-
+impl Operator {
     /// Returns the cluster's directory on this machine.
     #[must_use]
     pub fn directory(&self) -> &Path {
@@ -117,21 +91,15 @@ impl Connection {
 
     /// Returns the way to the Swarm.
     #[must_use]
-    pub const fn route(&self) -> Route {
-        match self.endpoints {
-            Endpoints::Simulated(_) => Route::Simulated,
-            Endpoints::OnManager(_) => Route::OnManager,
-            Endpoints::ThroughManager(..) => Route::ThroughManager,
-            Endpoints::Direct(_) => Route::Direct,
-            Endpoints::ProviderOnly { .. } => Route::ProviderOnly,
-        }
+    pub fn route(&self) -> Route {
+        Route::from(&*self.endpoints)
     }
 
     /// Returns the one manager whose Docker Engine this connection reaches: the chosen one, or
     /// another one while that does not answer.
     #[must_use]
     pub fn manager(&self) -> Option<&Address> {
-        match &self.endpoints {
+        match &*self.endpoints {
             Endpoints::OnManager(manager) => Some(&manager.member),
             Endpoints::ThroughManager(remote) => Some(remote.current()),
             _ => None,
@@ -146,7 +114,7 @@ impl Connection {
 
     /// Returns the interfaces for a controller of `member` in this process.
     pub(crate) fn controller_context(&self, member: &Address) -> Result<Context> {
-        match &self.endpoints {
+        match &*self.endpoints {
             Endpoints::Simulated(cloud) => Ok(cloud.context_of(member)),
             Endpoints::OnManager(Manager {
                 engine, machine, ..
@@ -169,7 +137,7 @@ impl Connection {
     /// Returns the limits for this cluster's controllers.
     #[must_use]
     pub fn policy(&self) -> Policy {
-        match &self.endpoints {
+        match &*self.endpoints {
             Endpoints::Simulated(cloud) => cloud.policy.clone(),
             _ => Policy::default(),
         }
@@ -178,12 +146,11 @@ impl Connection {
     /// Returns the time. Its wall clock is that of the managers, because the times in their files
     /// are.
     #[must_use]
-    pub(crate) fn clock_now(&self) -> Now {
-        let ahead_ms = match &self.endpoints {
-            Endpoints::Simulated(cloud) => return cloud.file.now(),
+    pub(crate) fn now(&self) -> Now {
+        let ahead_ms = match &*self.endpoints {
             Endpoints::ThroughManager(remote) => remote.tunnel.ahead_ms(),
             Endpoints::Direct(machines) => machines.clock_ahead_ms(),
-            Endpoints::OnManager(_) | Endpoints::ProviderOnly { .. } => 0,
+            Endpoints::Simulated(_) | Endpoints::OnManager(_) | Endpoints::ProviderOnly { .. } => 0,
         };
         let now = SystemClock.now();
         Now {
@@ -205,14 +172,12 @@ impl Connection {
 
     /// Returns the time that a login to a machine may need, if that is long.
     pub(crate) fn connect_time(&self) -> Duration {
-        match &self.endpoints {
-            Endpoints::Direct(machines) => machines.connect_time(),
-            _ => Duration::ZERO,
-        }
+        self.machines()
+            .map_or(Duration::ZERO, MachineAccess::connect_time)
     }
 
     /// Returns the creation of the cluster, unless this connection leads to a manager.
-    pub(crate) fn bootstrap(&self) -> Option<&dyn Bootstrap> {
+    pub(crate) fn creation(&self) -> Option<&dyn Bootstrap> {
         self.bootstrap
             .as_deref()
             .filter(|_| self.route() != Route::ThroughManager)
@@ -235,8 +200,17 @@ impl Connection {
     /// Returns the login to the manager in use, if it was found through the provider.
     #[must_use]
     pub fn found_login(&self) -> Option<SshLogin> {
-        match &self.endpoints {
+        match &*self.endpoints {
             Endpoints::ThroughManager(remote) => remote.tunnel.found_login(),
+            _ => None,
+        }
+    }
+
+    /// Returns the provider's own access to each machine.
+    #[must_use]
+    pub fn machines(&self) -> Option<&dyn MachineAccess> {
+        match &*self.endpoints {
+            Endpoints::Direct(machines) => Some(&**machines),
             _ => None,
         }
     }
@@ -244,26 +218,12 @@ impl Connection {
     /// Returns the login to the host of a member. None for machines that Kit created.
     #[must_use]
     pub fn login(&self, member: &Address) -> Option<SshLogin> {
-        match &self.endpoints {
-            Endpoints::Direct(machines) => machines.login(member),
-            _ => None,
-        }
-    }
-
-    /// Returns the commands with which a person reaches each machine without SSH.
-    ///
-    /// # Errors
-    /// If the provider does not answer.
-    pub async fn shells(&self) -> Result<BTreeMap<MachineId, Shell>, AccessError> {
-        match &self.endpoints {
-            Endpoints::Direct(machines) => machines.shells().await,
-            _ => Ok(BTreeMap::new()),
-        }
+        self.machines()?.login(member)
     }
 
     /// Returns this machine, which must be a manager.
     pub(crate) fn this_manager(&self) -> Result<&Manager> {
-        match &self.endpoints {
+        match &*self.endpoints {
             Endpoints::OnManager(manager) => Ok(manager),
             _ => Err(OperatorError::new(
                 codes::NOT_A_MANAGER,

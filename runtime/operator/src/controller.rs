@@ -15,11 +15,11 @@ use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::{Connection, Result};
+use crate::{Operator, Result};
 
 /// Controllers that run in this process.
 pub struct ControllerSet {
-    connection: Arc<Connection>,
+    operator: Operator,
     events: Arc<dyn EventSink>,
     if_running: IfRunning,
     hooks: Hooks,
@@ -35,14 +35,14 @@ impl ControllerSet {
     /// # Errors
     /// If the directory of one cannot be created.
     pub fn start(
-        connection: &Arc<Connection>,
+        operator: &Operator,
         members: &[Address],
         events: &Arc<dyn EventSink>,
         if_running: IfRunning,
         hooks: Hooks,
     ) -> Result<Self> {
         let mut hosted = Self {
-            connection: Arc::clone(connection),
+            operator: operator.clone(),
             events: Arc::clone(events),
             if_running,
             hooks,
@@ -63,12 +63,12 @@ impl ControllerSet {
             if !self.members.insert(member.clone()) {
                 continue;
             }
-            let state = self.connection.open_member_directory(member)?;
+            let state = self.operator.open_member_directory(member)?;
             let controller = Controller {
                 member: member.clone(),
-                context: self.connection.controller_context(member)?,
+                context: self.operator.controller_context(member)?,
                 state: Arc::new(state),
-                policy: self.connection.policy(),
+                policy: self.operator.policy(),
                 events: Arc::clone(&self.events),
                 hooks: self.hooks,
             };

@@ -43,7 +43,7 @@ impl Operator {
             id: CallId(NEXT_CALL.fetch_add(1, Ordering::Relaxed)),
             address: address.clone(),
             authority: Authority::Operator,
-            not_after: self.now().boot + self.connection.policy().lease_duration,
+            not_after: self.now().boot + self.policy().lease_duration,
             action,
         }
     }
@@ -157,7 +157,7 @@ impl<'a> Driver<'a> {
         is_final: impl Fn(&CallError) -> bool,
     ) -> Result<Option<String>> {
         let operator = self.operator;
-        let (now, policy) = (operator.now(), operator.connection.policy());
+        let (now, policy) = (operator.now(), operator.policy());
         if self
             .retries
             .may_send(&step.address, &step.action, now)
@@ -168,7 +168,7 @@ impl<'a> Driver<'a> {
         let mut request = self.describe(step);
         self.progress.request(&format!("{request} ({})", step.why));
         let call = operator.call(&step.address, step.action.clone());
-        let lease_guard = LeaseGuard::operator();
+        let lease_guard = LeaseGuard::Operator;
         let admission = || {
             lease_guard
                 .admit(&call, &policy, operator.now())
@@ -223,7 +223,7 @@ impl<'a> Driver<'a> {
         if inventory.strong {
             Duration::ZERO
         } else {
-            self.operator.connection.policy().absence_interval
+            self.operator.policy().absence_interval
         }
     }
 

@@ -16,7 +16,6 @@ use tokio::time::Instant;
 
 use self::obstacles::{check_services_have_nodes, held_by_pause, stopped_for_services};
 use crate::driver::launches::SeenTerminations;
-use crate::recovery::automatic::Lost;
 use crate::services::health_of_services;
 use crate::status::conditions::about_address;
 use crate::{ClusterView, Operator, Progress, Result, TargetProgress};
@@ -45,7 +44,7 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Versioned<ClusterState>> {
         let mut poller = self.poller(time_limit);
-        let mut lost = Lost::default();
+        let mut lost_since = None;
         loop {
             let error = match self.reach_for(Some(spec)).await {
                 Ok(reached) => match reached.cluster_state {
@@ -58,7 +57,7 @@ impl Operator {
                 Err(error) => error,
             };
             progress.waits_for(&error.in_one_line());
-            self.recover_if_lost(spec, &mut lost, progress).await;
+            self.recover_if_lost(spec, &mut lost_since, progress).await;
             if !poller.rest(POLL_INTERVAL).await {
                 return Err(error);
             }
@@ -77,7 +76,7 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<ClusterView> {
         let mut poller = self.poller(time_limit);
-        let (mut lost, mut refusals) = (Lost::default(), BTreeMap::new());
+        let (mut lost_since, mut refusals) = (None, BTreeMap::new());
         let mut complete_since = None;
         let mut terminations = SeenTerminations::default();
         let mut election_until = Instant::now() + ELECTION_PATIENCE;
@@ -128,7 +127,7 @@ impl Operator {
                     if let Some(over) = self.if_destroyed(Some(spec)).await {
                         return Err(over);
                     }
-                    self.recover_if_lost(spec, &mut lost, progress).await;
+                    self.recover_if_lost(spec, &mut lost_since, progress).await;
                     let why = if view.via.is_err()
                         && view.inventory.is_ok()
                         && Instant::now() < election_until

@@ -9,7 +9,7 @@
 //!
 //! let directory = tempfile::tempdir()?;
 //! let clusters = Clusters { directory: directory.path(), providers: &Registry { providers: &[], left_out: &[] } };
-//! // With a cluster, `Operator::new(connection).report(None)` returns what `kitc status` shows.
+//! // With a cluster, `report(None)` of its operator returns what `kitc status` shows.
 //! let error = clusters.find(Some("shop")).err().unwrap();
 //! assert!(error.message.starts_with("no cluster shop in"));
 //! # Ok::<(), std::io::Error>(())
@@ -34,9 +34,9 @@ pub use backup::encryption::open_backup;
 pub use backup::restore::RestoreStage;
 pub use backup::{EncryptedBackup, backup_file_name};
 pub use connection::clusters::Clusters;
-pub use connection::manager::EngineLocation;
+
+pub use connection::Route;
 pub use connection::simulated::{MAX_PACE, SimulatedCloud, check_pace, is_simulated, set_pace};
-pub use connection::{Connection, Route};
 pub use controller::ControllerSet;
 pub use controller::this_manager::ThisManager;
 pub use hosts::evict::check_eviction;
@@ -48,7 +48,7 @@ pub use preview::changes::{ChangeKind, PlannedChange};
 pub use preview::comparison::compare;
 pub use preview::review::Review;
 pub use preview::values::{ChangedValue, changed_values, secret_receivers};
-pub use preview::{CostForecast, DryRun, PlannedStep};
+pub use preview::{DryRun, PlannedStep};
 pub use recovery::{Recovered, Recovery};
 pub use services::ServicesReport;
 pub use services::data_risks::DataRisk;

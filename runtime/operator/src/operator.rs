@@ -1,26 +1,41 @@
 //! The operator, and its calls of the provider.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kit_controller::PacedListing;
 use kit_model::{
-    Address, ClusterClaim, ClusterUid, Hosts, Inventory, Now, Provider, ProviderError, Spec,
-    Wording,
+    Address, ClusterClaim, ClusterUid, Hosts, Inventory, Provider, ProviderError, Spec, Wording,
 };
+use kit_provider::Bootstrap;
+use kit_swarm::ManagerEngine;
 use kit_system::{OperatorError, codes};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::{Connection, Result, Route};
+use crate::connection::Endpoints;
+use crate::{Result, Route};
 
-/// Operations of an operator on one cluster.
+/// Operations on one cluster. Opening one sends no request, unless it goes to a manager.
 #[derive(Clone)]
 pub struct Operator {
-    /// Access to the cluster.
-    pub connection: Arc<Connection>,
+    pub(crate) cluster: String,
+    pub(crate) directory: PathBuf,
+    pub(crate) provider: Arc<dyn Provider>,
+    /// None if the cluster is simulated, or this machine is one of its managers.
+    pub(crate) bootstrap: Option<Arc<dyn Bootstrap>>,
+    pub(crate) endpoints: Arc<Endpoints>,
     /// The listing of the last view.
     pub(crate) listing: Arc<PacedListing>,
+    /// Clients of the managers on a [`Route::Direct`]. A new client asks for `/version` and `/info`,
+    /// and Docker starts six processes for those. In each round of a wait, that overloads a slow
+    /// manager.
+    pub(crate) engines: Arc<Mutex<EnginesBySocket>>,
 }
+
+type EnginesBySocket = BTreeMap<(PathBuf, ClusterUid), Arc<ManagerEngine>>;
 
 /// Receiver of progress messages.
 pub trait Progress: Send + Sync {
@@ -49,31 +64,33 @@ pub struct TargetProgress {
 }
 
 impl Operator {
-    /// Returns the operations on the cluster of `connection`.
-    #[must_use]
-    pub fn new(connection: Connection) -> Self {
+    pub(crate) fn new(
+        cluster: &str,
+        directory: PathBuf,
+        provider: Arc<dyn Provider>,
+        endpoints: Endpoints,
+    ) -> Self {
         Self {
-            connection: Arc::new(connection),
+            cluster: cluster.to_owned(),
+            directory,
+            provider,
+            bootstrap: None,
+            endpoints: Arc::new(endpoints),
             listing: Arc::default(),
+            engines: Arc::default(),
         }
     }
 
     /// Returns the cluster's name.
     #[must_use]
     pub fn cluster(&self) -> &str {
-        self.connection.cluster()
+        &self.cluster
     }
 
-    /// Returns the cluster's provider.
+    /// Returns the provider, with the credentials of this process.
     #[must_use]
     pub fn provider(&self) -> &Arc<dyn Provider> {
-        self.connection.provider()
-    }
-
-    /// Returns how this process reaches the cluster.
-    #[must_use]
-    pub fn route(&self) -> Route {
-        self.connection.route()
+        &self.provider
     }
 
     /// Returns the words of the cluster's platform.
@@ -104,7 +121,7 @@ impl Operator {
 
     /// Returns the timeout of a question to a manager, including the login to its machine.
     pub(crate) fn time_limit(&self) -> Duration {
-        self.connection.policy().call_timeout + self.connection.connect_time()
+        self.policy().call_timeout + self.connect_time()
     }
 
     /// Returns the answer of a manager, or an error after [`Self::time_limit`].
@@ -122,14 +139,9 @@ impl Operator {
             .filter(|_| self.route() == Route::Direct)
     }
 
-    /// Returns the time, with the wall clock of the managers.
-    pub(crate) fn now(&self) -> Now {
-        self.connection.clock_now()
-    }
-
     /// Returns how long the machine of a manager may take to boot.
     pub(crate) fn boot_timeout(&self, spec: &Spec) -> Duration {
-        let policy = self.connection.policy();
+        let policy = self.policy();
         let timeout = if self.has_hosts() {
             policy.host_boot_timeout
         } else {
@@ -161,9 +173,25 @@ impl Operator {
             .unwrap_or(inventory))
     }
 
+    /// Lists the cluster. The listing is empty if the cluster does not exist.
+    pub(crate) async fn inventory(&self) -> Result<Inventory> {
+        match self.cluster_claim().await? {
+            Some(claim) => self.list(&claim.uid, None).await,
+            None => Ok(Inventory::default()),
+        }
+    }
+
     /// Lists the cluster's resources. None if it does not exist, or the provider does not answer.
     pub(crate) async fn try_list(&self, spec: Option<&Spec>) -> Option<Inventory> {
         self.list(&self.existing_uid().await.ok()?, spec).await.ok()
+    }
+
+    /// Returns true if the Swarm was initialized, by the tags of the volumes.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn is_formed(&self) -> Result<bool> {
+        Ok(kit_planner::is_formed(&self.inventory().await?))
     }
 
     pub(crate) async fn call_provider<T>(
@@ -184,15 +212,6 @@ impl Operator {
             Some(remedy) => error.with_help(remedy),
             None => error,
         }
-    }
-
-    /// Returns the operator that works through a manager, which the provider finds. None if no
-    /// manager runs, or if this one needs none.
-    ///
-    /// # Errors
-    /// If the provider or none of the running managers answers.
-    pub async fn connect(&self) -> Result<Option<Self>> {
-        Ok(self.connection.find_manager().await?.map(Self::new))
     }
 
     /// Returns the provider's answer. After a timeout, a request that changes something may still

@@ -13,7 +13,7 @@ use itertools::{Itertools as _, chain};
 use kit_graph::Moves;
 use kit_model::{
     Address, ClusterClaim, ClusterState, ClusterUid, Condition, ControllerIdentity, Difference,
-    Generation, Inventory, MonthlyCost, Now, Plan, RevisionId, Spec, Wording,
+    Generation, Inventory, Now, Plan, RevisionId, Spec, Wording,
 };
 use kit_planner::{ChangeRefused, Move, ReconcileState, RetryTracker};
 use kit_provider::Revision;
@@ -46,7 +46,7 @@ pub struct DryRun {
     pub revision: RevisionId,
     /// Why the cluster is paused. The planned steps then begin after `kitc resume`.
     pub paused: Option<String>,
-    /// Changed values, including parameters that were set before and are no longer set.
+    /// Changed values.
     pub values: Vec<ChangedValue>,
     /// New addresses. They change no machine.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -69,23 +69,11 @@ pub struct DryRun {
     /// Effects on the quorum, the services and their data.
     #[serde(flatten)]
     pub review: Review,
-    /// Cost of the declared machines, volumes and resources, if the provider has prices.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub monthly_cost: Option<CostForecast>,
     /// Warnings that require no action.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Why the commit would be refused.
     pub refused: Option<OperatorError>,
-}
-
-/// Monthly cost before and after a commit.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct CostForecast {
-    /// Cost of the committed revision. None for a cluster that does not run.
-    pub before: Option<MonthlyCost>,
-    /// Cost of the planned revision.
-    pub after: MonthlyCost,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -117,7 +105,6 @@ impl DryRun {
             steps: Vec::new(),
             conditions: Vec::new(),
             review: Review::default(),
-            monthly_cost: None,
             warnings: Vec::new(),
             refused: None,
         }
@@ -271,8 +258,14 @@ impl Operator {
             of_network,
             of_provider
         ));
-        self.add_cost(&mut plan, Some(&committed.scaled(state)), &after)
-            .await;
+        for resource in &committed.resources {
+            let address = &resource.address;
+            if resource.is_load_balancer() && after.resource(address).is_none() {
+                plan.warnings.push(format!(
+                    "{address} stays, and costs money, until you delete it at the provider, or destroy the cluster"
+                ));
+            }
+        }
         if committed.revision != new.spec.revision
             && let Some(engine) = &view.engine
             && let Ok(before) = self.revision_at(&**engine, &committed.revision).await
@@ -289,7 +282,6 @@ impl Operator {
             if !plan.formed {
                 plan.warnings
                     .extend(self.provider().warnings(spec, None).await);
-                self.add_cost(&mut plan, None, spec).await;
             }
             let checks = async {
                 self.check_machines(spec, &plan.changes).await?;
@@ -351,38 +343,10 @@ impl Operator {
         plan.restarts = true;
         // If this machine has the last revision, it can check the commit that follows the restart.
         if let Some((mut last, committed)) = self.cached(&uid).await {
-            last.value.destroying = false;
-            plan.refused = state_after_commit(&last.value, &committed, spec).err();
+            last.destroying = false;
+            plan.refused = state_after_commit(&last, &committed, spec).err();
         }
         Ok(self.finish_plan(plan, spec).await)
-    }
-
-    /// Adds the monthly cost to a plan, or a warning if the provider's prices cannot be read.
-    async fn add_cost(&self, planned: &mut DryRun, before: Option<&Spec>, after: &Spec) {
-        let cost_of = async |spec: Option<&Spec>| match spec {
-            Some(spec) => self.call_provider(self.provider().monthly_cost(spec)).await,
-            None => Ok(None),
-        };
-        match tokio::try_join!(cost_of(before), cost_of(Some(after))) {
-            Ok((before, after)) => {
-                planned.monthly_cost = after.map(|after| CostForecast { before, after })
-            }
-            Err(error) => planned
-                .warnings
-                .push(format!("the monthly cost is unknown: {}", error.message)),
-        }
-        // The cost of a load balancer that the plan removes is not in that of `after`.
-        for resource in before.iter().flat_map(|before| &before.resources) {
-            let address = &resource.address;
-            if planned.monthly_cost.is_some()
-                && resource.is_load_balancer()
-                && after.resource(address).is_none()
-            {
-                planned.warnings.push(format!(
-                    "{address} stays, and costs money in addition, until you delete it at the provider, or destroy the cluster"
-                ));
-            }
-        }
     }
 
     /// Checks that the provider can create the new machines of a revision, such as that their image
@@ -447,7 +411,7 @@ impl Operator {
         specs.insert(Arc::clone(new));
         let review = self.review(view, &specs, &mut next, None)?;
         let memory = self.leader_memory(state).await;
-        let (policy, now) = (self.connection.policy(), self.now());
+        let (policy, now) = (self.policy(), self.now());
         let memory = memory.unwrap_or_else(|| {
             let mut memory = ReconcileState::new(now);
             memory.observe(&new.scaled(&next), inventory, swarm, &next, now, &policy);

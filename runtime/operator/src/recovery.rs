@@ -1,7 +1,7 @@
 //! Recovery of a cluster without quorum by the operator. If one manager still runs, its controller
 //! creates the others by itself, but does not detach a volume by force from a terminated machine.
 
-pub(crate) mod automatic;
+mod automatic;
 mod certificates;
 mod election;
 mod hosts;
@@ -75,7 +75,7 @@ impl Operator {
             run.recover_hosts(&inventory).await?
         } else {
             // It exceeds the minute that the check of the certificates may take.
-            run.election_timeout = 2 * self.connection.policy().after_election;
+            run.election_timeout = 2 * self.policy().after_election;
             run.elect().await?
         };
         if let Recovered::StartedAgain(lost) = &recovered

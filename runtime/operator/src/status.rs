@@ -22,9 +22,7 @@ use std::time::Duration;
 
 use itertools::chain;
 use kit_graph::Moves;
-use kit_model::{
-    Address, Difference, Inventory, LeaseState, LoadBalancer, RevisionId, Spec, Timestamp,
-};
+use kit_model::{Address, Difference, Inventory, LoadBalancer, RevisionId, Spec, Timestamp};
 use kit_planner::{Next, drift};
 use kit_system::codes;
 use serde::{Serialize, Serializer};
@@ -91,9 +89,6 @@ pub struct Report {
     pub epoch: Option<u64>,
     /// The member whose controller had the lease last.
     pub holder: Option<Address>,
-    /// State of its lease.
-    #[serde(rename = "permit")]
-    pub lease: Option<LeaseState>,
     /// Why the cluster is paused.
     pub paused: Option<String>,
     /// True while `kitc destroy` removes the cluster.
@@ -125,8 +120,6 @@ pub struct Report {
     /// Load balancers with their targets.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub load_balancers: BTreeMap<Address, LoadBalancer>,
-    /// Resources that use a member's IP address and do not belong to the cluster.
-    pub unmanaged: Vec<String>,
     /// Warnings that require no action.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -383,11 +376,6 @@ impl Operator {
             services: swarm.and_then(ServicesReport::from_swarm),
             autoscaling: view.autoscaling(),
             load_balancers: listing.load_balancers.clone(),
-            unmanaged: listing
-                .unmanaged
-                .iter()
-                .map(|other| format!("{} uses {}", other.what, other.ip))
-                .collect(),
             controllers: view.controllers.values().cloned().collect(),
             observed_at: view.at.wall,
             spec: view.committed().cloned(),
@@ -405,7 +393,6 @@ impl Operator {
             report.commit = state.commits.get(&state.revision).cloned();
             report.epoch = Some(state.epoch.0);
             report.holder = state.holder.as_ref().map(|holder| holder.member.clone());
-            report.lease = Some(state.lease);
             report.paused = state.paused.clone();
             report.destroying = state.destroying;
         }

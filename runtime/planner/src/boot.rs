@@ -3,8 +3,7 @@
 
 use kit_graph::sha256_hex;
 use kit_model::{
-    Address, BootDisk, BootDocument, BootReport, ClusterState, ClusterUid, Generation,
-    NewNodeReason, NodeId,
+    Address, BootDisk, BootDocument, ClusterState, ClusterUid, Generation, NewNodeReason, NodeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,11 +14,11 @@ pub struct VolumeRecord {
     /// Member or slot.
     pub address: Address,
     /// Its node in the Swarm, once it has joined.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// Generation of the machine that discarded the Swarm state of a removed node. Each machine
     /// does so at most once.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub discarded_by: Option<Generation>,
 }
 
@@ -71,8 +70,6 @@ pub enum FoundSwarm {
 pub enum BootStep {
     /// Starts Docker, and joins the Swarm as `entry` says.
     Start {
-        /// Report to the leader.
-        finding: BootReport,
         /// Record to write to the volume first.
         record: Option<VolumeRecord>,
         /// Way of joining the Swarm.
@@ -193,13 +190,11 @@ pub fn boot(document: &BootDocument, found: &Found) -> BootStep {
             BootStep::StayOff(NewNodeReason::CertificateExpired)
         }
         FoundSwarm::Node { node, .. } => BootStep::Start {
-            finding: BootReport::CanRejoin,
             // It was interrupted after joining.
             record: known.is_none().then(|| record(Some(node))),
             entry: SwarmEntry::As(node.clone()),
         },
         FoundSwarm::None => BootStep::Start {
-            finding: BootReport::NewNode(NewNodeReason::NoState),
             record: recorded.is_none().then(|| record(None)),
             // Never initializes another Swarm on a volume that had a node.
             entry: match document.seed && known.is_none() {
@@ -226,7 +221,6 @@ pub fn boot_new_cluster(document: &BootDocument, found: &Found) -> BootStep {
     );
     match &found.swarm {
         FoundSwarm::Node { node, .. } if returns && document.manager => BootStep::Start {
-            finding: BootReport::CanRejoin,
             record: None,
             entry: SwarmEntry::ForceNewCluster(node.clone()),
         },
@@ -406,21 +400,18 @@ mod tests {
         };
         match step {
             BootStep::Start {
-                finding: BootReport::CanRejoin,
                 record,
                 entry: SwarmEntry::As(node),
             } => {
                 format!("returns as {node}{}", written(&record))
             }
             BootStep::Start {
-                finding: BootReport::NewNode(_),
                 record,
                 entry: SwarmEntry::Init,
             } => {
                 format!("begins{}", written(&record))
             }
             BootStep::Start {
-                finding: BootReport::NewNode(_),
                 record,
                 entry: SwarmEntry::Join,
             } => {

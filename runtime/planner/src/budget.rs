@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Amount, Availability, Node, NodeId, NodeState, Resources, ServiceMode, ServiceShortage, Spec,
+    Amount, Availability, Node, NodeId, Resources, ServiceMode, ServiceShortage, Spec,
     SwarmService, SwarmView, Task, TaskState,
 };
 
@@ -43,8 +43,7 @@ pub fn service_health<'a>(
     if services.is_empty() {
         return Vec::new();
     }
-    let serves =
-        |node: &&Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
+    let serves = |node: &&Node| node.is_ready() && node.availability != Availability::Drain;
     let serving: BTreeMap<&NodeId, &Node> = swarm
         .nodes
         .iter()
@@ -331,12 +330,7 @@ impl<'a> ServiceHealth<'a> {
         if let Some(hazard) = self.service.hazard {
             return Some(hazard.to_string());
         }
-        let is_unwanted = |node: &Node| {
-            node.address
-                .as_ref()
-                .is_some_and(|address| !spec.contains(address))
-        };
-        let is_removed = |node: &Node| leaving.contains(&node.id) && is_unwanted(node);
+        let is_removed = |node: &Node| leaving.contains(&node.id) && spec.removes(node);
         if let ServiceMode::Replicated(replicas) = self.service.mode
             && self.destinations().any(is_removed)
             && !self.destinations().all(is_removed)
@@ -360,7 +354,7 @@ impl<'a> ServiceHealth<'a> {
         if self.service.pin.is_some()
             || self
                 .destinations()
-                .any(|node| !leaving.contains(&node.id) && !is_unwanted(node))
+                .any(|node| !leaving.contains(&node.id) && !spec.removes(node))
         {
             return None;
         }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use itertools::{Itertools, chain};
 use kit_model::{
     Address, Approval, ClusterState, Generation, Machine, MachineId, Maintenance, MaintenanceCause,
-    MaintenanceOrder, Operation, OperationKind, RevisionId, Scaling, Spec, VolumeSource,
+    MaintenanceOrder, Operation, RevisionId, Scaling, Spec, VolumeSource,
 };
 
 pub use self::refusal::ChangeRefused;
@@ -177,9 +177,8 @@ pub fn pause_member(
     check_exists(address, spec.contains(address))?;
     next.paused_members
         .insert(address.clone(), pause_reason(why));
-    let is_manager = |address: &Address| spec.leader.as_deref() == Some(address.group());
     let stops_manager = |(address, operation): (&Address, &Operation)| {
-        is_manager(address) && operation.kind == OperationKind::Update
+        spec.is_in_manager_group(address) && operation.is_update()
     };
     let why = match () {
         () if address.slot().is_some() => {
@@ -189,7 +188,7 @@ pub fn pause_member(
         () if state.intent(address).is_some() => {
             "Kit is creating, updating or repairing it; `kitc pause` stops that with all other work"
         }
-        () if is_manager(address) && state.operations.iter().any(stops_manager) => {
+        () if spec.is_in_manager_group(address) && state.operations.iter().any(stops_manager) => {
             "Kit is updating another manager, and the Swarm may need this one; try again when that is Ready"
         }
         () if next.size() > order_limit(spec, address) => "too many members are paused",

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Address, Availability, ClusterState, GroupSpec, Inventory, LocalData, Machine, Node, NodeState,
+    Address, Availability, ClusterState, GroupSpec, Inventory, LocalData, Machine, Node,
     ServiceMode, SkippedSlots, Spec, SwarmService, SwarmView,
 };
 use serde::Serialize;
@@ -65,10 +65,7 @@ impl DataEffect {
         };
         let data = Vec::from_iter(first.data.iter().map(ToString::to_string)).join(" and ");
         let data = if data.is_empty() { "its data" } else { &data };
-        let nodes = crate::forecast::shortened(
-            effects.iter().map(|effect| effect.address.to_string()),
-            ", ",
-        );
+        let nodes = crate::forecast::shortened(effects.iter().map(|effect| &effect.address), ", ");
         format!(
             "{}{data} on {nodes}",
             if first.is_old_copy {
@@ -253,11 +250,10 @@ impl<'a> DataView<'a> {
         let observed = self.observed;
         let should_stay = |address: &&&Address| {
             let member = observed.member(address);
-            let is_ready = |node: &Node| node.state == NodeState::Ready;
             address.group() == group.name
                 && state.intent(address).is_none()
                 && member.live().any(|machine| {
-                    member.node_of(machine).is_some_and(is_ready)
+                    member.node_of(machine).is_some_and(Node::is_ready)
                         && !state.guard.kept.contains_key(&machine.id)
                 })
                 && self.has_data(address)

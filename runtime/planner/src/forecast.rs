@@ -6,8 +6,10 @@ mod quorum;
 mod services;
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 
+use itertools::Itertools as _;
 use kit_graph::Moves;
 use kit_model::{
     Address, Availability, BlockedCondition, ClusterState, Inventory, LocalData, Machine,
@@ -55,7 +57,11 @@ pub struct Forecast {
     pub unreported: Vec<Address>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, derive_more::Display)]
+#[display("{name} on {address} {}", match is_deleted {
+    true => "is deleted",
+    false => "stops, and does not start again",
+})]
 pub struct EndedContainer {
     pub name: String,
     pub address: Address,
@@ -321,27 +327,10 @@ impl Forecast {
         lines.extend(self.services.iter().map(ToString::to_string));
         lines.extend(self.ports.iter().map(ToString::to_string));
         if !self.containers.is_empty() {
-            let describe = |EndedContainer {
-                                name,
-                                address,
-                                is_deleted,
-                            }: &EndedContainer| {
-                format!(
-                    "{name} on {address} {}",
-                    if *is_deleted {
-                        "is deleted"
-                    } else {
-                        "stops, and does not start again"
-                    }
-                )
-            };
-            lines.push(format!(
-                "Containers: {}",
-                shortened(self.containers.iter().map(describe), "; ")
-            ));
+            lines.push(format!("Containers: {}", shortened(&self.containers, "; ")));
         }
         if !self.unreported.is_empty() {
-            let nodes = shortened(self.unreported.iter().map(ToString::to_string), ", ");
+            let nodes = shortened(&self.unreported, ", ");
             lines.push(format!(
                 "Containers: unknown on {nodes}, so Kit cannot protect their data"
             ));
@@ -370,15 +359,12 @@ impl Forecast {
             safe.remove(owner);
         }
         if !safe.is_empty() {
-            lines.push(format!(
-                "Data: kept for {}",
-                shortened(safe.into_iter().cloned(), ", ")
-            ));
+            lines.push(format!("Data: kept for {}", shortened(safe, ", ")));
         } else if self.data.is_empty() && self.services.is_some() && self.unreported.is_empty() {
             lines.push("Data: none is affected".to_owned());
         }
         if !self.pinned.is_empty() {
-            let names = shortened(self.pinned.iter().cloned(), ", ");
+            let names = shortened(&self.pinned, ", ");
             lines.push(format!("Do not deploy {names} during the change: a deploy removes the pin that keeps a service with its data"));
         }
         lines
@@ -386,10 +372,11 @@ impl Forecast {
 }
 
 /// Joins the first items, and counts the others.
-pub(crate) fn shortened(mut items: impl Iterator<Item = String>, separator: &str) -> String {
-    let mut named = Vec::from_iter(items.by_ref().take(MAX_NAMED));
-    if let more @ 1.. = items.count() {
-        named.push(format!("and {more} more"));
+pub(crate) fn shortened(items: impl IntoIterator<Item: Display>, separator: &str) -> String {
+    let mut items = items.into_iter();
+    let named = items.by_ref().take(MAX_NAMED).join(separator);
+    match items.count() {
+        0 => named,
+        more => format!("{named}{separator}and {more} more"),
     }
-    named.join(separator)
 }

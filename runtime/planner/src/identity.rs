@@ -138,8 +138,7 @@ impl<'a> LiveMachines<'a> {
             self.newest_of(member)
                 .filter(|machine| !is_slot || machine.ip.is_none())
         })?;
-        let runs_there =
-            node.state == NodeState::Ready || node.ip.is_none() || node.ip == machine.ip;
+        let runs_there = node.is_ready() || node.ip.is_none() || node.ip == machine.ip;
         runs_there.then_some(machine.ownership.generation)
     }
 
@@ -155,7 +154,7 @@ impl<'a> LiveMachines<'a> {
         if claimed.is_some_and(|machine| machine.ip.is_none_or(|own| own == ip)) {
             return claim.cloned();
         }
-        if claim.is_some() && claimed.is_none() && node.state != NodeState::Ready {
+        if claim.is_some() && claimed.is_none() && !node.is_ready() {
             // Its machine is terminated, and another one may have its IP address.
             return claim.cloned();
         }
@@ -163,9 +162,7 @@ impl<'a> LiveMachines<'a> {
             // A node stays ready for some seconds after its machine is gone. It must not speak for
             // a member that has a machine.
             return claim
-                .filter(|claim| {
-                    node.state != NodeState::Ready || self.newest_of(&claim.address).is_none()
-                })
+                .filter(|claim| !node.is_ready() || self.newest_of(&claim.address).is_none())
                 .cloned();
         };
         let generation = match (claim, claimed) {

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 
 use derive_more::Display;
 use kit_model::{
-    Address, Approval, ClusterState, ClusterUid, Generation, Inventory, Machine, MachineState,
-    NodeRole, NodeState, NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec, SwarmView,
+    Address, Approval, ClusterState, ClusterUid, Generation, Inventory, Machine, NodeRole,
+    NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec, SwarmView,
 };
 
 use crate::plan::state_limit;
@@ -131,7 +131,7 @@ fn may_join(
     machine: &Machine,
 ) -> Result<(), TicketRejected> {
     let (address, generation) = (&machine.ownership.address, machine.ownership.generation);
-    if machine.state != MachineState::Running {
+    if !machine.is_running() {
         return Err(TicketRejected::NotRunning);
     }
     if machine.ownership.uid != state.uid {
@@ -333,8 +333,7 @@ fn is_joining(
 /// may be from an earlier one.
 fn has_joined(nodes: &SwarmView, address: &Address, generation: Generation) -> bool {
     nodes.nodes_of(address).any(|node| {
-        node.generation == Some(generation)
-            && (node.claims(address) || node.state == NodeState::Ready)
+        node.generation == Some(generation) && (node.claims(address) || node.is_ready())
     })
 }
 
@@ -344,6 +343,8 @@ mod tests {
         Attachment, Availability, Generation, ManagerStatus, Node, NodeRole, NodeState, Operation,
         OwnershipTags, Reachability, Timestamp, Token, Volume, VolumeState,
     };
+
+    use kit_model::MachineState;
 
     use super::*;
 

@@ -6,16 +6,15 @@ use kit_model::{Action, Authority, BootInstant, Call, Epoch, Lease, Now, Policy}
 
 /// The requests that a process may send now. The driver copies it after each event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct LeaseGuard(Allowed);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Allowed {
+pub enum LeaseGuard {
+    /// No request.
     #[default]
-    Nothing,
+    Closed,
+    /// Those of this lease.
     Lease(Lease),
-    Recovery {
-        not_after: BootInstant,
-    },
+    /// Those of a quorum recovery.
+    Recovery { not_after: BootInstant },
+    /// Those of an operator.
     Operator,
 }
 
@@ -44,37 +43,13 @@ pub enum Refusal {
 }
 
 impl LeaseGuard {
-    /// Allows no request.
-    #[must_use]
-    pub const fn closed() -> Self {
-        Self(Allowed::Nothing)
-    }
-
-    /// Allows the requests of this lease.
-    #[must_use]
-    pub const fn lease(lease: Lease) -> Self {
-        Self(Allowed::Lease(lease))
-    }
-
-    /// Allows the requests of a quorum recovery.
-    #[must_use]
-    pub const fn recovery(not_after: BootInstant) -> Self {
-        Self(Allowed::Recovery { not_after })
-    }
-
-    /// Allows only requests of an operator.
-    #[must_use]
-    pub const fn operator() -> Self {
-        Self(Allowed::Operator)
-    }
-
     /// Checks that `call` may be sent now.
     ///
     /// # Errors
     /// The reason why it must not.
     pub fn admit(&self, call: &Call, policy: &Policy, now: Now) -> Result<(), Refusal> {
-        let not_after = match (self.0, call.authority) {
-            (Allowed::Lease(lease), Authority::Lease(epoch)) => {
+        let not_after = match (*self, call.authority) {
+            (Self::Lease(lease), Authority::Lease(epoch)) => {
                 if epoch != lease.epoch {
                     return Err(Refusal::OtherEpoch {
                         call: epoch,
@@ -83,7 +58,7 @@ impl LeaseGuard {
                 }
                 lease.not_after
             }
-            (Allowed::Recovery { not_after }, Authority::Recovery) => {
+            (Self::Recovery { not_after }, Authority::Recovery) => {
                 let is_allowed = matches!(
                     call.action,
                     Action::StartMachine { .. }
@@ -96,7 +71,7 @@ impl LeaseGuard {
                 }
                 not_after
             }
-            (Allowed::Operator, Authority::Operator) => call.not_after,
+            (Self::Operator, Authority::Operator) => call.not_after,
             _ => return Err(Refusal::NoLease),
         };
         let needed = policy.lease_margin;
@@ -140,7 +115,7 @@ mod tests {
     #[test]
     fn lease_allows_its_epoch_until_the_margin() {
         let policy = Policy::default();
-        let guard = LeaseGuard::lease(Lease {
+        let guard = LeaseGuard::Lease(Lease {
             epoch: Epoch(7),
             not_after: BootInstant::from_millis(10_000),
         });
@@ -166,7 +141,9 @@ mod tests {
     #[test]
     fn quorum_recovery_terminates_nothing() {
         let policy = Policy::default();
-        let guard = LeaseGuard::recovery(BootInstant::from_millis(10_000));
+        let guard = LeaseGuard::Recovery {
+            not_after: BootInstant::from_millis(10_000),
+        };
         assert_eq!(
             guard.admit(&call(Authority::Recovery, start()), &policy, at(0)),
             Ok(())
@@ -201,7 +178,7 @@ mod tests {
             Authority::Operator,
         ] {
             assert_eq!(
-                LeaseGuard::closed().admit(&call(authority, start()), &policy, at(0)),
+                LeaseGuard::Closed.admit(&call(authority, start()), &policy, at(0)),
                 Err(Refusal::NoLease)
             );
         }

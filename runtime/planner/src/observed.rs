@@ -78,9 +78,7 @@ pub fn observe_members<'a>(
         };
         // A worker at a manager's IP is that member's node only if a manager recorded it: an IP
         // can be forged in a network.
-        let is_worker = node.role == NodeRole::Worker
-            && node.manager.is_none()
-            && node.state == NodeState::Ready;
+        let is_worker = node.role == NodeRole::Worker && node.manager.is_none() && node.is_ready();
         let is_manager = || {
             spec.and_then(|spec| spec.group_of(address))
                 .is_some_and(|group| group.role == Role::Manager)
@@ -149,7 +147,7 @@ impl<'a> ObservedState<'a> {
     pub(crate) fn removed_voters(&self) -> impl Iterator<Item = &Address> {
         let removed = self.removed.iter().copied();
         removed.filter(|address| {
-            self.spec.leader.as_deref() == Some(address.group()) && self.member(address).may_vote()
+            self.spec.is_in_manager_group(address) && self.member(address).may_vote()
         })
     }
 
@@ -220,6 +218,11 @@ impl<'a> ObservedMember<'a> {
             .filter(|machine| !machine.state.is_terminal())
     }
 
+    /// True if one of its machines is not terminated.
+    pub(crate) fn has_machine(&self) -> bool {
+        self.live().next().is_some()
+    }
+
     /// The newest machine that is not terminated.
     pub fn newest(&self) -> Option<&'a Machine> {
         self.live()
@@ -228,11 +231,8 @@ impl<'a> ObservedMember<'a> {
 
     /// True if a machine of a slot runs, with a ready node if its role has one.
     pub(crate) fn serves(&self, machine: &Machine, role: Role) -> bool {
-        machine.state == MachineState::Running
-            && (role == Role::Plain
-                || self
-                    .node_of(machine)
-                    .is_some_and(|node| node.state == NodeState::Ready))
+        machine.is_running()
+            && (role == Role::Plain || self.node_of(machine).is_some_and(Node::is_ready))
     }
 
     /// The newest terminated machine. A recovery does not change the generation; there, the token
@@ -290,9 +290,9 @@ impl<'a> ObservedMember<'a> {
 
     /// True if the Swarm reports all nodes as down, or as unreachable voters.
     pub(crate) fn has_only_down_nodes(&self) -> bool {
-        self.nodes.iter().all(|node| {
-            !node.is_unknown() && (node.state != NodeState::Ready || is_unreachable(node))
-        })
+        self.nodes
+            .iter()
+            .all(|node| !node.is_unknown() && (!node.is_ready() || is_unreachable(node)))
     }
 
     /// The node of `machine`. Of several, one that is ready, then one that votes. A node without
@@ -314,7 +314,7 @@ impl<'a> ObservedMember<'a> {
             (
                 node.state == NodeState::Down,
                 is_doubtful,
-                node.state != NodeState::Ready,
+                !node.is_ready(),
                 node.manager.is_none(),
             )
         })
@@ -339,7 +339,7 @@ impl<'a> ObservedMember<'a> {
     fn runs_as_another_node(&self, machine: &Machine, node: &Node) -> bool {
         let serves = self
             .node_of(machine)
-            .is_some_and(|own| own.id != node.id && own.state == NodeState::Ready);
+            .is_some_and(|own| own.id != node.id && own.is_ready());
         let has_own_state = match self.volumes[..] {
             // Without a volume, the state is on the machine's own disk.
             [] => true,
@@ -349,7 +349,7 @@ impl<'a> ObservedMember<'a> {
             _ => false,
         };
         let is_down = matches!(node.state, NodeState::Down | NodeState::Disconnected);
-        machine.state == MachineState::Running && is_down && serves && has_own_state
+        machine.is_running() && is_down && serves && has_own_state
     }
 }
 
@@ -451,10 +451,8 @@ impl NodeHealth {
     fn of(role: Role, node: &Node) -> Self {
         match role {
             Role::Manager if node.is_healthy_voter() => Self::Ready,
-            Role::Manager if node.state == NodeState::Ready && node.manager.is_none() => {
-                Self::NotPromoted
-            }
-            Role::Worker if node.state == NodeState::Ready => Self::Ready,
+            Role::Manager if node.is_ready() && node.manager.is_none() => Self::NotPromoted,
+            Role::Worker if node.is_ready() => Self::Ready,
             _ if node.is_unknown() => Self::Unknown,
             _ => Self::Down,
         }
@@ -468,12 +466,6 @@ pub struct Specs {
 }
 
 impl Specs {
-    /// Creates an empty set.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
     /// Adds a revision.
     pub fn insert(&mut self, spec: Arc<Spec>) {
         self.loaded.insert(spec.revision.clone(), spec);
@@ -552,14 +544,7 @@ impl Specs {
     #[must_use]
     pub fn missing(&self, state: &ClusterState) -> Vec<RevisionId> {
         let needed = std::iter::once(&state.revision)
-            .chain(state.last_good.revisions())
-            .chain(
-                state
-                    .operations
-                    .values()
-                    .map(|operation| &operation.revision),
-            )
-            .chain(state.batches.iter().map(|batch| &batch.revision))
+            .chain(state.revisions_in_use())
             .chain(self.unfinished(state));
         let missing =
             BTreeSet::from_iter(needed.filter(|revision| !self.loaded.contains_key(*revision)));
@@ -571,9 +556,8 @@ impl Specs {
     fn unfinished<'a>(&self, state: &'a ClusterState) -> &'a [RevisionId] {
         let has_leavers = self.get(&state.revision).is_some_and(|spec| {
             let mut members = state.voters.members.iter().chain(state.operations.keys());
-            members.any(|address| {
-                spec.leader.as_deref() == Some(address.group()) && !spec.contains(address)
-            }) || leaving_service_members(state, spec).next().is_some()
+            members.any(|address| spec.is_in_manager_group(address) && !spec.contains(address))
+                || leaving_service_members(state, spec).next().is_some()
         });
         if has_leavers { &state.history } else { &[] }
     }

@@ -82,8 +82,7 @@ impl OperatorPlanner<'_> {
         for (address, member) in &spec.members {
             if has_network
                 && *address != seed.address
-                && let Err(condition @ Condition::IpHeldByUnmanaged { .. }) =
-                    repair::check_ip(member.ip, inventory)
+                && let Some(condition) = repair::unmanaged_holder(member.ip, inventory)
             {
                 add(&mut plan, address, Err(condition));
             }
@@ -258,8 +257,8 @@ impl OperatorPlanner<'_> {
         let observed = ObservedState::new(spec, inventory, &swarm);
         self.retries
             .note_created(|address, token| observed.created_with(address, token));
-        let (existing, missing): (Vec<_>, Vec<_>) = managers(spec)
-            .partition(|manager| observed.member(&manager.address).live().next().is_some());
+        let (existing, missing): (Vec<_>, Vec<_>) =
+            managers(spec).partition(|manager| observed.member(&manager.address).has_machine());
         let lacks_a_voter = missing
             .iter()
             .filter_map(|manager| observed.member(&manager.address).volume())
@@ -272,7 +271,7 @@ impl OperatorPlanner<'_> {
                 let volume = member.volume().ok_or(Condition::VolumeDeleted {
                     has_snapshots: false,
                 });
-                if member.live().next().is_none() {
+                if !member.has_machine() {
                     // A manager that died before its volume was tagged may have state. One without any
                     // known machine probably never joined, so it comes last, or the leader creates it.
                     let is_formed = volume.clone()?.formed;

@@ -119,7 +119,7 @@ fn without_managers(spec: &Spec, inventory: &Inventory) -> Option<&'static str> 
     let mut machines = inventory
         .machines
         .iter()
-        .filter(|machine| spec.leader.as_deref() == Some(machine.ownership.address.group()));
+        .filter(|machine| spec.is_in_manager_group(&machine.ownership.address));
     let may_run = machines.any(|machine| match machine.state {
         MachineState::Pending | MachineState::Running => true,
         MachineState::Unknown => !inventory.is_unreachable(&machine.id),

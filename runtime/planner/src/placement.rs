@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Address, Availability, ClusterState, Constraint, Generation, MEMBER_LABEL, Node, NodeState,
-    Pin, Role, ServiceMode, Spec, SwarmService, SwarmView,
+    Address, Availability, ClusterState, Constraint, Generation, MEMBER_LABEL, Node, Pin, Role,
+    ServiceMode, Spec, SwarmService, SwarmView,
 };
 
 use crate::budget::saturating_count;
@@ -128,7 +128,7 @@ pub fn stranded_services<'a>(
         let is_changing = node.address.as_ref().is_some_and(|address| {
             let group = spec.group_of(address);
             state.intent(address).is_some()
-                || node.state != NodeState::Ready
+                || !node.is_ready()
                 || group.is_some_and(|group| {
                     wanted_labels(group, address, node).is_some()
                         || crate::plan::wanted_availability(group, address, node).is_some()

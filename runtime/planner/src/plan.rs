@@ -22,8 +22,8 @@ use std::time::Duration;
 
 use kit_model::{
     Address, Approval, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec,
-    Inventory, Machine, MachineState, MemberSpec, Node, NodeId, NodeState, Now, Operation,
-    OperationKind, Phase, Plan, Policy, RevisionId, Role, Spec, StoppedUpdate, SwarmView,
+    Inventory, Machine, MachineState, MemberSpec, Node, NodeId, Now, Operation, OperationKind,
+    Phase, Plan, Policy, RevisionId, Role, Spec, StoppedUpdate, SwarmView,
 };
 
 pub(crate) use self::held_updates::held_updates;
@@ -178,10 +178,7 @@ pub(crate) fn plan_observed(
     now: Now,
 ) -> Plan {
     if state.destroying {
-        let machine = observed
-            .inventory
-            .machines_of(&me.member)
-            .find(|machine| machine.state == MachineState::Running);
+        let machine = observed.inventory.running_machine_of(&me.member);
         return match machine.and_then(|machine| restarted(state, machine)) {
             Some(next) => Plan {
                 cluster_state: Some(Box::new(next)),
@@ -222,7 +219,7 @@ pub(crate) fn plan_observed(
     // they wait.
     let mut planner = Planner::new(&input);
     planner.plan_managers();
-    if bytes <= planner.next_state.state().size() {
+    if bytes <= planner.next_state.size() {
         return plan;
     }
     planner.wait(
@@ -276,16 +273,6 @@ impl<'a> PlanInput<'a> {
 }
 
 impl<'s> MemberContext<'s> {
-    fn new(input: &'s PlanInput<'s>, group: &'s GroupSpec, address: &Address) -> Self {
-        let member = input.spec.members.get(address);
-        Self {
-            address: address.clone(),
-            group,
-            member,
-            observed: input.observed.member(address),
-        }
-    }
-
     fn has_volume(&self) -> bool {
         self.member.is_some_and(|member| member.volume.is_some())
     }
@@ -300,7 +287,7 @@ impl<'s> MemberContext<'s> {
             .observed
             .live()
             .filter_map(|machine| self.observed.node_of(machine));
-        nodes.filter(|node| node.state == NodeState::Ready)
+        nodes.filter(|node| node.is_ready())
     }
 
     fn ready_node(&self) -> Option<&'s Node> {
@@ -432,10 +419,8 @@ impl<'s> Planner<'s> {
     /// Marks the volume of the first manager as formed. Nothing else happens before that.
     fn finish_first_manager(&mut self) {
         let input = self.input;
-        if let Some(group) = input.spec.group_of(input.me)
-            && input.observed.is_healthy(input.me)
-        {
-            self.plan_member(&MemberContext::new(input, group, input.me));
+        if input.observed.is_healthy(input.me) {
+            self.plan_member(&input.member(input.me));
         }
         self.wait(None, Condition::NotFormed);
     }
@@ -481,7 +466,7 @@ impl<'s> Planner<'s> {
                 needed
             };
             if is_removed || input.healthy_left(address, needed).is_zero() {
-                self.next_state.reset_failures(address);
+                self.next_state.failures.remove(address);
             }
         }
     }
@@ -530,7 +515,7 @@ impl<'s> Planner<'s> {
                 }
             };
             if is_unused {
-                self.next_state.withdraw(approval);
+                self.next_state.approvals.remove(approval);
             }
         }
     }
@@ -572,14 +557,14 @@ impl<'s> Planner<'s> {
             .map(|address| address.group())
             .collect();
         if !input.state.ended.is_empty() && input.reconcile_state.absent.is_empty() {
-            self.next_state.forget_destroyed();
+            self.next_state.ended.clear();
         }
         self.next_state.retain_groups(input.spec);
         self.report_stopped_updates();
         if !input.inventory.complete {
             return;
         }
-        let state = self.next_state.state();
+        let state = &*self.next_state;
         let mut busy: BTreeSet<&str> = state
             .operations
             .keys()
@@ -614,7 +599,7 @@ impl<'s> Planner<'s> {
             .observed
             .removed
             .iter()
-            .filter(|address| input.observed.member(address).live().next().is_some());
+            .filter(|address| input.observed.member(address).has_machine());
         let mut groups: BTreeMap<_, _> = leaving
             .map(|address| (address.group(), state.last_good.get(address.group())))
             .collect();
@@ -622,8 +607,7 @@ impl<'s> Planner<'s> {
         let groups = groups
             .into_iter()
             .map(|(group, revision)| (group.to_owned(), revision.cloned()));
-        let last_good = groups.collect();
-        self.next_state.set_last_good(last_good);
+        self.next_state.last_good = groups.collect();
     }
 
     /// Reports a stopped update that no member waits for, because a `health` or `patch` script has
@@ -711,7 +695,7 @@ impl<'s> Planner<'s> {
 
     /// Returns the open operation of `address` after the steps of this plan so far.
     fn operation(&self, address: &Address) -> Option<&Operation> {
-        self.next_state.state().intent(address)
+        self.next_state.intent(address)
     }
 
     /// Starts the next attempt to give `address` a machine, in a new generation.
@@ -772,7 +756,13 @@ impl<'s> Planner<'s> {
 
     /// True if an operator approved it, and this plan has not used the approval yet.
     fn is_approved(&self, approval: &Approval) -> bool {
-        self.next_state.state().approvals.contains(approval)
+        self.next_state.approvals.contains(approval)
+    }
+
+    /// True if an operator has ordered a restore of this volume, or has approved an empty one.
+    fn gets_other_volume(&self, address: &Address) -> bool {
+        self.restore_order(address).is_some()
+            || self.is_approved(&Approval::ReplaceVolume(address.clone()))
     }
 
     /// Revision for a new machine of `address`: the last good one while an update is stopped, or
@@ -799,7 +789,7 @@ impl<'s> Planner<'s> {
             return current;
         }
         let is_update = |(address, operation): (&Address, &kit_model::Operation)| {
-            operation.kind == OperationKind::Update && address.group() == group.name
+            operation.is_update() && address.group() == group.name
         };
         let was_former = dead.is_none_or(|dead| {
             former
@@ -820,7 +810,7 @@ impl<'s> Planner<'s> {
 
     /// The failure that stopped the update of `group` to this revision.
     fn stopped_update(&self, group: &GroupSpec) -> Option<&StoppedUpdate> {
-        let stopped = self.next_state.state().stopped_updates.get(&group.name)?;
+        let stopped = self.next_state.stopped_updates.get(&group.name)?;
         (stopped.revision == self.input.state.revision).then_some(stopped)
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use itertools::Itertools as _;
 use kit_model::{
-    Address, ClusterState, Condition, GroupSpec, Inventory, Node, NodeId, NodeState, OperationKind,
-    Phase, Role, ServiceStage, Spec, SwarmView,
+    Address, ClusterState, Condition, GroupSpec, Inventory, Node, NodeId, Phase, Role,
+    ServiceStage, Spec, SwarmView,
 };
 
 use crate::budget::saturating_count;
@@ -132,11 +133,11 @@ impl Voters {
 /// Returns all entries at one address except the only one that is ready. If none or several are
 /// ready, returns all.
 fn stale_among(nodes: &[&Node]) -> Vec<NodeId> {
-    let is_ready = |node: &&&Node| node.state == NodeState::Ready;
     let only_ready = nodes
         .iter()
-        .find(is_ready)
-        .filter(|_| nodes.iter().filter(is_ready).count() == 1);
+        .filter(|node| node.is_ready())
+        .exactly_one()
+        .ok();
     let stale = nodes
         .iter()
         .filter(|node| only_ready.is_none_or(|ready| ready.id != node.id));
@@ -202,7 +203,7 @@ impl ServicePeers {
 /// Returns the manager that Kit has stopped for its update, or that has handed over the leadership.
 pub(crate) fn updated_manager(state: &ClusterState) -> Option<&Address> {
     let manager = state.voters.turn.as_ref()?;
-    (state.intent(manager)?.kind == OperationKind::Update).then_some(manager)
+    state.intent(manager)?.is_update().then_some(manager)
 }
 
 /// Vote of a manager, as far as the cluster state proves it.
@@ -221,9 +222,7 @@ pub(crate) fn recorded_voters(
 ) -> BTreeMap<Address, Vote> {
     let recorded = &state.voters.members;
     let vote = |address: &Address| {
-        let is_formed = inventory
-            .volume_of(address)
-            .is_some_and(|volume| volume.formed);
+        let is_formed = inventory.has_joined(address);
         let rejoins = state
             .approvals
             .iter()
@@ -253,7 +252,7 @@ pub(crate) fn recorded_voters(
         .chain(recorded)
         .chain(state.operations.keys());
     known
-        .filter(|address| spec.leader.as_deref() == Some(address.group()))
+        .filter(|address| spec.is_in_manager_group(address))
         .filter_map(|address| Some((address.clone(), vote(address)?)))
         .collect()
 }
@@ -290,6 +289,8 @@ pub(crate) fn leaving_service_members(
 mod tests {
 
     use kit_model::{Availability, ManagerStatus, NodeRole, Reachability};
+
+    use kit_model::NodeState;
 
     use super::*;
 

@@ -72,7 +72,6 @@ pub struct ReconcileState {
     /// Refused creations that are not in the cluster state yet.
     pub(crate) refused: BTreeMap<Address, String>,
     /// Configurations of machines that the provider has refused recently, with the time and its error.
-    #[serde(default)]
     pub(crate) unavailable: BTreeMap<ContentHash, (BootInstant, String)>,
     /// Last answer of the hook of each autoscaled group.
     hook_answers: BTreeMap<String, HookAnswer>,
@@ -109,11 +108,6 @@ pub(crate) struct HookAnswer {
 }
 
 /// Reads the value of a hook, and rounds it up. A negative one is 0.
-#[allow(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "the cast saturates"
-)]
 fn machines_in(value: &str) -> Result<u32, EffectError> {
     /// Rounding errors are smaller: 0.1 * 3 / 0.1 is not 3, but needs no fourth machine.
     const TOLERANCE: f64 = 1e-9;
@@ -382,9 +376,7 @@ impl ReconcileState {
         let services = swarm.workload.services();
         let has =
             |service: &SwarmService, state| service.tasks.iter().any(|task| task.state == state);
-        let accepts = |node: &&Node| {
-            node.state == kit_model::NodeState::Ready && node.availability == Availability::Active
-        };
+        let accepts = |node: &&Node| node.is_ready() && node.availability == Availability::Active;
         let open_nodes = swarm.nodes.iter().filter(accepts).count();
         for service in services {
             if has(service, TaskState::Unplaced) {
@@ -455,13 +447,7 @@ impl ReconcileState {
 
     /// Stores the boot reports of machines.
     pub fn record_boot_reports(&mut self, findings: &[(Address, BootReport)]) {
-        if !self
-            .findings
-            .iter()
-            .eq(findings.iter().map(|(address, report)| (address, report)))
-        {
-            self.findings = findings.iter().cloned().collect();
-        }
+        self.findings = findings.iter().cloned().collect();
     }
 
     /// Stores the value or error of the hook of `group`. It ran with the settings of `revision`,
@@ -556,7 +542,7 @@ impl ReconcileState {
             .is_some_and(|observed| now.since(observed) >= UNSEEN_ELECTION);
         // An election rewrites each ready node. So the same version proves that there was none,
         // however long a slow request has delayed this observation.
-        let ready = leader.filter(|node| node.state == kit_model::NodeState::Ready);
+        let ready = leader.filter(|node| node.is_ready());
         let version = ready.map(|node| node.version);
         let former = std::mem::replace(&mut self.leader_version, version);
         let unseen = unseen && (version.is_none() || version != former);
@@ -626,7 +612,7 @@ impl ReconcileState {
             self.timers
                 .confirm(Timer::Unreachable, address.as_str(), is_down.into(), now);
         }
-        let is_running = machine.state == MachineState::Running;
+        let is_running = machine.is_running();
         let node = member.assess(role, has_volume).node;
         if node.is_ready() || (node == NodeHealth::NotNeeded && is_running) {
             return;
@@ -634,7 +620,7 @@ impl ReconcileState {
         // A slot stays down while its second machine is being terminated.
         let runs_with_down_node = |machine: &Machine| {
             let node = member.node_of(machine);
-            machine.state == MachineState::Running
+            machine.is_running()
                 && node.is_some_and(|node| node.state == kit_model::NodeState::Down)
         };
         if (is_running && matches!(node, NodeHealth::Down | NodeHealth::NotPromoted))
@@ -659,7 +645,7 @@ impl ReconcileState {
                 other != address
                     && redeemed.has_turn
                     && member.nodes.is_empty()
-                    && member.newest().is_some()
+                    && member.has_machine()
             };
             let awaits_turn = role == Role::Manager
                 && member.nodes.is_empty()
@@ -700,10 +686,8 @@ impl ReconcileState {
                 *confirmed_at + UNSEEN_REBOOT,
             );
         }
-        if !self.was_healthy_with(address, &machine.id) {
-            self.healthy_machines
-                .insert(address.clone(), machine.id.clone());
-        }
+        self.healthy_machines
+            .insert(address.clone(), machine.id.clone());
     }
 
     /// Removes requests that had a visible effect, or can no longer have one.
@@ -779,7 +763,15 @@ impl ReconcileState {
             self.reboots
                 .insert(call.address.clone(), (reboot, now.boot));
         }
-        self.note_availability(&call.action, outcome, now);
+        // Another refusal of a creation counts as a failure.
+        if let Outcome::Refused(error) = outcome
+            && let (Action::CreateMachine(request), ErrorClass::Capacity)
+            | (Action::ReserveMachine(request), ErrorClass::Capacity | ErrorClass::Fatal) =
+                (&call.action, error.class)
+        {
+            self.unavailable
+                .insert(request.content.clone(), (now.boot, error.to_string()));
+        }
         let creates = matches!(
             call.action,
             Action::CreateMachine(_)
@@ -801,21 +793,6 @@ impl ReconcileState {
                 self.refused.insert(call.address.clone(), error.to_string());
             }
             Outcome::Refused(_) | Outcome::NotSent(_) => {}
-        }
-    }
-
-    fn note_availability(&mut self, action: &Action, outcome: &Outcome, now: Now) {
-        let (Action::CreateMachine(request) | Action::ReserveMachine(request)) = action else {
-            return;
-        };
-        // Another refusal of a creation counts as a failure.
-        let is_reservation = matches!(action, Action::ReserveMachine(_));
-        if let Outcome::Refused(error) = outcome
-            && (error.class == ErrorClass::Capacity
-                || (error.class == ErrorClass::Fatal && is_reservation))
-        {
-            self.unavailable
-                .insert(request.content.clone(), (now.boot, error.to_string()));
         }
     }
 

@@ -26,14 +26,14 @@ use crate::observed::Specs;
 use crate::reconcile_state::ReconcileState;
 
 /// State machine of one controller.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Reconciler {
     identity: ControllerIdentity,
     policy: Policy,
     /// Revision of the boot document, if this is the first manager.
     first_revision: Option<RevisionId>,
-    next_effect: u64,
-    next_call: u64,
+    last_effect: u64,
+    last_call: u64,
     last_state: Option<SeenState>,
     specs: Specs,
     /// Version of the cluster state whose revisions are all loaded.
@@ -79,7 +79,7 @@ struct SeenState {
 }
 
 /// An effect without an answer.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
 struct Pending {
     id: EffectId,
     started_at: BootInstant,
@@ -108,7 +108,6 @@ struct SentRequests {
     /// Groups and results that were reported.
     reported: BTreeSet<(String, String)>,
     deadline: BootInstant,
-    is_recovery: bool,
     /// True if one of them is for a manager.
     is_urgent: bool,
 }
@@ -131,35 +130,7 @@ impl Reconciler {
         Self {
             identity,
             policy,
-            first_revision: None,
-            next_effect: 1,
-            next_call: 1,
-            last_state: None,
-            specs: Specs::new(),
-            loaded_for: None,
-            loading: BTreeMap::new(),
-            unloadable: None,
-            reconcile_state: None,
-            observing: None,
-            writing: None,
-            requests: None,
-            hooks: BTreeMap::new(),
-            lease_guard: LeaseGuard::closed(),
-            leads: false,
-            reads_tasks: false,
-            recovery_until: BootInstant::ZERO,
-            quorum_loss: QuorumLoss::default(),
-            settled_at: BootInstant::ZERO,
-            next_observation_at: BootInstant::ZERO,
-            idle_until: BootInstant::ZERO,
-            stopping_engine: None,
-            unknown_writes: 0,
-            tried_epoch: Epoch(0),
-            role: ControllerRole::Standby,
-            last: LastRun::default(),
-            dead: BTreeMap::new(),
-            engine_started_at: None,
-            reported: BTreeSet::new(),
+            ..Self::default()
         }
     }
 
@@ -299,9 +270,16 @@ impl Reconciler {
     }
 
     fn effect_id(&mut self) -> EffectId {
-        let id = EffectId(self.next_effect);
-        self.next_effect += 1;
-        id
+        self.last_effect += 1;
+        EffectId(self.last_effect)
+    }
+
+    /// Returns a new effect that starts now.
+    fn pending(&mut self, now: Now) -> Pending {
+        Pending {
+            id: self.effect_id(),
+            started_at: now.boot,
+        }
     }
 
     /// Time until an effect counts as lost. The driver answers within half of it.
@@ -314,12 +292,8 @@ impl Reconciler {
         let timeout = self.timeout();
         let is_lost = |effect: &Pending| now.since(effect.started_at) >= timeout;
         self.observing.take_if(|observing| is_lost(observing));
-        if let Some(id) = self
-            .writing
-            .as_ref()
-            .filter(|writing| is_lost(&writing.effect))
-            .map(|writing| writing.effect.id)
-        {
+        let write = self.writing.as_ref().map(|writing| writing.effect);
+        if let Some(Pending { id, .. }) = write.filter(is_lost) {
             self.on_write_result(id, CommitResult::Unknown("no answer".to_owned()), now, out);
         }
         let lost = self
@@ -332,12 +306,7 @@ impl Reconciler {
         {
             self.on_call_result(id, &Outcome::Unknown("no answer".to_owned()), now, out);
         }
-        if let Some(id) = self
-            .stopping_engine
-            .as_ref()
-            .filter(|stopping| is_lost(stopping))
-            .map(|stopping| stopping.id)
-        {
+        if let Some(Pending { id, .. }) = self.stopping_engine.filter(is_lost) {
             self.on_engine_stopped(id, Err(EffectError::new("no answer")), now, out);
         }
     }
@@ -348,7 +317,6 @@ impl Reconciler {
         let timeout = self.timeout();
         let pending = [
             self.observing
-                .as_ref()
                 .map(|observing| observing.started_at + timeout),
             self.writing
                 .as_ref()
@@ -359,16 +327,13 @@ impl Reconciler {
             Some(at) => at,
             None if now.boot < self.next_observation_at => self.next_observation_at,
             None => {
-                let id = self.effect_id();
-                self.observing = Some(Pending {
-                    id,
-                    started_at: now.boot,
-                });
+                let effect = self.pending(now);
+                self.observing = Some(effect);
                 let full = self.leads
                     || self.role == ControllerRole::Recovering
                     || self.quorum_loss.takes_listing(now);
                 out.push(Effect::Observe {
-                    id,
+                    id: effect.id,
                     full,
                     tasks: self.leads && self.reads_tasks,
                 });

@@ -89,16 +89,10 @@ pub(crate) fn check_running(machine: &Machine) -> Result<(), Condition> {
 /// # Errors
 /// The user of the address.
 pub(crate) fn check_ip(ip: Option<IpAddr>, inventory: &Inventory) -> Result<(), Condition> {
-    let Some(ip) = ip else { return Ok(()) };
-    if let Some(unmanaged) = inventory
-        .unmanaged
-        .iter()
-        .find(|unmanaged| unmanaged.ip == ip)
-    {
-        return Err(Condition::IpHeldByUnmanaged {
-            what: unmanaged.what.clone(),
-        });
+    if let Some(condition) = unmanaged_holder(ip, inventory) {
+        return Err(condition);
     }
+    let Some(ip) = ip else { return Ok(()) };
     match inventory
         .machines
         .iter()
@@ -109,6 +103,17 @@ pub(crate) fn check_ip(ip: Option<IpAddr>, inventory: &Inventory) -> Result<(), 
         }),
         None => Ok(()),
     }
+}
+
+/// Returns the condition of a member whose IP address an unmanaged resource uses.
+pub(crate) fn unmanaged_holder(ip: Option<IpAddr>, inventory: &Inventory) -> Option<Condition> {
+    let holder = inventory
+        .unmanaged
+        .iter()
+        .find(|unmanaged| Some(unmanaged.ip) == ip)?;
+    Some(Condition::IpHeldByUnmanaged {
+        what: holder.what.clone(),
+    })
 }
 
 /// Returns the request that attaches `volume` to `machine`, or frees it for a new machine. `None`
@@ -257,16 +262,10 @@ pub fn machine_request(
         seed: generation == Generation(0)
             && spec.seed().is_some_and(|seed| seed.address == *address),
         has_volume: spec.has_volume(address),
-        new_node: false,
         health: group.health.is_some(),
         data: group.service.as_ref().map(|service| service.data.clone()),
-        disk: None,
-        data_disk: None,
-        spot: false,
-        maintenance: None,
-        restores: false,
         docker_version: group.docker_version.clone(),
-        join: None,
+        ..BootDocument::default()
     };
     Some(MachineRequest {
         hash: MachineRequest::hash_of(address, generation, &content, ip, &boot),

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Approval, ClusterState, Condition, Epoch, Generation, Inventory, LeaseState,
-    MAX_STATE_BYTES, Machine, MachineState, MemberSpec, NodeState, Operation, OperationKind, Plan,
-    Role, Spec, SwarmView, Timestamp,
+    MAX_STATE_BYTES, Machine, MachineState, MemberSpec, Operation, OperationKind, Plan, Role, Spec,
+    SwarmView, Timestamp,
 };
 
 use crate::observed::ObservedState;
@@ -124,14 +124,14 @@ pub fn machines_outside<'a>(
             Some(Role::Manager) => !nodes.any(|node| node.manager.is_some()),
             // A known worker that is only down gets the usual repair.
             Some(Role::Worker) => {
-                !nodes.any(|it| it.state == NodeState::Ready || it.generation == Some(generation))
+                !nodes.any(|it| it.is_ready() || it.generation == Some(generation))
             }
             Some(Role::Plain | Role::Stateful) | None => false,
         }
     };
     let machines = inventory.live_machines();
     machines
-        .filter(|it| it.state == MachineState::Running && spec.contains(&it.ownership.address))
+        .filter(|it| it.is_running() && spec.contains(&it.ownership.address))
         .filter(is_outside)
         .collect()
 }

@@ -36,7 +36,7 @@ pub struct RetryTracker {
 }
 
 /// Repeated requests of one kind for one address.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Attempt {
     what: String,
     count: u32,
@@ -47,12 +47,10 @@ struct Attempt {
     /// The provider's code of that problem.
     code: Option<String>,
     /// Its idempotency token, if it is a creation.
-    #[serde(default)]
     token: Option<Token>,
     /// True if the provider reported success.
     done: bool,
     /// Class of the provider's refusal.
-    #[serde(default)]
     refusal: Option<ErrorClass>,
     /// Earliest time of the next creation, if the created machine is gone again.
     #[serde(rename = "retry_ms")]
@@ -77,8 +75,6 @@ impl RetryTracker {
             what,
             count,
             next_at: retry_at,
-            why: None,
-            code: None,
             token: match &call.action {
                 Action::CreateMachine(request) => Some(request.token.clone()),
                 Action::CreateVolume { token, .. } | Action::CreateResource { token, .. } => {
@@ -86,10 +82,8 @@ impl RetryTracker {
                 }
                 _ => None,
             },
-            done: false,
-            refusal: None,
             retry_at,
-            created: None,
+            ..Attempt::default()
         };
         self.last.insert(call.address.clone(), attempt);
     }

@@ -262,7 +262,11 @@ proptest! {
     #[test]
     fn plans_follow_the_safety_rules((managers, lines) in any_world()) {
         let cluster = cluster_with(managers, &lines);
-        let plan = cluster.plan();
+        let observed = cluster.observe();
+        let text = serde_json::to_string(&observed.0).expect("text");
+        let read: ReconcileState = serde_json::from_str(&text).expect("a state");
+        prop_assert_eq!(&read, &observed.0, "the reconcile state survives serialization");
+        let plan = cluster.plan_after(observed);
         prop_assert_eq!(&plan, &cluster.plan(), "the same inputs give the same plan");
         let state = new_state(&cluster, &plan);
         prop_assert!(state.to_bytes().is_ok());
@@ -351,14 +355,5 @@ proptest! {
 
         // A leader that steps down sends nothing.
         prop_assert!(plan.transfer_leadership.is_none() || plan.steps.is_empty());
-    }
-
-    #[test]
-    fn reconcile_state_survives_serialization((managers, lines) in any_world()) {
-        let cluster = cluster_with(managers, &lines);
-        let (reconcile_state, _, _) = cluster.observe();
-        let text = serde_json::to_string(&reconcile_state).expect("text");
-        let read: ReconcileState = serde_json::from_str(&text).expect("a state");
-        prop_assert_eq!(reconcile_state, read);
     }
 }

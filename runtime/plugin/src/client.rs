@@ -27,7 +27,7 @@ const MAX_QUOTE_LENGTH: usize = 300;
 const MIN_HIDDEN_BYTES: usize = 4;
 
 /// Code of the refusal of a verb that a plugin lacks.
-pub(crate) const UNSUPPORTED: &str = "Unsupported";
+pub const UNSUPPORTED: &str = "Unsupported";
 
 /// The computer on which a plugin runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,12 +105,12 @@ impl Plugin {
     }
 
     /// Sends a request whose result is null.
-    pub(crate) async fn change(&self, verb: Verb) -> CloudResult {
+    pub async fn change(&self, verb: Verb) -> CloudResult {
         self.call::<serde::de::IgnoredAny>(verb).await.map(drop)
     }
 
     /// Runs the program for one request.
-    pub(crate) async fn call<T: DeserializeOwned>(&self, verb: Verb) -> CloudResult<T> {
+    pub async fn call<T: DeserializeOwned>(&self, verb: Verb) -> CloudResult<T> {
         let mut secrets = Vec::new();
         let request = Request {
             protocol: VERSION,

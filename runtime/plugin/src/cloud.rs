@@ -6,7 +6,7 @@ use kit_model::{ClusterUid, MachineState};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{
     Cloud, CloudError, CloudMachine, CloudResource, CloudResult, CloudVolume, Exec, Launch,
-    NewObject, NewVolume, Object, Power, Scope, VolumeUsers,
+    NewObject, NewVolume, Object, Power, Scope, check_lease,
 };
 use serde_json::json;
 
@@ -27,7 +27,7 @@ const USER_DATA_LIMITS: [usize; 4] = [16 << 10, 32 << 10, 64 << 10, 4 << 20];
 impl Plugin {
     /// Converts fields to JSON. A reference becomes the ID of its resource, or null if that does not
     /// exist yet.
-    pub(crate) fn fields(&self, fields: &Properties, uid: &str) -> CloudResult<serde_json::Value> {
+    fn fields(&self, fields: &Properties, uid: &str) -> CloudResult<serde_json::Value> {
         let listing = self.latest();
         to_json(fields, &mut |field| {
             let Value::Ref(reference) = field else {
@@ -43,18 +43,15 @@ impl Plugin {
         })
     }
 
-    pub(crate) fn machine_fields(
-        &self,
-        fields: &Properties,
-        uid: &str,
-    ) -> CloudResult<serde_json::Value> {
+    /// Converts the fields of a machine, without those that a request has elsewhere.
+    pub fn machine_fields(&self, fields: &Properties, uid: &str) -> CloudResult<serde_json::Value> {
         let mut fields = fields.clone();
         fields.retain(|name, _| !FIELDS_OF_KIT.contains(&name.as_str()));
         self.fields(&fields, uid)
     }
 
     /// Returns the request for a volume of the cluster `uid`.
-    pub(crate) fn volume_request(
+    pub fn volume_request(
         &self,
         (name, labels): (&str, &Labels),
         fields: &Properties,
@@ -266,6 +263,13 @@ impl Cloud for Plugin {
     }
 
     async fn prepare_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult {
+        // With this label, a process that has never seen the machine notices a listing that lacks it.
+        if let Some(volume) = launch.volume
+            && volume.labels.get(USER_LABEL) != Some(&machine.name)
+        {
+            self.label_volume(volume, USER_LABEL, &machine.name).await?;
+            check_lease().await?;
+        }
         let verb = Verb::PrepareMachine {
             machine: target(machine),
             launch: self.launch(launch)?,
@@ -325,10 +329,6 @@ impl Cloud for Plugin {
         listed?.serial.clone()
     }
 
-    fn volume_users(&self) -> Option<&dyn VolumeUsers> {
-        Some(self)
-    }
-
     fn exec(&self) -> Option<&dyn Exec> {
         Some(self)
     }
@@ -341,15 +341,5 @@ impl Cloud for Plugin {
     /// Each request of an operator has the new secrets.
     async fn check_credentials(&self, _secret: &SecretText) -> CloudResult {
         self.send_optional(Verb::CheckCredentials).await
-    }
-}
-
-#[async_trait]
-impl VolumeUsers for Plugin {
-    async fn record_user(&self, volume: &CloudVolume, machine: &CloudMachine) -> CloudResult {
-        if volume.labels.get(USER_LABEL) == Some(&machine.name) {
-            return Ok(());
-        }
-        self.label_volume(volume, USER_LABEL, &machine.name).await
     }
 }

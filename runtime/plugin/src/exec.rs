@@ -1,13 +1,12 @@
 //! Commands on a machine, through the `exec` of its listing.
 
-use std::process::Stdio;
+use std::process::Command;
 
 use async_trait::async_trait;
 use kit_provider::{CloudError, CloudMachine, CloudResult, Exec, Shell};
-use kit_system::process::{MAX_STDERR_BYTES, all_of, last_error_line};
+use kit_system::process::{last_error_line, run_with_streams};
 use kit_system::ssh::{NO_CREDENTIALS, NO_FORWARDINGS};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::process::Command;
 
 use crate::{Plugin, protocol};
 
@@ -58,41 +57,14 @@ impl Exec for Plugin {
         output: &mut (dyn AsyncWrite + Send + Unpin),
     ) -> CloudResult {
         let exec = self.shell(machine).exec;
-        let mut child = Command::new(&exec[0])
-            .args(&exec[1..])
-            .args(command)
-            .kill_on_drop(true)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .map_err(|error| CloudError::Unreachable(error.into()))?;
-        let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-        let (Some(mut stdin), Some(mut stdout), errors) = pipes else {
-            return Err(CloudError::unknown("the command has no pipes"));
-        };
-        let send = async move {
-            // If the command ends early, its exit code has the reason.
-            let _ = tokio::io::copy(input, &mut stdin).await;
-            drop(stdin);
-            std::future::pending().await
-        };
-        let receive = async {
-            tokio::try_join!(
-                child.wait(),
-                tokio::io::copy(&mut stdout, output),
-                all_of(errors, MAX_STDERR_BYTES)
-            )
-        };
-        let result = tokio::select! {
-            result = send => result,
-            result = receive => result,
-        };
+        let mut program = Command::new(&exec[0]);
+        program.args(&exec[1..]).args(command);
+        let result = run_with_streams(program, input, output).await;
         match result.map_err(CloudError::unknown)? {
-            (status, ..) if status.success() => Ok(()),
-            (.., errors) if errors.trim_ascii().is_empty() => Err(CloudError::command_failed(&[])),
+            (status, _) if status.success() => Ok(()),
+            (_, errors) if errors.trim_ascii().is_empty() => Err(CloudError::command_failed(&[])),
             // SSH prints warnings first.
-            (.., errors) => Err(CloudError::CommandFailed(last_error_line(
+            (_, errors) => Err(CloudError::CommandFailed(last_error_line(
                 &String::from_utf8_lossy(&errors),
             ))),
         }

@@ -14,11 +14,11 @@
 
 mod client;
 mod cloud;
-pub mod conformance;
 mod exec;
 mod listing;
 mod program;
 pub mod protocol;
 
-pub use client::{Caller, Plugin};
+pub use client::{Caller, Plugin, UNSUPPORTED};
+pub use listing::claim_name;
 pub use program::Program;

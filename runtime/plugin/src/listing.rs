@@ -53,19 +53,19 @@ struct History {
 }
 
 /// Returns the name of the resource that claims a cluster's name.
-pub(crate) fn claim_name(cluster: &str) -> String {
+pub fn claim_name(cluster: &str) -> String {
     let digest = ContentHash::of(&[cluster.as_bytes()]);
     format!("kit-claim-{}", &digest.as_str()[..16])
 }
 
 impl Plugin {
     /// Returns the latest valid listing, without a request.
-    pub(crate) fn latest(&self) -> Arc<Listing> {
+    pub fn latest(&self) -> Arc<Listing> {
         Arc::clone(&self.listings.latest.lock())
     }
 
     /// Returns a valid listing that began after this call.
-    pub(crate) async fn list(&self) -> CloudResult<Arc<Listing>> {
+    pub async fn list(&self) -> CloudResult<Arc<Listing>> {
         let number = self.listings.callers.fetch_add(1, Ordering::SeqCst);
         // An inventory asks for machines, volumes and resources at once.
         tokio::task::yield_now().await;

@@ -80,7 +80,7 @@ pub enum Verb {
 
 impl Verb {
     /// Returns its name in the protocol.
-    pub(crate) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         let json = serde_json::to_value(self).unwrap_or_default();
         json["verb"].as_str().unwrap_or_default().to_owned()
     }
@@ -95,7 +95,7 @@ pub struct Target {
 
 impl Target {
     /// Returns the target for a volume, which has no name besides its ID.
-    pub(crate) fn volume(id: &str) -> Self {
+    pub fn volume(id: &str) -> Self {
         Self {
             id: id.to_owned(),
             name: id.to_owned(),
@@ -162,15 +162,6 @@ pub struct Machine {
     pub terminal: Option<Vec<String>>,
 }
 
-impl Machine {
-    pub(crate) fn target(&self) -> Target {
-        Target {
-            id: self.id.clone(),
-            name: self.name.clone(),
-        }
-    }
-}
-
 /// State of a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -202,7 +193,7 @@ pub struct Resource {
 }
 
 impl Resource {
-    pub(crate) fn target(&self) -> Target {
+    pub fn target(&self) -> Target {
         Target {
             id: self.id.clone(),
             name: self.name.clone(),

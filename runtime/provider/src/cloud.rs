@@ -219,11 +219,6 @@ pub trait Cloud: Send + Sync {
         None
     }
 
-    /// Returns the record of each volume's machine, if the cloud's listings need a check.
-    fn volume_users(&self) -> Option<&dyn VolumeUsers> {
-        None
-    }
-
     /// Returns the way to run commands on machines, if the cloud has one besides SSH.
     fn exec(&self) -> Option<&dyn Exec> {
         None
@@ -269,11 +264,6 @@ pub trait Cloud: Send + Sync {
     /// Returns warnings for the plan of `spec`. Changes nothing.
     async fn warnings(&self, _spec: &Spec, _is_new: bool) -> Vec<String> {
         Vec::new()
-    }
-
-    /// Returns the price of the machines, volumes and resources of `spec`, if the cloud has prices.
-    async fn monthly_cost(&self, _spec: &Spec) -> CloudResult<Option<kit_model::MonthlyCost>> {
-        Ok(None)
     }
 
     /// Does slow work on an operator's computer before a cluster is created, such as a download.
@@ -336,14 +326,6 @@ pub trait CloudSnapshots: Send + Sync {
     async fn take_snapshot(&self, volume: &CloudVolume) -> CloudResult;
 
     async fn delete_snapshot(&self, volume: &CloudVolume, snapshot: &SnapshotId) -> CloudResult;
-}
-
-/// A record of the machine that uses a volume. With it, a process that has never seen that machine
-/// can notice a listing that lacks it.
-#[async_trait]
-pub trait VolumeUsers: Send + Sync {
-    /// Records a machine before its first start. May be repeated.
-    async fn record_user(&self, volume: &CloudVolume, machine: &CloudMachine) -> CloudResult;
 }
 
 /// Execution of commands through the cloud's API.

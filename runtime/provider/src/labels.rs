@@ -20,6 +20,10 @@ pub const PREFIX: &str = "kit.";
 pub const UID: &str = "kit.uid";
 /// On a claim: the cluster's name.
 pub const CLUSTER: &str = "kit.cluster";
+const ADDRESS: &str = "kit.address";
+const GENERATION: &str = "kit.generation";
+const CONTENT: &str = "kit.content";
+const TOKEN: &str = "kit.token";
 /// Hash of the request that created the object.
 pub(crate) const REQUEST: &str = "kit.request";
 /// On a machine: its private IP address.
@@ -47,30 +51,30 @@ pub fn of_claim(cluster: &str, uid: &ClusterUid) -> Labels {
 #[must_use]
 pub fn from_ownership(ownership: &OwnershipTags, request: &ContentHash) -> Labels {
     let labels = [
-        ("uid", ownership.uid.to_string()),
-        ("address", ownership.address.to_string()),
-        ("generation", ownership.generation.to_string()),
-        ("content", ownership.content.to_string()),
-        ("token", ownership.token.to_string()),
-        ("request", request.to_string()),
+        (UID, ownership.uid.to_string()),
+        (ADDRESS, ownership.address.to_string()),
+        (GENERATION, ownership.generation.to_string()),
+        (CONTENT, ownership.content.to_string()),
+        (TOKEN, ownership.token.to_string()),
+        (REQUEST, request.to_string()),
     ];
-    Labels::from(labels.map(|(name, value)| (format!("{PREFIX}{name}"), value)))
+    Labels::from(labels.map(|(name, value)| (name.to_owned(), value)))
 }
 
 /// Reads the ownership of an object of the cluster `uid`. None if it belongs to another cluster, or
 /// a label is missing or invalid.
 #[must_use]
 pub fn ownership(labels: &Labels, uid: &ClusterUid) -> Option<OwnershipTags> {
-    let value = |name: &str| labels.get(&format!("{PREFIX}{name}")).map(String::as_str);
-    if value("uid") != Some(uid.as_str()) {
+    let value = |name: &str| labels.get(name).map(String::as_str);
+    if value(UID) != Some(uid.as_str()) {
         return None;
     }
     Some(OwnershipTags {
         uid: uid.clone(),
-        address: Address::from(value("address")?),
-        generation: Generation(value("generation")?.parse().ok()?),
-        content: ContentHash::from(value("content")?),
-        token: Token::from(value("token")?),
+        address: Address::from(value(ADDRESS)?),
+        generation: Generation(value(GENERATION)?.parse().ok()?),
+        content: ContentHash::from(value(CONTENT)?),
+        token: Token::from(value(TOKEN)?),
     })
 }
 
@@ -88,7 +92,7 @@ pub fn changes(change: &MachineChange) -> LabelChanges {
     let content = change
         .content
         .iter()
-        .map(|content| (format!("{PREFIX}content"), content.to_string()));
+        .map(|content| (CONTENT.to_owned(), content.to_string()));
     let new = labels_of(&change.machine)
         .into_iter()
         .chain(content)

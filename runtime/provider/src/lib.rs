@@ -27,7 +27,7 @@ pub mod user_data;
 pub use cloud::{
     Cloud, CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudSnapshots,
     CloudVolume, Exec, Launch, MachineEnd, NewObject, NewVolume, Object, Power, Scope, Tokens,
-    VolumeUsers, as_operator, check_lease,
+    as_operator, check_lease,
 };
 pub use credentials::Credentials;
 pub use definition::{ProviderDefinition, invalid_settings};

@@ -158,7 +158,7 @@ struct Machine {
 }
 
 /// Programs of a minimal image.
-const TOOLS: [&str; 16] = [
+const TOOLS: [&str; 15] = [
     "cat",
     "mv",
     "mkdir",
@@ -167,7 +167,6 @@ const TOOLS: [&str; 16] = [
     "chmod",
     "head",
     "sleep",
-    "sync",
     "sha256sum",
     "base64",
     "gzip",
@@ -194,6 +193,8 @@ impl Machine {
         for tool in TOOLS {
             machine.add(tool);
         }
+        // The real one writes the buffers of all programs on this computer, which no test can observe.
+        symlink(path_of("true").unwrap(), machine.path("tools/sync")).unwrap();
         match fetch {
             "busybox wget" => {
                 symlink(path_of("busybox").unwrap(), machine.path("tools/wget")).unwrap()

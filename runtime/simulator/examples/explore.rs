@@ -15,6 +15,9 @@
     reason = "a program, unlike the crate"
 )]
 
+#[path = "../tests/clusters.rs"]
+mod clusters;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,8 +25,10 @@ use std::time::Duration;
 
 use kit_model::Policy;
 use kit_simulator::{
-    FAULTS, Fault, FaultKind, InvariantViolation, Run, SimulatedCluster, Simulator, shape_of,
+    FAULTS, Fault, FaultKind, InvariantViolation, Run, SimulatedCluster, Simulator,
 };
+
+use clusters::{Shapes as _, shape_of};
 
 /// Number of runs with a similar violation that are reduced to the shortest schedule.
 const MAX_SHOWN: u64 = 2;
@@ -64,7 +69,7 @@ fn main() {
 
     let arguments = Vec::from_iter(std::env::args());
     let chosen_faults = Vec::from_iter(arguments.windows(2).filter_map(|pair| {
-        let kind = FaultKind::named(pair[0].strip_prefix("--")?)?;
+        let kind = pair[0].strip_prefix("--")?.parse().ok()?;
         Some(Fault::parse(kind, &pair[1]).expect("a fault"))
     }));
     let schedule = |simulator: &Simulator, seed| match is_dense {

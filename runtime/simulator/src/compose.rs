@@ -8,17 +8,17 @@ mod tests;
 mod variables;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_model::{
-    BUDGET_LABEL, Constraint, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, ORDER_LABEL, Resources,
-    ServiceMode, SwarmService,
+    BUDGET_LABEL, Constraint, DATA_LABEL, DATA_LABEL_VALUES, DrainHazard, LocalData, ORDER_LABEL,
+    PublishedPort, Resources, ServiceMode, SwarmService,
 };
 use serde::Deserialize;
 use serde_json::Value;
 
-use self::document::DocumentError;
 use self::variables::Variables;
 use crate::StackService;
 
@@ -75,26 +75,9 @@ struct Healthcheck {
     start_period: Option<String>,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum ServiceError {
-    #[error(transparent)]
-    WrongType(#[from] serde_json::Error),
-    #[error("{0} has no effect as a label of containers: move it from `labels` to `deploy.labels`")]
-    ContainerLabel(&'static str),
-    #[error("{field} is {value:?}: expected {expected}")]
-    WrongValue {
-        field: &'static str,
-        value: String,
-        expected: String,
-    },
-}
-
-fn wrong(field: &'static str, value: &str, expected: impl Into<String>) -> ServiceError {
-    ServiceError::WrongValue {
-        field,
-        value: value.to_owned(),
-        expected: expected.into(),
-    }
+/// Returns the message for a wrong value.
+fn wrong(field: &str, value: &str, expected: impl Display) -> String {
+    format!("{field} is {value:?}: expected {expected}")
 }
 
 /// Services of all files, without their jobs.
@@ -140,7 +123,7 @@ pub fn parse_stacks(
             _ => (String::new(), argument.as_str()),
         };
         let file = read(path)
-            .map_err(DocumentError::from)
+            .map_err(|error| error.to_string())
             .and_then(|text| document::parse(&text, &mut variables))
             .map_err(|error| failure(format!("cannot read {path}: {error}")))?;
         if !file["services"].is_object() && !documents.contains_key(&prefix) {
@@ -165,7 +148,7 @@ pub fn parse_stacks(
         for (name, service) in services_in(file) {
             let name = format!("{prefix}{name}");
             match convert(&name, service, prefix, &file["volumes"]) {
-                Ok(service) if service.mode == ServiceMode::Job => {}
+                Ok(service) if service.listed.mode == ServiceMode::Job => {}
                 Ok(service) => stacks.services.push(service),
                 Err(error) => {
                     let failure = failure(format!("service {name}: {error}"));
@@ -177,11 +160,13 @@ pub fn parse_stacks(
             }
         }
     }
-    stacks.services.sort_by_key(|service| service.name.clone());
+    stacks
+        .services
+        .sort_by_key(|service| service.listed.name.clone());
     if let Some(name) = stacks
         .services
         .iter()
-        .map(|service| &service.name)
+        .map(|service| &service.listed.name)
         .duplicates()
         .next()
     {
@@ -201,8 +186,9 @@ fn convert(
     service: &Value,
     prefix: &str,
     volumes: &Value,
-) -> Result<StackService, ServiceError> {
-    let service = Option::<Service>::deserialize(service)?.unwrap_or_default();
+) -> Result<StackService, String> {
+    let service = Option::<Service>::deserialize(service).map_err(|error| error.to_string())?;
+    let service = service.unwrap_or_default();
     let deploy = service.deploy.unwrap_or_default();
     let label = |name: &str| deploy.labels[name].as_str().map(str::to_owned);
     let is_misplaced = |name: &&str| service.labels.get(name).is_some() && label(name).is_none();
@@ -210,12 +196,15 @@ fn convert(
         .into_iter()
         .find(is_misplaced)
     {
-        return Err(ServiceError::ContainerLabel(name));
+        return Err(format!(
+            "{name} has no effect as a label of containers: move it from `labels` to `deploy.labels`"
+        ));
     }
     let mode = deploy.service_mode()?;
     let labelled = SwarmService {
         budget_label: label(BUDGET_LABEL),
         order_label: label(ORDER_LABEL),
+        data_label: label(DATA_LABEL),
         ..SwarmService::new(name, mode)
     };
     if let Some(text) = labelled.invalid_budget() {
@@ -236,23 +225,38 @@ fn convert(
         "max_replicas_per_node",
         deploy.placement.max_replicas_per_node.as_ref(),
     )?;
+    let mut constraints = deploy.placement.constraints.iter();
+    if let Some(text) = constraints.find(|text| Constraint::parse(text).is_none()) {
+        return Err(wrong(
+            "a constraint",
+            text,
+            "one such as node.role == worker",
+        ));
+    }
     let host_ports = host_ports(&service.ports);
-    let mut converted = StackService {
-        constraints: deploy.placement.checked_constraints()?,
+    let mounts = mounts::mounts_of(&service.volumes, prefix, volumes)?;
+    let published = |text: &String| {
+        let (number, protocol) = text.split_once('/')?;
+        Some(PublishedPort {
+            number: number.parse().ok()?,
+            protocol: protocol.to_owned(),
+            is_ingress: false,
+        })
+    };
+    let mut converted = StackService::new(SwarmService {
+        constraints: deploy.placement.constraints,
         max_per_node: if host_ports.is_empty() {
             max_per_node.filter(|max| *max > 0)
         } else {
             Some(1)
         },
-        host_ports,
+        ports: host_ports.iter().filter_map(published).collect(),
         reserved: reservations(&deploy.resources["reservations"])?,
-        mounts: mounts::mounts_of(&service.volumes, prefix, volumes)?,
-        data_label: label(DATA_LABEL),
-        budget_label: labelled.budget_label,
-        order_label: labelled.order_label,
+        data: LocalData::from_mounts(&mounts, labelled.data_label.as_deref()),
         hazard: deploy.restart_policy.drain_hazard()?,
-        ..StackService::new(name, mode)
-    };
+        ..labelled
+    });
+    converted.host_ports = host_ports;
     let is_enabled = |check: &Healthcheck| !is_true(&check.disable) && check.test[0] != "NONE";
     if let Some(check) = service.healthcheck.filter(is_enabled) {
         (converted.start_time, converted.start_source) = check.start_time()?;
@@ -284,7 +288,7 @@ fn host_ports(ports: &[Value]) -> Vec<String> {
 }
 
 impl Deploy {
-    fn service_mode(&self) -> Result<ServiceMode, ServiceError> {
+    fn service_mode(&self) -> Result<ServiceMode, String> {
         Ok(match self.mode.as_deref() {
             None | Some("" | "replicated") => {
                 ServiceMode::Replicated(number("replicas", self.replicas.as_ref())?.unwrap_or(1))
@@ -296,25 +300,8 @@ impl Deploy {
     }
 }
 
-impl Placement {
-    fn checked_constraints(&self) -> Result<Vec<String>, ServiceError> {
-        if let Some(text) = self
-            .constraints
-            .iter()
-            .find(|text| Constraint::parse(text).is_none())
-        {
-            return Err(wrong(
-                "a constraint",
-                text,
-                "one such as node.role == worker",
-            ));
-        }
-        Ok(self.constraints.clone())
-    }
-}
-
 impl RestartPolicy {
-    fn drain_hazard(&self) -> Result<Option<DrainHazard>, ServiceError> {
+    fn drain_hazard(&self) -> Result<Option<DrainHazard>, String> {
         let has_limit = number("max_attempts", self.max_attempts.as_ref())?
             .is_some_and(|attempts| attempts > 0);
         Ok(match self.condition.as_deref() {
@@ -329,7 +316,7 @@ impl RestartPolicy {
 
 impl Healthcheck {
     /// Returns the time until a new task is healthy, and the source of that time.
-    fn start_time(&self) -> Result<(Duration, &'static str), ServiceError> {
+    fn start_time(&self) -> Result<(Duration, &'static str), String> {
         let read = |field, text: &Option<String>| {
             text.as_ref()
                 .map_or(Ok(Duration::ZERO), |text| duration(field, text))
@@ -354,7 +341,7 @@ fn is_true(value: &Value) -> bool {
     matches!(text.as_str(), "true" | "yes" | "y" | "on")
 }
 
-fn number(field: &'static str, text: Option<&String>) -> Result<Option<u32>, ServiceError> {
+fn number(field: &str, text: Option<&String>) -> Result<Option<u32>, String> {
     let Some(text) = text else {
         return Ok(None);
     };
@@ -365,7 +352,7 @@ fn number(field: &'static str, text: Option<&String>) -> Result<Option<u32>, Ser
 }
 
 /// Reads `cpus` and `memory`. As in Docker, `512m`, `512MB` and `512MiB` are the same size.
-fn reservations(fields: &Value) -> Result<Resources, ServiceError> {
+fn reservations(fields: &Value) -> Result<Resources, String> {
     let amount = |number: &str, unit: u64| {
         let number = number.trim().parse::<f64>().ok()?;
         (number.is_finite() && number >= 0.0).then(|| (number * unit as f64).round() as u64)
@@ -387,7 +374,7 @@ fn reservations(fields: &Value) -> Result<Resources, ServiceError> {
 }
 
 /// Parses a duration such as `1m30s`.
-fn duration(field: &'static str, text: &str) -> Result<Duration, ServiceError> {
+fn duration(field: &str, text: &str) -> Result<Duration, String> {
     let duration = text
         .parse::<jiff::SignedDuration>()
         .ok()

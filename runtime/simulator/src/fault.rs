@@ -4,11 +4,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use derive_more::Display;
+use itertools::Itertools as _;
 use kit_graph::{format_duration, parse_duration};
 use kit_model::Address;
 
 /// Maximum time in a schedule.
-pub const MAX_FAULT_TIME: Duration = Duration::from_hours(24);
+const MAX_FAULT_TIME: Duration = Duration::from_hours(24);
 
 /// Parameters of a kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +22,16 @@ pub enum Shape {
     Everywhere,
     /// A time, for a change by the operator: `60s`.
     Operator,
+}
+
+impl Shape {
+    pub(crate) const fn has_target(self) -> bool {
+        matches!(self, Self::At | Self::For)
+    }
+
+    pub(crate) const fn has_duration(self) -> bool {
+        matches!(self, Self::For | Self::Everywhere)
+    }
 }
 
 /// Description of a kind of fault.
@@ -235,31 +246,19 @@ impl FaultKind {
             Self::Throttle | Self::Lag | Self::PartialListing | Self::UnknownState | Self::Isolate
         )
     }
-
-    /// Returns the kind with this name.
-    #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
-        FAULTS
-            .iter()
-            .find(|info| info.name == name)
-            .map(|info| info.kind)
-    }
 }
 
 impl FromStr for FaultKind {
     type Err = FaultError;
 
     fn from_str(text: &str) -> Result<Self, FaultError> {
-        Self::named(text).ok_or_else(|| FaultError {
+        let info = FAULTS.iter().find(|info| info.name == text);
+        info.map(|info| info.kind).ok_or_else(|| FaultError {
             text: text.to_owned(),
             why: "unknown kind of fault".to_owned(),
             help: format!(
                 "expected all, none, or {}",
-                FAULTS
-                    .iter()
-                    .map(|info| info.name)
-                    .collect::<Vec<_>>()
-                    .join(", ")
+                FAULTS.iter().map(|info| info.name).join(", ")
             ),
         })
     }
@@ -277,7 +276,7 @@ impl Fault {
             why: why.to_owned(),
             help: format!("for example --{} {}", info.name, info.example()),
         };
-        let has_target = matches!(info.shape, Shape::At | Shape::For);
+        let has_target = info.shape.has_target();
         let (target, when) = match text.rsplit_once('@') {
             Some((target, when)) if has_target => (
                 Some(Target::parse(target).map_err(|why| error(&why))?),
@@ -291,7 +290,7 @@ impl Fault {
             .strip_prefix("boot+")
             .map_or((Origin::Ready, when), |when| (Origin::Boot, when));
         let (at, duration) = match when.split_once('+') {
-            Some(_) if matches!(info.shape, Shape::At | Shape::Operator) => {
+            Some(_) if !info.shape.has_duration() => {
                 return Err(error("it has no duration"));
             }
             Some((at, duration)) => (at, Some(duration)),
@@ -315,9 +314,10 @@ impl Fault {
             .as_ref()
             .map(|target| format!("{target}@"))
             .unwrap_or_default();
-        let duration = match self.kind.info().shape {
-            Shape::For | Shape::Everywhere => format!("+{}", format_duration(self.duration)),
-            Shape::At | Shape::Operator => String::new(),
+        let duration = if self.kind.info().shape.has_duration() {
+            format!("+{}", format_duration(self.duration))
+        } else {
+            String::new()
         };
         let from = if self.from == Origin::Boot {
             "boot+"
@@ -358,7 +358,7 @@ impl Target {
 /// Parses a time.
 ///
 /// # Errors
-/// When it is not a duration, or longer than [`MAX_FAULT_TIME`].
+/// When it is not a duration, or longer than a day.
 pub fn parse_time(text: &str) -> Result<Duration, String> {
     let time = parse_duration(text)
         .map_err(|_| format!("\"{text}\" is not a time, such as 500ms, 60s or 2min"))?;
@@ -380,7 +380,7 @@ mod tests {
             let fault = Fault::parse(info.kind, info.example()).expect(info.name);
             let again = Fault::parse(info.kind, &fault.argument()).expect(info.name);
             assert_eq!(fault, again);
-            assert_eq!(FaultKind::named(info.name), Some(info.kind));
+            assert_eq!(info.name.parse(), Ok(info.kind));
         }
     }
 

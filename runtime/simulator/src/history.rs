@@ -212,19 +212,11 @@ pub(crate) enum Event<'a> {
     /// A controller is about to stop the local Docker Engine, so that another manager becomes
     /// leader.
     TransferringLeadership { member: &'a Address, view: &'a View },
-    /// The status has turned out to be false, in this way.
-    FalseStatus(&'a str),
-    /// A drain took more tasks of a service than its budget.
-    BudgetExceeded(&'a str),
-    /// Kit deleted the data of a service, or moved the service away from it, without consent.
-    DataLost(&'a str),
-    /// The operator has to run a command, and no fault explains that.
-    NeedlessCommand(&'a str),
     /// The plan of a controller has a condition that concerns the space in the cluster state, or
     /// another member.
     Waits(&'a BlockedCondition),
-    /// Anything else.
-    Changed,
+    /// Anything else, with the voters after it.
+    Changed(&'a [kit_sim::SimNode]),
 }
 
 impl History {
@@ -304,10 +296,8 @@ impl History {
     /// Records a committed cluster state.
     pub(crate) fn note_committed(&mut self, state: Arc<ClusterState>, at: Timestamp) {
         self.proposed.clear();
-        for committed in self.epochs.values_mut() {
-            let is_replaced =
-                state.holder != committed.state.holder && state.epoch > committed.state.epoch;
-            if committed.replaced.is_none() && is_replaced {
+        for (_, committed) in self.epochs.range_mut(..state.epoch) {
+            if committed.replaced.is_none() && committed.state.holder != state.holder {
                 committed.replaced = Some((state.epoch, at));
             }
         }

@@ -4,13 +4,22 @@
 //! ```
 //! use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator};
 //!
-//! let cluster = SimulatedCluster::of_size(3, 1).unwrap();
-//! let simulator = Simulator::new(cluster, kit_model::Policy::default());
-//! let kill = Fault::parse(FaultKind::named("kill").unwrap(), "leader@1min").unwrap();
-//! assert_eq!(simulator.run(7, &[kill], Default::default(), false).violation, None);
+//! fn survives_the_loss_of_its_leader(graph: kit_graph::Graph) -> bool {
+//!     let cluster = SimulatedCluster::new(graph).unwrap();
+//!     let simulator = Simulator::new(cluster, kit_model::Policy::default());
+//!     let kill = Fault::parse(FaultKind::Kill, "leader@1min").unwrap();
+//!     let run = simulator.run(7, &[kill], Default::default(), false);
+//!     run.violation.is_none()
+//! }
 //! ```
 
+#[cfg(test)]
+extern crate self as kit_simulator;
+
 mod cluster;
+#[cfg(test)]
+#[path = "../tests/clusters.rs"]
+mod clusters;
 mod compose;
 mod fault;
 mod history;
@@ -22,13 +31,12 @@ mod search;
 mod simulation;
 mod stack;
 
-pub use cluster::{MAX_MACHINES, SimulatedCluster, SimulatedClusterError, shape_of};
+pub use cluster::{SimulatedCluster, SimulatedClusterError};
 pub use compose::{StackError, Stacks, parse_stacks};
 pub use fault::{
-    FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_TIME, Origin, Shape, Target,
-    parse_time,
+    FAULTS, Fault, FaultError, FaultInfo, FaultKind, Origin, Shape, Target, parse_time,
 };
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
-pub use run::{CONVERGENCE_BOUND, Line, Recovery, Run, Simulator, TimelineActor, Totals};
+pub use run::{Line, Recovery, Run, Simulator, TimelineActor, Totals};
 pub use search::SearchNode;
 pub use stack::{DataOutcome, ServiceOutage, StackService};

@@ -80,7 +80,6 @@ impl Random {
 
     /// Returns one of `items`.
     pub(crate) fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
-        let index = usize::try_from(self.below(items.len() as u64)).unwrap_or(0);
-        items.get(index)
+        items.get(self.below(items.len() as u64) as usize)
     }
 }

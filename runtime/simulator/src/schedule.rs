@@ -9,7 +9,7 @@ use std::time::Duration;
 use kit_model::{Address, millis};
 
 use crate::cluster::SimulatedCluster;
-use crate::fault::{Fault, FaultKind, Origin, Shape, Target};
+use crate::fault::{Fault, FaultKind, Origin, Target};
 use crate::random::{Random, Stream};
 
 /// Maximum number of faults.
@@ -29,33 +29,18 @@ const BOOTSTRAP_WINDOW: Duration = Duration::from_mins(3);
 const WINDOW: Duration = Duration::from_mins(8);
 
 /// Returns the schedule of `seed` with faults of these kinds.
-#[must_use]
 pub(crate) fn random_schedule(
     seed: u64,
     cluster: &SimulatedCluster,
     kinds: &BTreeSet<FaultKind>,
 ) -> Vec<Fault> {
-    if kinds.is_empty() {
-        return Vec::new();
-    }
-    let mut random = Random::new(seed, Stream::Schedule);
+    let mut draw = ScheduleGenerator::new(seed, cluster, kinds);
     // One schedule in eight starts with the creation of the cluster.
-    let (from, window) = if random.percent(12) {
-        (Origin::Boot, BOOTSTRAP_WINDOW)
-    } else {
-        (Origin::Ready, WINDOW)
-    };
-    let mut draw = ScheduleGenerator {
-        random,
-        cluster,
-        kinds,
-        from,
-        window,
-        faults: Vec::new(),
-        lost: BTreeSet::new(),
-    };
-    if draw.from == Origin::Boot && draw.random.percent(50) {
-        draw.fault_during_creation();
+    if draw.random.percent(12) {
+        (draw.from, draw.window) = (Origin::Boot, BOOTSTRAP_WINDOW);
+        if draw.random.percent(50) {
+            draw.fault_during_creation();
+        }
     }
     match draw.random.below(20) {
         0..=1 => draw.lose_many(false),
@@ -68,10 +53,9 @@ pub(crate) fn random_schedule(
         14 => draw.change_by_hand_before_replacement(),
         _ => {}
     }
-    let many = draw
-        .random
-        .within(u64::from(draw.faults.is_empty()), MAX_FAULTS - 1);
-    for _ in 0..draw.random.within(u64::from(draw.faults.is_empty()), many) {
+    let least = u64::from(draw.faults.is_empty());
+    let many = draw.random.within(least, MAX_FAULTS - 1);
+    for _ in 0..draw.random.within(least, many) {
         draw.any();
     }
     for _ in 0..MAX_REDRAWS {
@@ -84,27 +68,13 @@ pub(crate) fn random_schedule(
     let kind = [FaultKind::Deploy, FaultKind::DeployData]
         .into_iter()
         .find(|_| services.percent(SERVICES_PERCENT));
-    if let Some(kind) = kind.filter(|_| from == Origin::Ready) {
-        draw.add(kind, None, Duration::ZERO, Duration::ZERO);
+    if let Some(kind) = kind.filter(|_| draw.from == Origin::Ready) {
+        draw.one(kind, Duration::ZERO);
     }
     draw.random = Random::new(seed, Stream::Maintenance);
     draw.maintenance();
-    draw.loads(seed);
-    let mut faults = draw.faults;
-    faults.sort_by_key(|fault| fault.at);
-    faults
+    draw.finish(seed)
 }
-
-/// Kinds with which an operator changes the cluster.
-const CHANGES: [FaultKind; 7] = [
-    FaultKind::Update,
-    FaultKind::Rollback,
-    FaultKind::Scale,
-    FaultKind::Resize,
-    FaultKind::Rename,
-    FaultKind::Replace,
-    FaultKind::Reboot,
-];
 
 /// Returns the dense schedule of `seed`: 8 to 14 events in 2 to 8 minutes, of two kinds of changes and
 /// four other kinds. With so few kinds, one change often overtakes another.
@@ -113,21 +83,14 @@ pub(crate) fn dense_schedule(
     cluster: &SimulatedCluster,
     kinds: &BTreeSet<FaultKind>,
 ) -> Vec<Fault> {
-    let mut draw = ScheduleGenerator {
-        random: Random::new(seed, Stream::Schedule),
-        cluster,
-        kinds,
-        from: Origin::Ready,
-        window: WINDOW,
-        faults: Vec::new(),
-        lost: BTreeSet::new(),
-    };
+    let mut draw = ScheduleGenerator::new(seed, cluster, kinds);
     draw.window = Duration::from_mins(draw.random.within(2, 8));
     let possible = kinds
         .iter()
         .copied()
         .filter(|kind| cluster.can_have(*kind) && *kind != FaultKind::Load);
-    let (changes, others): (Vec<_>, Vec<_>) = possible.partition(|kind| CHANGES.contains(kind));
+    let (changes, others): (Vec<_>, Vec<_>) =
+        possible.partition(|kind| kind.is_change() && *kind != FaultKind::Pin);
     let pools = [&changes, &changes, &others, &others, &others, &others];
     let chosen = Vec::from_iter(
         pools
@@ -141,9 +104,7 @@ pub(crate) fn dense_schedule(
         let at = draw.time();
         draw.any_of(&chosen, at);
     }
-    draw.loads(seed);
-    draw.faults.sort_by_key(|fault| fault.at);
-    draw.faults
+    draw.finish(seed)
 }
 
 struct ScheduleGenerator<'a> {
@@ -157,7 +118,33 @@ struct ScheduleGenerator<'a> {
     lost: BTreeSet<Address>,
 }
 
-impl ScheduleGenerator<'_> {
+impl<'a> ScheduleGenerator<'a> {
+    const fn new(seed: u64, cluster: &'a SimulatedCluster, kinds: &'a BTreeSet<FaultKind>) -> Self {
+        Self {
+            random: Random::new(seed, Stream::Schedule),
+            cluster,
+            kinds,
+            from: Origin::Ready,
+            window: WINDOW,
+            faults: Vec::new(),
+            lost: BTreeSet::new(),
+        }
+    }
+
+    /// Adds a fault without a duration.
+    fn hit(&mut self, kind: FaultKind, target: Target, at: Duration) {
+        self.add(kind, Some(target), at, Duration::ZERO);
+    }
+
+    /// Kills a machine with this probability, or else stops it.
+    fn kill_or_stop(&mut self, percent: u64, target: Target, at: Duration) {
+        let kind = if self.random.percent(percent) {
+            FaultKind::Kill
+        } else {
+            FaultKind::Stop
+        };
+        self.hit(kind, target, at);
+    }
     fn add(&mut self, kind: FaultKind, target: Option<Target>, at: Duration, duration: Duration) {
         if self.kinds.contains(&kind) && self.cluster.can_have(kind) {
             self.faults.push(Fault {
@@ -282,22 +269,18 @@ impl ScheduleGenerator<'_> {
     }
 
     fn one(&mut self, kind: FaultKind, at: Duration) {
-        let duration = match kind.info().shape {
-            Shape::For | Shape::Everywhere => self.duration(kind),
-            Shape::At | Shape::Operator => Duration::ZERO,
+        let shape = kind.info().shape;
+        let duration = if shape.has_duration() {
+            self.duration(kind)
+        } else {
+            Duration::ZERO
         };
         let target = match kind {
             // A cluster with only one or two managers does not survive the loss of one.
             kind if kind.loses_state() && self.from == Origin::Boot => return,
-            FaultKind::Promote => match self.worker() {
-                Some(target) => Some(target),
-                None => return,
-            },
+            FaultKind::Promote => self.worker(),
             kind if kind.loses_state() && self.is_for_worker(kind) => self.worker(),
-            kind if kind.loses_state() => match self.replaceable_manager() {
-                Some(target) => Some(target),
-                None => return,
-            },
+            kind if kind.loses_state() => self.replaceable_manager(),
             FaultKind::UnmanagedResource => Some(self.named_manager()),
             FaultKind::FalseReport => Some(self.reporting_member()),
             FaultKind::Kill
@@ -310,43 +293,32 @@ impl ScheduleGenerator<'_> {
             | FaultKind::Isolate
             | FaultKind::UnknownState
             | FaultKind::FailDocker => Some(self.any_member()),
-            _ => match kind.info().shape {
-                Shape::At | Shape::For => Some(self.manager()),
-                Shape::Everywhere | Shape::Operator => None,
-            },
+            _ => shape.has_target().then(|| self.manager()),
         };
-        self.add(kind, target, at, duration);
+        if target.is_some() || !shape.has_target() {
+            self.add(kind, target, at, duration);
+        }
     }
 
     /// A majority of the managers, or all, fail within seconds.
     fn lose_many(&mut self, all: bool) {
-        let managers = self.cluster.managers().to_vec();
+        let managers = self.cluster.managers();
         let many = if all {
             managers.len()
         } else {
             managers.len() / 2 + 1
         };
-        let skip = usize::try_from(self.random.below(managers.len() as u64)).unwrap_or(0);
+        let skip = self.random.below(managers.len() as u64) as usize;
         let at = self.time();
         for address in managers.iter().cycle().skip(skip).take(many) {
             let at = at + self.random.time_below(Duration::from_secs(25));
-            let kind = if self.random.percent(75) {
-                FaultKind::Kill
-            } else {
-                FaultKind::Stop
-            };
-            self.add(
-                kind,
-                Some(Target::Address(address.clone())),
-                at,
-                Duration::ZERO,
-            );
+            self.kill_or_stop(75, Target::Address(address.clone()), at);
         }
     }
 
     fn faults_during_update(&mut self) {
         let at = self.random.time_below(self.window / 4);
-        self.add(FaultKind::Update, None, at, Duration::ZERO);
+        self.one(FaultKind::Update, at);
         self.some_of(
             &[
                 FaultKind::Kill,
@@ -364,7 +336,7 @@ impl ScheduleGenerator<'_> {
     /// Removes managers and adds them again, with a fault in between.
     fn shrink_and_grow(&mut self) {
         let mut at = self.random.time_below(self.window / 4);
-        self.add(FaultKind::Resize, None, at, Duration::ZERO);
+        self.one(FaultKind::Resize, at);
         self.some_of(
             &[
                 FaultKind::Kill,
@@ -382,7 +354,7 @@ impl ScheduleGenerator<'_> {
         } else {
             FaultKind::Rollback
         };
-        self.add(back, None, at, Duration::ZERO);
+        self.one(back, at);
     }
 
     /// A person changes a node, and then Kit has to replace machines.
@@ -402,10 +374,10 @@ impl ScheduleGenerator<'_> {
             .unwrap_or(Target::Leader);
         let at = at + self.random.time_below(Duration::from_mins(1));
         match self.random.below(3) {
-            0 => self.add(FaultKind::Update, None, at, Duration::ZERO),
-            1 => self.add(FaultKind::Kill, Some(target), at, Duration::ZERO),
+            0 => self.one(FaultKind::Update, at),
+            1 => self.hit(FaultKind::Kill, target, at),
             _ => {
-                self.add(FaultKind::Replace, Some(target), at, Duration::ZERO);
+                self.hit(FaultKind::Replace, target, at);
                 self.one(FaultKind::Replace, at);
             }
         }
@@ -427,24 +399,25 @@ impl ScheduleGenerator<'_> {
         }
     }
 
-    /// The services of a cluster with a range grow and shrink, in addition to the other faults.
-    fn loads(&mut self, seed: u64) {
+    /// Lets the services of a cluster with a range grow and shrink. Returns all faults in order.
+    fn finish(mut self, seed: u64) -> Vec<Fault> {
         let mut groups = self.cluster.spec().groups.values();
-        if self.from == Origin::Boot || groups.all(|group| group.autoscale.is_none()) {
-            return;
+        if self.from == Origin::Ready && groups.any(|group| group.autoscale.is_some()) {
+            self.random = Random::new(seed, Stream::Load);
+            for _ in 0..self.random.within(1, 3) {
+                let at = self.time();
+                self.one(FaultKind::Load, at);
+            }
         }
-        self.random = Random::new(seed, Stream::Load);
-        for _ in 0..self.random.within(1, 3) {
-            let at = self.time();
-            self.one(FaultKind::Load, at);
-        }
+        self.faults.sort_by_key(|fault| fault.at);
+        self.faults
     }
 
     /// The first manager fails while the others join, or an operator commits a change.
     fn fault_during_creation(&mut self) {
         let at = self.time();
         if self.random.percent(70) {
-            self.add(FaultKind::Kill, Some(Target::Leader), at, Duration::ZERO);
+            self.hit(FaultKind::Kill, Target::Leader, at);
         }
         if self.random.percent(50) {
             let at = self.time();
@@ -469,7 +442,7 @@ impl ScheduleGenerator<'_> {
             return;
         }
         for _ in 0..self.random.within(2, 4) {
-            self.add(FaultKind::Kill, Some(target.clone()), at, Duration::ZERO);
+            self.hit(FaultKind::Kill, target.clone(), at);
             at += self.random.time_within(5_000, 120_000);
         }
     }
@@ -478,12 +451,7 @@ impl ScheduleGenerator<'_> {
     fn lost_answers_during_repair(&mut self) {
         let at = self.time();
         let target = self.any_member();
-        let kind = if self.random.percent(70) {
-            FaultKind::Kill
-        } else {
-            FaultKind::Stop
-        };
-        self.add(kind, Some(target), at, Duration::ZERO);
+        self.kill_or_stop(70, target, at);
         self.some_of(
             &[
                 FaultKind::LoseReply,
@@ -506,7 +474,7 @@ impl ScheduleGenerator<'_> {
     fn partitioned_leader(&mut self) {
         let at = self.time();
         let target = self.any_member();
-        self.add(FaultKind::Kill, Some(target), at, Duration::ZERO);
+        self.hit(FaultKind::Kill, target, at);
         let at = at + self.random.time_below(Duration::from_secs(40));
         let kinds = [
             FaultKind::Cut,
@@ -559,40 +527,30 @@ pub(crate) fn shrink(schedule: &[Fault], mut breaks: impl FnMut(&[Fault]) -> boo
         trials <= MAX_TRIALS && breaks(candidate)
     };
     let mut best = schedule.to_vec();
-    drop_parts(&mut best, &mut holds);
+    remove_faults(&mut best, &mut holds);
     shorten(&mut best, &mut holds);
     round(&mut best, &mut holds);
     best
 }
 
-/// Removes halves of the schedule first, then smaller parts, then single faults.
-fn drop_parts(best: &mut Vec<Fault>, holds: &mut impl FnMut(&[Fault]) -> bool) {
-    let mut size = best.len().div_ceil(2).max(1);
-    while !best.is_empty() {
-        let mut dropped = false;
-        let mut from = 0;
-        while from < best.len() {
-            let to = (from + size).min(best.len());
-            let candidate: Vec<Fault> = best[..from].iter().chain(&best[to..]).cloned().collect();
-            if holds(&candidate) {
-                *best = candidate;
-                dropped = true;
+/// Removes one fault after the other, until each one is needed.
+fn remove_faults(best: &mut Vec<Fault>, holds: &mut impl FnMut(&[Fault]) -> bool) {
+    let mut is_shorter = true;
+    while std::mem::take(&mut is_shorter) {
+        for index in (0..best.len()).rev() {
+            let fault = best.remove(index);
+            if holds(best) {
+                is_shorter = true;
             } else {
-                from = to;
+                best.insert(index, fault);
             }
-        }
-        if size > 1 {
-            size = size.div_ceil(2);
-        } else if !dropped {
-            return;
         }
     }
 }
 
 fn shorten(best: &mut [Fault], holds: &mut impl FnMut(&[Fault]) -> bool) {
     for index in 0..best.len() {
-        // 17 steps reduce a day to a second.
-        for _ in 0..17 {
+        loop {
             let mut candidate = best.to_vec();
             candidate[index].duration = Duration::from_millis(millis(best[index].duration) / 2);
             if candidate[index].duration < Duration::from_secs(1) || !holds(&candidate) {
@@ -640,6 +598,7 @@ mod tests {
 
     use super::{MAX_TRIALS, random_schedule, shrink};
     use crate::cluster::SimulatedCluster;
+    use crate::clusters::Shapes as _;
     use crate::fault::{FAULTS, Fault, FaultKind, Origin, Target};
 
     #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kit_model::{Address, Role, Timestamp};
 
-use crate::{Fault, FaultKind, Origin, Run, Shape, SimulatedCluster, Simulator, Target};
+use crate::{Fault, FaultKind, Origin, Run, SimulatedCluster, Simulator, Target};
 
 /// Time in which a cluster has shrunk, before it grows again.
 const SHRINKING_TIME: Duration = Duration::from_mins(10);
@@ -147,9 +147,7 @@ impl SearchNode {
         target: Option<&Address>,
     ) -> bool {
         use FaultKind::{Demote, Deploy, DeployData, Promote, StaleVoter};
-        if !cluster.can_have(kind)
-            || target.is_some() != matches!(kind.info().shape, Shape::At | Shape::For)
-        {
+        if !cluster.can_have(kind) || target.is_some() != kind.info().shape.has_target() {
             return false;
         }
         let role = target

@@ -3,38 +3,20 @@
 use std::time::Duration;
 
 use kit_model::{
-    Address, DrainHazard, LocalData, Mount, MountKind, Resources, START_FIRST, ServiceMode,
+    Address, LocalData, PublishedPort, Resources, START_FIRST, ServiceMode, SwarmService,
     serde_millis,
 };
 
-/// Service that runs in the simulated Swarm. Times are milliseconds.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Service that runs in the simulated Swarm.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StackService {
-    pub name: String,
-    /// Its mode. Jobs are not simulated.
-    pub mode: ServiceMode,
-    /// Its placement constraints. Simulated nodes have a role, the labels of their group, and a
-    /// host name such as `managers-m1`.
-    pub constraints: Vec<String>,
-    /// Maximum number of its tasks on one node.
-    pub max_per_node: Option<u32>,
-    /// Reservations of each task.
-    pub reserved: Resources,
+    /// The service as Docker lists it, without tasks. Jobs are not simulated, and restarts are not
+    /// counted. For constraints, nodes have a role, the labels of their group, and a host name such
+    /// as `managers-m1`.
+    pub listed: SwarmService,
     /// Ports that each task publishes on its node, such as `80/tcp`. No other service can use them
-    /// there. With a port, [`Self::max_per_node`] must be 1.
+    /// there. With a port, `max_per_node` must be 1.
     pub host_ports: Vec<String>,
-    /// TCP port that it publishes through the routing mesh.
-    pub ingress_port: Option<u16>,
-    /// Its volumes and bind mounts.
-    pub mounts: Vec<Mount>,
-    /// Value of [`kit_model::DATA_LABEL`].
-    pub data_label: Option<String>,
-    /// Value of [`kit_model::BUDGET_LABEL`].
-    pub budget_label: Option<String>,
-    /// Value of [`kit_model::ORDER_LABEL`].
-    pub order_label: Option<String>,
-    /// Its restart policy, if a drain can end it. The simulated Swarm counts no attempts.
-    pub hazard: Option<DrainHazard>,
     /// Time from the scheduling of a task until it is healthy.
     pub start_time: Duration,
     /// Source of that time, for the report.
@@ -45,47 +27,30 @@ pub struct StackService {
     pub stop_source: &'static str,
     /// True if its tasks fail on each machine with another configuration than the first revision's.
     pub fails_on_new_machines: bool,
-    /// True if [`Self::ingress_port`] does not answer on those machines, as without IPVS.
+    /// True if its ports of the routing mesh do not answer on those machines, as without IPVS.
     pub is_silent_on_new_machines: bool,
 }
 
 impl StackService {
-    /// Returns a service without constraints, whose tasks start and stop in two seconds.
+    /// Returns a service whose tasks start and stop in two seconds.
     #[must_use]
-    pub fn new(name: impl Into<String>, mode: ServiceMode) -> Self {
+    pub fn new(listed: SwarmService) -> Self {
         Self {
-            name: name.into(),
-            mode,
-            constraints: Vec::new(),
-            max_per_node: None,
-            reserved: Resources::NONE,
-            host_ports: Vec::new(),
-            mounts: Vec::new(),
-            data_label: None,
-            budget_label: None,
-            order_label: None,
-            hazard: None,
+            listed,
             start_time: Duration::from_secs(2),
             start_source: "a guess",
             stop_time: Duration::from_secs(2),
             stop_source: "a guess",
-            fails_on_new_machines: false,
-            ingress_port: None,
-            is_silent_on_new_machines: false,
+            ..Self::default()
         }
-    }
-
-    /// Returns the places of its data.
-    pub(crate) fn data(&self) -> Vec<LocalData> {
-        LocalData::from_mounts(&self.mounts, self.data_label.as_deref())
     }
 
     /// Returns its availability at the start, with these numbers of tasks.
     pub(crate) fn first_outage(&self, running: u32, unplaced: u32) -> ServiceOutage {
-        let fits = unplaced == 0 && (running > 0 || self.mode != ServiceMode::Global);
+        let fits = unplaced == 0 && (running > 0 || self.listed.mode != ServiceMode::Global);
         ServiceOutage {
-            service: self.name.clone(),
-            data: self.data(),
+            service: self.listed.name.clone(),
+            data: self.listed.data.clone(),
             fewest_tasks: running,
             first_tasks: running,
             unplaced_tasks: unplaced,
@@ -100,14 +65,16 @@ impl StackService {
 
     /// Describes the node that a task needs.
     fn placement(&self) -> String {
-        let constraints = self.constraints.iter().map(|text| format!("`{text}`"));
+        let listed = &self.listed;
+        let constraints = listed.constraints.iter().map(|text| format!("`{text}`"));
         let ports = self
             .host_ports
             .iter()
             .map(|port| format!("the free host port {port}"));
-        let limit = self.max_per_node.filter(|_| self.host_ports.is_empty());
+        let limit = listed.max_per_node.filter(|_| self.host_ports.is_empty());
         let limit = limit.map(|max| format!("room within `max_replicas_per_node: {max}`"));
-        let free = (self.reserved != Resources::NONE).then(|| format!("{} free", self.reserved));
+        let free =
+            (listed.reserved != Resources::NONE).then(|| format!("{} free", listed.reserved));
         let needs = Vec::from_iter(constraints.chain(ports).chain(limit).chain(free));
         if needs.is_empty() {
             "an active node".to_owned()
@@ -120,55 +87,37 @@ impl StackService {
 /// Returns the services of `--deploy`: one of each kind that the planner treats differently. The
 /// database is pinned to the last manager.
 pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
-    let replicated = |name, replicas| StackService::new(name, ServiceMode::Replicated(replicas));
+    let mut api = replicated("api", 8);
+    api.start_time = Duration::from_secs(10);
+
+    let mut db = replicated("db", 1);
     let pinned = managers
         .last()
         .map(|manager| format!("node.hostname=={}", manager.host_name()));
-    vec![
-        StackService::new("agent", ServiceMode::Global),
-        StackService {
-            start_time: Duration::from_secs(10),
-            ..replicated("api", 8)
-        },
-        StackService {
-            constraints: pinned.into_iter().collect(),
-            ..replicated("db", 1)
-        },
-        StackService {
-            start_time: Duration::from_secs(20),
-            order_label: Some(START_FIRST.to_owned()),
-            ..replicated("proxy", 1)
-        },
-        StackService {
-            max_per_node: Some(1),
-            constraints: vec!["node.role==worker".to_owned()],
-            ..replicated("queue", 2)
-        },
-        StackService {
-            start_time: Duration::from_secs(40),
-            ingress_port: Some(8080),
-            ..replicated("web", 2)
-        },
-    ]
+    db.listed.constraints.extend(pinned);
+
+    let mut proxy = replicated("proxy", 1);
+    proxy.start_time = Duration::from_secs(20);
+    proxy.listed.order_label = Some(START_FIRST.to_owned());
+
+    let mut queue = replicated("queue", 2);
+    queue.listed.max_per_node = Some(1);
+    queue.listed.constraints = vec!["node.role==worker".to_owned()];
+
+    let mut web = replicated("web", 2);
+    web.start_time = Duration::from_secs(40);
+    web.listed.ports = vec![PublishedPort {
+        number: 8080,
+        protocol: "tcp".to_owned(),
+        is_ingress: true,
+    }];
+
+    let agent = StackService::new(SwarmService::new("agent", ServiceMode::Global));
+    vec![agent, api, db, proxy, queue, web]
 }
 
-/// Returns services of different sizes for workers with 2 CPUs and 4 GiB.
-pub(crate) fn stack_with_reservations() -> Vec<StackService> {
-    let service = |name, mode, cpus, mebibytes: u64| StackService {
-        constraints: vec!["node.role==worker".to_owned()],
-        reserved: Resources::new(cpus, mebibytes << 20),
-        ..StackService::new(name, mode)
-    };
-    vec![
-        service("agent", ServiceMode::Global, 0, 256),
-        service("api", ServiceMode::Replicated(2), 0, 1536),
-        service("encoder", ServiceMode::Replicated(1), 1, 2048),
-        StackService {
-            start_time: Duration::from_secs(20),
-            order_label: Some(START_FIRST.to_owned()),
-            ..service("proxy", ServiceMode::Replicated(1), 0, 512)
-        },
-    ]
+fn replicated(name: &str, replicas: u32) -> StackService {
+    StackService::new(SwarmService::new(name, ServiceMode::Replicated(replicas)))
 }
 
 /// Availability of a service from the time when the cluster was first ready.
@@ -218,25 +167,17 @@ pub enum DataOutcome {
 
 /// Returns the services of `--deploy-data`: one for each kind of disk, and one with two copies.
 pub(crate) fn stack_with_data() -> Vec<StackService> {
-    let service = |name: &str, replicas, role: &str, kind| StackService {
-        constraints: vec![format!("node.role=={role}")],
-        mounts: vec![Mount {
-            kind,
-            source: if kind == MountKind::Bind {
-                "/srv/files"
-            } else {
-                name
-            }
-            .to_owned(),
-            ..Mount::default()
-        }],
-        ..StackService::new(name, ServiceMode::Replicated(replicas))
+    let service = |name, replicas, role: &str, data| {
+        let mut service = replicated(name, replicas);
+        service.listed.constraints = vec![format!("node.role=={role}")];
+        service.listed.data = vec![data];
+        service
     };
     vec![
-        service("admin", 1, "manager", MountKind::Volume),
-        service("db", 1, "worker", MountKind::Volume),
-        service("files", 1, "manager", MountKind::Bind),
-        service("search", 2, "manager", MountKind::Volume),
-        StackService::new("web", ServiceMode::Replicated(2)),
+        service("admin", 1, "manager", LocalData::Volume("admin".into())),
+        service("db", 1, "worker", LocalData::Volume("db".into())),
+        service("files", 1, "manager", LocalData::Path("/srv/files".into())),
+        service("search", 2, "manager", LocalData::Volume("search".into())),
+        replicated("web", 2),
     ]
 }

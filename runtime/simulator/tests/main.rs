@@ -1,5 +1,6 @@
 //! Tests of the simulator, in one program.
 
+mod clusters;
 mod mutations;
 mod regressions;
 mod services;

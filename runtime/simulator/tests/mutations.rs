@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use kit_graph::{Member, Population, Properties};
 use kit_model::{Policy, ServiceMode};
-use kit_simulator::{FAULTS, Fault, INVARIANTS, Run, SimulatedCluster, Simulator, StackService};
+use kit_simulator::{FAULTS, Fault, INVARIANTS, Run, SimulatedCluster, Simulator, TimelineActor};
+
+use crate::clusters::{Shapes as _, service};
 
 const TABLE: &str = include_str!("mutations.md");
 
@@ -286,11 +288,15 @@ fn find_breach(mutation: &Mutation) {
     let clusters = clusters(mutation);
     for seed in 1..=MAX_SEEDS {
         let run = run(mutation, &clusters, seed);
-        let mut breaches = run.violation.iter().chain(&run.also_broken);
-        if let Some(violation) =
-            breaches.find(|violation| mutation.invariants.contains(&violation.invariant))
-        {
-            println!("breach {seed} {}: {}", violation.invariant, violation.what);
+        // One event may break several invariants.
+        let others = run.lines.iter().filter_map(|line| match line.who {
+            TimelineActor::Invariant(name) => Some((name, &line.what)),
+            _ => None,
+        });
+        let first = run.violation.iter().map(|it| (it.invariant, &it.what));
+        let mut breaches = first.chain(others);
+        if let Some((name, what)) = breaches.find(|(name, _)| mutation.invariants.contains(name)) {
+            println!("breach {seed} {name}: {what}");
             return;
         }
     }
@@ -316,7 +322,7 @@ fn run(mutation: &Mutation, clusters: &[Simulator], seed: u64) -> Run {
         Some(schedule) => scheduled(schedule).1,
         None => cluster.schedule(seed, &FAULTS.iter().map(|info| info.kind).collect()),
     };
-    cluster.run(seed, &faults, Duration::ZERO, false)
+    cluster.run(seed, &faults, Duration::ZERO, true)
 }
 
 fn of_size(managers: u32, workers: u32) -> SimulatedCluster {
@@ -343,12 +349,9 @@ fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
             SimulatedCluster::of_hosts(managers, number(workers)).expect(text)
         }
         false if workers.ends_with("with a stack") => {
-            let web = StackService::new("web", ServiceMode::Replicated(number(workers)));
-            let web = StackService {
-                start_time: Duration::from_secs(40),
-                budget_label: Some("1".to_owned()),
-                ..web
-            };
+            let mut web = service("web", ServiceMode::Replicated(number(workers)), &[]);
+            web.start_time = Duration::from_secs(40);
+            web.listed.budget_label = Some("1".to_owned());
             of_size(managers, number(workers)).with_stack(&[web])
         }
         false if workers.ends_with("with volumes") => of_size(managers, 0)

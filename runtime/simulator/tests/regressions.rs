@@ -1,9 +1,13 @@
 //! Schedules that broke an invariant in the past.
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kit_model::Policy;
-use kit_simulator::{Fault, FaultKind, SearchNode, SimulatedCluster, Simulator, shape_of};
+use kit_simulator::{Fault, FaultKind, SearchNode, SimulatedCluster, Simulator};
+
+use crate::clusters::{Shapes as _, shape_of};
 
 /// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first
 /// three, the seed selects the cluster. `--no-tokens`, `--dense` or `--autoscale` at the start is
@@ -16,12 +20,21 @@ fn shapes_without_tokens() -> Vec<SimulatedCluster> {
     shapes.into_iter().map(|it| it.without_tokens()).collect()
 }
 
+/// Returns simulators that create their cluster on first use, and only once.
+fn simulators(
+    clusters: Vec<SimulatedCluster>,
+) -> Vec<LazyCell<Simulator, impl FnOnce() -> Simulator>> {
+    let simulator = |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
+    clusters.into_iter().map(simulator).collect()
+}
+
 #[test]
 fn fixed_schedules_break_nothing() {
-    let shapes = SimulatedCluster::shapes().expect("the clusters");
-    let shapes_without_tokens = shapes_without_tokens();
-    let combinations = SimulatedCluster::combinations().expect("the clusters");
-    let autoscaled = SimulatedCluster::autoscaled().expect("the clusters");
+    let shapes = simulators(SimulatedCluster::shapes().expect("the clusters"));
+    let shapes_without_tokens = simulators(shapes_without_tokens());
+    let combinations = simulators(SimulatedCluster::combinations().expect("the clusters"));
+    let autoscaled = simulators(SimulatedCluster::autoscaled().expect("the clusters"));
+    let mut by_size = BTreeMap::new();
     let mut broken = Vec::new();
     for line in SCHEDULES
         .lines()
@@ -39,28 +52,26 @@ fn fixed_schedules_break_nothing() {
         let faults: Vec<Fault> = words[numbers.len()..]
             .chunks(2)
             .map(|pair| {
-                let kind = FaultKind::named(pair[0].trim_start_matches("--")).expect(line);
+                let kind = pair[0].trim_start_matches("--").parse().expect(line);
                 Fault::parse(kind, pair[1]).expect(line)
             })
             .collect();
-        let (cluster, seed) = match numbers[..] {
-            [seed] => (shape_of(seed.into(), shapes).expect(line).clone(), seed),
-            [managers, workers, 0, seed] => (
-                SimulatedCluster::of_size(managers, workers).expect(line),
-                seed,
-            ),
+        let (simulator, seed) = match numbers[..] {
+            [seed] => (&**shape_of(seed.into(), shapes).expect(line), seed),
             [managers, workers, members, seed] => {
-                let cluster = SimulatedCluster::of_size(managers, workers).expect(line);
-                (cluster.with_service(members).expect(line), seed)
+                let create = || {
+                    let mut cluster = SimulatedCluster::of_size(managers, workers).expect(line);
+                    if members > 0 {
+                        cluster = cluster.with_service(members).expect(line);
+                    }
+                    Simulator::new(cluster, Policy::default())
+                };
+                let known = by_size.entry((managers, workers, members));
+                (&*known.or_insert_with(create), seed)
             }
             _ => panic!("expected one or four numbers: {line}"),
         };
-        let run = Simulator::new(cluster, Policy::default()).run(
-            seed.into(),
-            &faults,
-            Duration::ZERO,
-            false,
-        );
+        let run = simulator.run(seed.into(), &faults, Duration::ZERO, false);
         broken.extend(
             run.violation
                 .map(|violation| format!("{line}\n  {violation}")),
@@ -87,7 +98,6 @@ fn unlisted_creation_is_not_repeated() {
         SimulatedCluster::new(graph).expect("a cluster"),
         Policy::default(),
     );
-    assert_eq!(simulator.violation(), None);
     let fault = |kind, text: &str| Fault::parse(kind, text).expect("a fault");
     for seed in [3, 7] {
         for update in (436..=460).step_by(2) {
@@ -105,11 +115,10 @@ fn unlisted_creation_is_not_repeated() {
 
 #[test]
 fn cloud_without_tokens_breaks_nothing() {
-    let shapes = shapes_without_tokens();
+    let shapes = simulators(shapes_without_tokens());
     let kinds = kit_simulator::FAULTS.iter().map(|info| info.kind).collect();
     for seed in 1..=200 {
-        let cluster = shape_of(seed, &shapes).expect("a cluster").clone();
-        let simulator = Simulator::new(cluster, Policy::default());
+        let simulator = shape_of(seed, &shapes).expect("a cluster");
         let run = simulator.run(
             seed,
             &simulator.schedule(seed, &kinds),
@@ -316,7 +325,8 @@ fn with_groups(groups: u32, workers: u32) -> Simulator {
 
 #[test]
 fn cluster_with_many_groups_converges() {
-    assert_eq!(with_groups(150, 1).violation(), None);
+    let run = with_groups(150, 1).run(0, &[], Duration::ZERO, false);
+    assert_eq!(run.violation, None);
 }
 
 #[test]

@@ -1,27 +1,30 @@
 //! Updates of a Swarm with services.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use kit_model::{Mount, Policy, Resources, ServiceMode};
+use kit_model::{LocalData, Policy, Resources, ServiceMode};
 use kit_simulator::{
-    DataOutcome, FAULTS, Fault, FaultKind, Run, SimulatedCluster, Simulator, StackService, shape_of,
+    DataOutcome, FAULTS, Fault, FaultKind, Run, SimulatedCluster, Simulator, StackService,
 };
+
+use crate::clusters::{Shapes as _, service, shape_of};
 
 /// Two replicas that need 40 s to start, a global service, and a database that is pinned to a
 /// manager.
 fn stack() -> [StackService; 3] {
-    let pinned = vec!["node.hostname == managers-m2".to_owned()];
     [
         StackService {
             start_time: Duration::from_secs(40),
-            ..StackService::new("web", ServiceMode::Replicated(2))
+            ..service("web", ServiceMode::Replicated(2), &[])
         },
-        StackService::new("agent", ServiceMode::Global),
-        StackService {
-            constraints: pinned,
-            ..StackService::new("db", ServiceMode::Replicated(1))
-        },
+        service("agent", ServiceMode::Global, &[]),
+        service(
+            "db",
+            ServiceMode::Replicated(1),
+            &["node.hostname == managers-m2"],
+        ),
     ]
 }
 
@@ -140,16 +143,11 @@ fn moves_and_their_rollback_create_no_machine_and_stop_no_service() {
 
 #[test]
 fn update_keeps_the_data_of_members_and_asks_before_it_deletes_that_of_workers() {
-    let with_volume = |role: &str, replicas| StackService {
-        constraints: vec![format!("node.role=={role}")],
-        mounts: vec![Mount {
-            source: "data".to_owned(),
-            ..Mount::default()
-        }],
-        ..StackService::new(
-            format!("{role}-{replicas}"),
-            ServiceMode::Replicated(replicas),
-        )
+    let with_volume = |role: &str, replicas| {
+        let (name, constraint) = (format!("{role}-{replicas}"), format!("node.role=={role}"));
+        let mut service = service(&name, ServiceMode::Replicated(replicas), &[&constraint]);
+        service.listed.data = vec![LocalData::Volume("data".to_owned())];
+        service
     };
     let run = update(&[
         with_volume("manager", 1),
@@ -163,21 +161,23 @@ fn update_keeps_the_data_of_members_and_asks_before_it_deletes_that_of_workers()
     assert_eq!(run.totals.stops, 0);
 }
 
-/// Runs `count = 2..=10` with four replicas that fill two workers. Returns the changes of the count.
-fn counts_of(faults: &[(FaultKind, &str)]) -> (Run, Vec<String>) {
-    let web = StackService {
-        constraints: vec!["node.role==worker".to_owned()],
-        reserved: Resources::new(0, 1536 << 20),
-        ..StackService::new("web", ServiceMode::Replicated(4))
-    };
+/// Simulates `count = 2..=10` with four replicas that fill two workers.
+static FULL_WORKERS: LazyLock<Simulator> = LazyLock::new(|| {
+    let mut web = service("web", ServiceMode::Replicated(4), &["node.role==worker"]);
+    web.listed.reserved = Resources::new(0, 1536 << 20);
     let cluster = SimulatedCluster::of_size(3, 2).and_then(|cluster| cluster.with_range(2, 10));
     let cluster = cluster.expect("a cluster").with_stack(&[web]);
     let cluster = cluster.with_node_size(Resources::new(2, 4 << 30));
+    Simulator::new(cluster, Policy::default())
+});
+
+/// Runs [`FULL_WORKERS`], and returns the changes of the count.
+fn counts_of(faults: &[(FaultKind, &str)]) -> (Run, Vec<String>) {
     let faults = faults
         .iter()
         .map(|(kind, at)| Fault::parse(*kind, at).expect("a fault"));
     let faults = Vec::from_iter(faults);
-    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
+    let run = FULL_WORKERS.run(0, &faults, Duration::ZERO, true);
     assert_eq!(run.violation, None);
     let lines = run.lines.iter();
     let changes = lines.filter_map(|line| line.what.strip_prefix("count changed from "));

@@ -10,10 +10,11 @@ use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use kit_graph::{Graph, Secrets, sha256_hex};
 use kit_model::{Address, ClusterUid, Epoch, NodeId, Spec, StoreError, Timestamp};
+use kit_system::PathError;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -60,8 +61,8 @@ pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 #[derive(Debug, Error)]
 pub enum BackupError {
     /// A file of Docker cannot be read or written.
-    #[error("{}: {source}", path.display())]
-    File { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    File(#[from] PathError),
     /// A request to Docker failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
@@ -98,15 +99,6 @@ pub enum BackupError {
     /// Docker could not start from the Raft state, or would lose changes.
     #[error(transparent)]
     Raft(#[from] RaftError),
-}
-
-impl BackupError {
-    fn at(path: &Path) -> impl Fn(io::Error) -> Self {
-        move |source| Self::File {
-            path: path.to_owned(),
-            source,
-        }
-    }
 }
 
 /// Origin of a backup.
@@ -290,7 +282,7 @@ impl Backup {
     pub fn unpack(&self, data_directory: &Path) -> Result<(), BackupError> {
         let create_directory = |path: &Path| {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
-            created.map_err(BackupError::at(path))
+            created.map_err(PathError::at(path))
         };
         create_directory(&data_directory.join(SNAPSHOTS))?;
         for (name, bytes) in self.files.iter().filter(|it| it.0.starts_with("swarm/")) {
@@ -301,7 +293,7 @@ impl Backup {
             options
                 .open(&path)
                 .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
-                .map_err(BackupError::at(&path))?;
+                .map_err(PathError::at(&path))?;
         }
         Ok(())
     }

@@ -1,85 +1,57 @@
 //! Requests that change the Swarm: a node's role, availability and labels, the removal of a node,
 //! and temporary settings of services.
 
-use bollard::models::{NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum};
-use bollard::query_parameters::{DeleteNodeOptions, UpdateNodeOptions};
-use kit_model::{
-    Action, Admission, Availability, Call, CallError, ErrorClass, Node, NodeId, NodeRole, Outcome,
-};
+use bollard::query_parameters::DeleteNodeOptions;
+use kit_model::{Action, Admission, Call, CallError, ErrorClass, Node, NodeId, Outcome};
+use serde_json::{Value, json};
 
-use crate::engine::{CALL_TIMEOUT, Engine, EngineError, words_of};
+use crate::engine::{CALL_TIMEOUT, Engine, EngineError, if_exists, words_of};
 use crate::manager::SwarmError;
 use crate::service_change;
 
 /// Sends one request. It changes only the version of the node that the call has. All other settings
 /// of the node stay.
 pub(crate) async fn send(engine: &Engine, call: &Call, admission: Admission<'_>) -> Outcome {
-    match &call.action {
+    let (node, version, setting, value) = match &call.action {
         Action::SetAvailability {
             node,
             version,
             availability,
-        } => {
-            change(engine, node, *version, admission, |spec| {
-                set_availability(spec, *availability)
-            })
-            .await
-        }
+        } => (node, version, "Availability", json!(availability)),
         Action::SetRole {
             node,
             version,
             role,
-        } => {
-            let wanted = match role {
-                NodeRole::Manager => NodeSpecRoleEnum::MANAGER,
-                NodeRole::Worker => NodeSpecRoleEnum::WORKER,
-            };
-            change(engine, node, *version, admission, |spec| {
-                spec.role = Some(wanted)
-            })
-            .await
-        }
+        } => (node, version, "Role", json!(role)),
         Action::SetLabels {
             node,
             version,
             labels,
-        } => {
-            let wanted = labels
-                .iter()
-                .map(|(name, value)| (name.clone(), value.clone()))
-                .collect();
-            change(engine, node, *version, admission, |spec| {
-                spec.labels = Some(wanted)
-            })
-            .await
-        }
-        Action::RemoveNode { node, force } => remove(engine, node, *force, admission).await,
+        } => (node, version, "Labels", json!(labels)),
+        Action::RemoveNode { node, force } => return remove(engine, node, *force, admission).await,
         Action::ChangeService {
             service,
             version,
             change,
-        } => service_change::send(engine, service, *version, change, admission).await,
-        other => refused(
-            ErrorClass::Fatal,
-            "Unimplemented",
-            &format!("\"{}\" is not a request for the Swarm", other.verb()),
-        ),
-    }
+        } => {
+            return service_change::send(engine, service, *version, change, admission).await;
+        }
+        other => {
+            let why = format!("\"{}\" is not a request for the Swarm", other.verb());
+            return refused(ErrorClass::Fatal, "Unimplemented", &why);
+        }
+    };
+    change(engine, node, *version, admission, |spec| {
+        spec[setting] = value
+    })
+    .await
 }
 
-pub(crate) fn set_availability(spec: &mut NodeSpec, availability: Availability) {
-    spec.availability = Some(match availability {
-        Availability::Active => NodeSpecAvailabilityEnum::ACTIVE,
-        Availability::Pause => NodeSpecAvailabilityEnum::PAUSE,
-        Availability::Drain => NodeSpecAvailabilityEnum::DRAIN,
-    });
-}
-
-/// Changes a node for an operator, who needs no lease.
+/// Changes the specification of a node for an operator, who needs no lease.
 pub(crate) async fn edit_node(
     engine: &Engine,
     node: &Node,
-    edit: impl FnOnce(&mut NodeSpec),
+    edit: impl FnOnce(&mut Value),
 ) -> Result<(), SwarmError> {
     match change(engine, &node.id, node.version, &|| Ok(()), edit).await {
         Outcome::Done => Ok(()),
@@ -95,48 +67,46 @@ async fn change(
     node: &NodeId,
     version: u64,
     admission: Admission<'_>,
-    change: impl FnOnce(&mut NodeSpec),
+    change: impl FnOnce(&mut Value),
 ) -> Outcome {
-    let found = match engine
-        .send_request(CALL_TIMEOUT, async |docker| {
-            docker.inspect_node(node.as_str()).await
-        })
-        .await
-    {
-        Ok(found) => found,
-        Err(error) if error.is_missing(node.as_str()) => return no_such_node(node),
+    let mut found = match engine.inspect("nodes", node.as_str()).await {
+        Ok(Some(found)) => found,
+        Ok(None) => {
+            return refused(
+                ErrorClass::Fatal,
+                "NotFound",
+                &format!("the Swarm has no node {node}"),
+            );
+        }
         Err(error) => return Outcome::NotSent(format!("cannot read node {node}: {error}")),
     };
-    let current = found.version.and_then(|version| version.index);
-    let Some(mut spec) = found.spec else {
+    let before = found["Spec"].clone();
+    if !before.is_object() {
         return Outcome::NotSent(format!(
             "the Swarm returned node {node} without its settings"
         ));
-    };
+    }
     // The Swarm would refuse the update, too.
-    if current != Some(version) {
+    if found["Version"]["Index"] != version {
         return out_of_sequence();
     }
-    let before = spec.clone();
-    change(&mut spec);
-    if spec == before {
+    change(&mut found["Spec"]);
+    if found["Spec"] == before {
         return Outcome::Done;
     }
-    let Ok(named) = i64::try_from(version) else {
-        return out_of_sequence();
-    };
-    if let Err(why) = admission() {
-        return Outcome::NotSent(why);
-    }
-    let options = UpdateNodeOptions { version: named };
-    let sent = engine
-        .send_request(CALL_TIMEOUT, async |docker| {
-            docker.update_node(node.as_str(), spec, options).await
-        })
-        .await;
-    match sent {
-        Err(error) if error.is_missing(node.as_str()) => no_such_node(node),
-        sent => outcome_of(sent),
+    write(engine, "nodes", &found, admission).await
+}
+
+/// Updates an object of a `collection`, such as `services`, if it still has its version.
+pub(crate) async fn write(
+    engine: &Engine,
+    collection: &str,
+    object: &Value,
+    admission: Admission<'_>,
+) -> Outcome {
+    match admission() {
+        Ok(()) => outcome_of(engine.update(collection, object).await),
+        Err(why) => Outcome::NotSent(why),
     }
 }
 
@@ -151,11 +121,8 @@ async fn remove(engine: &Engine, node: &NodeId, force: bool, admission: Admissio
             docker.delete_node(node.as_str(), options).await
         })
         .await;
-    match sent {
-        // The node is gone already.
-        Err(error) if error.is_missing(node.as_str()) => Outcome::Done,
-        sent => outcome_of(sent),
-    }
+    // The node may be gone already.
+    outcome_of(if_exists(node.as_str(), sent).map(drop))
 }
 
 pub(crate) fn out_of_sequence() -> Outcome {
@@ -163,7 +130,7 @@ pub(crate) fn out_of_sequence() -> Outcome {
 }
 
 /// Returns what the answer to a versioned update means.
-pub(crate) fn outcome_of(sent: Result<(), EngineError>) -> Outcome {
+fn outcome_of(sent: Result<(), EngineError>) -> Outcome {
     match sent {
         Ok(()) => Outcome::Done,
         Err(error) if error.is_out_of_sequence() => out_of_sequence(),
@@ -189,14 +156,6 @@ fn code_of(status: u16, message: &str) -> String {
     code.map_or_else(|| status.to_string(), |(code, _)| code.to_owned())
 }
 
-fn no_such_node(node: &NodeId) -> Outcome {
-    refused(
-        ErrorClass::Fatal,
-        "NotFound",
-        &format!("the Swarm has no node {node}"),
-    )
-}
-
 fn refused(class: ErrorClass, code: &str, message: &str) -> Outcome {
     Outcome::Refused(CallError {
         class,
@@ -207,7 +166,7 @@ fn refused(class: ErrorClass, code: &str, message: &str) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{Authority, BootInstant, CallId, Epoch};
+    use kit_model::{Authority, Availability, BootInstant, CallId, Epoch};
 
     use super::*;
     use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
@@ -259,6 +218,30 @@ mod tests {
         let spec: serde_json::Value = serde_json::from_str(body.1).unwrap();
         let expected = serde_json::json!({ "Name": "x", "Labels": { "a": "b" }, "Role": "worker", "Availability": "drain" });
         assert_eq!(spec, expected);
+    }
+
+    #[tokio::test]
+    async fn role_and_labels_have_the_names_of_docker() {
+        let (id, version) = (NodeId::from("n"), 7);
+        let role = kit_model::NodeRole::Manager;
+        let promote = Action::SetRole {
+            node: id.clone(),
+            version,
+            role,
+        };
+        let labels = [("c".to_owned(), "d".to_owned())].into_iter().collect();
+        let relabel = Action::SetLabels {
+            node: id,
+            version,
+            labels,
+        };
+        for (action, expected) in [
+            (promote, r#""Role":"manager""#),
+            (relabel, r#""Labels":{"c":"d"}"#),
+        ] {
+            let (_, asked) = sent(&call(action), vec![node(7), reply("")]).await;
+            assert!(asked[1].contains(expected), "{asked:?}");
+        }
     }
 
     #[tokio::test]

@@ -15,7 +15,7 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use kit_model::{DockerApiVersion, StoreError};
-use kit_system::slow;
+use kit_system::{AnyError, root_cause, slow};
 use parking_lot::Mutex;
 use serde_json::Value;
 use thiserror::Error;
@@ -80,11 +80,6 @@ impl EngineError {
         matches!(self, Self::Refused { message, .. } if message.contains("update out of sequence"))
     }
 
-    /// True if Docker answered that `name` does not exist. A 404 for an unknown URL does not count.
-    pub(crate) fn is_missing(&self, name: &str) -> bool {
-        matches!(self, Self::Refused { status: 404, message } if message.contains(name))
-    }
-
     pub(crate) fn is_conflict(&self) -> bool {
         matches!(self, Self::Refused { status: 409, .. })
     }
@@ -93,6 +88,21 @@ impl EngineError {
 impl From<EngineError> for StoreError {
     fn from(error: EngineError) -> Self {
         Self::Unavailable(error.to_string())
+    }
+}
+
+/// Returns the answer about the object `name`. None if Docker answered that it does not exist. A
+/// 404 for an unknown URL does not count.
+pub(crate) fn if_exists<T>(
+    name: &str,
+    answer: Result<T, EngineError>,
+) -> Result<Option<T>, EngineError> {
+    match answer {
+        Err(EngineError::Refused {
+            status: 404,
+            message,
+        }) if message.contains(name) => Ok(None),
+        answer => answer.map(Some),
     }
 }
 
@@ -251,15 +261,8 @@ impl Engine {
         Answer: Future<Output = Result<T, Error>>,
     {
         let version = self.negotiate_version(time_limit).await?;
-        let answer = self
-            .send_with_version(Some(version), time_limit, question)
-            .await;
-        if let Err(EngineError::Refused { status, message }) = &answer
-            && DockerApiVersion::is_refusal(*status, message)
-        {
-            *self.api_version.lock() = None;
-        }
-        answer
+        self.send_with_version(Some(version), time_limit, question)
+            .await
     }
 
     /// Returns the answer of `docker info`.
@@ -293,28 +296,47 @@ impl Engine {
             let answer = sender.send_request(request).await?;
             let status = answer.status();
             let bytes = answer.into_body().collect().await?.to_bytes();
-            Ok::<_, Box<dyn std::error::Error + Send + Sync>>((
-                status,
-                // The update of a node has no body.
-                if bytes.is_empty() {
-                    Value::Null
-                } else {
-                    serde_json::from_slice(&bytes)?
-                },
-            ))
+            // The update of a node has no body.
+            let answer = if bytes.is_empty() {
+                Value::Null
+            } else {
+                serde_json::from_slice(&bytes)?
+            };
+            Ok::<_, AnyError>((status, answer))
         };
-        match timeout(CALL_TIMEOUT, exchange).await {
-            Ok(Ok((status, answer))) if status.is_success() => Ok(answer),
-            Ok(Ok((status, answer))) => {
-                let message = answer["message"].as_str().unwrap_or_default().to_owned();
-                Err(EngineError::Refused {
+        self.in_time(CALL_TIMEOUT, async {
+            match exchange.await {
+                Ok((status, answer)) if status.is_success() => Ok(answer),
+                Ok((status, answer)) => Err(EngineError::Refused {
                     status: status.as_u16(),
-                    message,
-                })
+                    message: answer["message"].as_str().unwrap_or_default().to_owned(),
+                }),
+                Err(error) => Err(self.silent(format!("does not answer: {error}"))),
             }
-            Ok(Err(error)) => Err(self.silent(format!("does not answer: {error}"))),
-            Err(elapsed) => Err(self.silent(format!("does not answer: {elapsed}"))),
-        }
+        })
+        .await
+    }
+
+    /// Returns an object of a `collection`, such as `services`, if it exists.
+    pub(crate) async fn inspect(
+        &self,
+        collection: &str,
+        name: &str,
+    ) -> Result<Option<Value>, EngineError> {
+        if_exists(
+            name,
+            self.send_json(&format!("/{collection}/{name}"), None).await,
+        )
+    }
+
+    /// Writes the `Spec` of an object from [`Self::inspect`], if it still has its version.
+    pub(crate) async fn update(&self, collection: &str, object: &Value) -> Result<(), EngineError> {
+        let id = object["ID"].as_str().unwrap_or_default();
+        let path = format!(
+            "/{collection}/{id}/update?version={}",
+            object["Version"]["Index"]
+        );
+        self.send_json(&path, Some(&object["Spec"])).await.map(drop)
     }
 
     /// Returns the error of a request without an answer. `what` follows "Docker at PLACE".
@@ -354,21 +376,39 @@ impl Engine {
     {
         let docker = docker_client(&self.socket, CLIENT_TIMEOUT_S, version)
             .map_err(|error| self.no_answer(error))?;
+        let answer = question(docker);
+        self.in_time(time_limit, async {
+            answer.await.map_err(|error| self.no_answer(error))
+        })
+        .await
+    }
+
+    /// Waits for the answer to a request.
+    async fn in_time<T>(
+        &self,
+        time_limit: Duration,
+        answer: impl Future<Output = Result<T, EngineError>>,
+    ) -> Result<T, EngineError> {
         let patience = if self.is_patient {
             PATIENCE
         } else {
             Duration::ZERO
         };
         let time_limit = time_limit + self.connect_time.max(patience);
-        let answer = timeout(time_limit, question(docker));
+        let answer = timeout(time_limit, answer);
         let answer = match self.is_patient {
             true => slow::noticed(&format!("Docker at {}", self.place), time_limit, answer).await,
             false => answer.await,
         };
-        match answer {
-            Ok(answer) => answer.map_err(|error| self.no_answer(error)),
-            Err(_) => Err(self.silent(format!("did not answer within {} s", time_limit.as_secs()))),
+        let answer = answer.map_err(|_| {
+            self.silent(format!("did not answer within {} s", time_limit.as_secs()))
+        })?;
+        if let Err(EngineError::Refused { status, message }) = &answer
+            && DockerApiVersion::is_refusal(*status, message)
+        {
+            *self.api_version.lock() = None;
         }
+        answer
     }
 
     fn no_answer(&self, error: Error) -> EngineError {
@@ -380,14 +420,8 @@ impl Engine {
                 status: status_code,
                 message,
             },
-            other => {
-                // Only the innermost cause has details.
-                let mut cause: &dyn std::error::Error = &other;
-                while let Some(next) = cause.source() {
-                    cause = next;
-                }
-                self.silent(format!("does not answer: {cause}"))
-            }
+            // Only the innermost cause has details.
+            other => self.silent(format!("does not answer: {}", root_cause(&other))),
         }
     }
 }

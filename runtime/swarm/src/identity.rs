@@ -8,7 +8,6 @@ use kit_model::{Address, ClusterUid, Generation, StoreError};
 
 use crate::engine::{Engine, EngineError};
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, UID_LABEL, uid_of_state};
-use crate::store::all_named;
 
 /// Identity of a machine, as reported by its Docker Engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,7 +89,7 @@ impl Engine {
     /// # Errors
     /// If Docker does not answer, is not a manager, or the Swarm has no leader.
     pub async fn clusters(&self) -> Result<Vec<ClusterUid>, StoreError> {
-        let configs = all_named(self, "kit-").await?;
+        let configs = self.configs("kit-").await?;
         Ok(configs
             .iter()
             .filter_map(|config| uid_of_state(&config.name))

@@ -41,13 +41,11 @@ pub use engine::{
     is_no_leader_error,
 };
 pub use identity::{EngineStorage, Identity};
-pub use local_engine::{
-    CommandError, EngineService, EngineServiceError, ServiceCommands, run_command,
-};
+pub use local_engine::{CommandError, EngineService, output_within, run_command};
 pub use manager::{ManagerEngine, SwarmError};
 pub use membership::{NodeAddresses, SwarmMembership};
 pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};
 pub use on_disk::{NodeOnDisk, data_path_on_disk, node_on_disk};
 pub use overlay::{DEFAULT_MTU, MTU_OPTION};
 pub use raft_log::{RaftError, committed_on_disk};
-pub use store::{MAX_REVISION_BYTES, RETAINED_REVISIONS};
+pub use store::MAX_REVISION_BYTES;

@@ -3,27 +3,25 @@
 //! If a node lacks a field, the whole list of nodes is an error.
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::models;
-use bollard::models::{
-    LocalNodeState, NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum, SwarmInfo,
-};
+use bollard::models::{LocalNodeState, SwarmInfo};
 use bollard::query_parameters::ListNodesOptions;
 use itertools::Itertools as _;
-use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
-    Address, Admission, AuditEntry, Availability, BootDocument, CaDigest, Call, Claim,
-    ClusterState, ClusterUid, CommitResult, EffectError, Generation, IpNet, JoinCredentials,
-    LeaderDetector, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeRole, NodeState,
-    Outcome, Reachability, RevisionId, StateStore, StateVersion, StoreError, SwarmControl,
-    SwarmPin, SwarmView, Ticket, TicketKey, Versioned, Workload,
+    Address, Admission, AuditEntry, BootDocument, CaDigest, Call, Claim, ClusterState, ClusterUid,
+    CommitResult, EffectError, Generation, IpNet, JoinCredentials, LeaderDetector, Leadership,
+    MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeState, Outcome, Reachability, RevisionId,
+    StateStore, StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Versioned,
+    Workload,
 };
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -32,13 +30,10 @@ use x509_parser::pem::Pem;
 
 use crate::control;
 use crate::engine::{
-    CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, is_no_leader_error, words_of,
+    CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, if_exists, is_no_leader_error, words_of,
 };
 use crate::local_engine::EngineService;
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, Names, UID_LABEL};
-use crate::store::{
-    all_named, audit_log, cluster_state, guard, key, remove, revisions, sealed, secrets,
-};
 use crate::workload::{list_services, resources_of};
 
 /// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a
@@ -71,13 +66,13 @@ pub enum SwarmError {
 /// The Docker Engine of a manager.
 #[derive(Debug, Clone)]
 pub struct ManagerEngine {
-    engine: Engine,
+    pub(crate) engine: Engine,
     uid: ClusterUid,
     pub(crate) names: Names,
-    service: Arc<dyn EngineService>,
+    service: Option<Arc<dyn EngineService>>,
     own_node: Arc<OwnNode>,
     /// Locked while the cluster state is written and read back.
-    writing: Arc<Mutex<()>>,
+    pub(crate) writing: Arc<Mutex<()>>,
 }
 
 impl ManagerEngine {
@@ -91,14 +86,9 @@ impl ManagerEngine {
         uid: ClusterUid,
         service: Arc<dyn EngineService>,
     ) -> Result<Self, InvalidUid> {
-        let names = Names::of(&uid)?;
         Ok(Self {
-            engine,
-            uid,
-            names,
-            service,
-            own_node: Arc::default(),
-            writing: Arc::default(),
+            service: Some(service),
+            ..Self::without_service(engine, uid)?
         })
     }
 
@@ -108,7 +98,14 @@ impl ManagerEngine {
     /// # Errors
     /// As [`Self::new`].
     pub fn without_service(engine: Engine, uid: ClusterUid) -> Result<Self, InvalidUid> {
-        Self::new(engine, uid, Arc::new(crate::ServiceCommands::default()))
+        Ok(Self {
+            engine,
+            names: Names::of(&uid)?,
+            uid,
+            service: None,
+            own_node: Arc::default(),
+            writing: Arc::default(),
+        })
     }
 
     /// Returns the client of the Docker Engine.
@@ -117,100 +114,9 @@ impl ManagerEngine {
         &self.engine
     }
 
-    /// Makes Docker refuse the deletion of the cluster's configs, by a service that uses them.
-    ///
-    /// # Errors
-    /// If the Swarm does not answer, or refuses the service.
-    pub async fn guard_configs(&self) -> Result<(), StoreError> {
-        guard::ensure(&self.engine, &self.names).await
-    }
-
-    /// Adds new configs to that service. After an error, the leader's controller adds them.
-    async fn guard_new_configs(&self) {
-        let _ = guard::update(&self.engine, &self.names, None).await;
-    }
-
-    /// Encrypts the cluster's secrets and keys, and all later ones. Only for root on this manager,
-    /// and only if no controller from before [`kit_model::SEALED_FORMAT`] acts.
-    ///
-    /// # Errors
-    /// If the Swarm does not answer, or its Raft files cannot be decrypted.
-    pub async fn seal_configs(&self) -> Result<(), StoreError> {
-        sealed::seal_all(&self.engine, &self.names).await
-    }
-
-    /// Copies the key of the encrypted configs from this manager's Raft files, while they can be
-    /// read. Errors are ignored: they appear when a config is decrypted.
-    pub async fn copy_seal(&self) {
-        let _ = sealed::identity(&self.engine, &self.names).await;
-    }
-
-    /// Returns whether the cluster's key is encrypted. None if the Swarm has no key.
-    ///
-    /// # Errors
-    /// If the Swarm does not answer.
-    pub async fn is_key_sealed(&self) -> Result<Option<bool>, StoreError> {
-        let config = sealed::find(&self.engine, &self.names, &self.names.key()).await?;
-        Ok(config.map(|config| self.names.is_sealed(&config.name)))
-    }
-
-    /// Returns the cluster's key from the Swarm. None if it has none yet. Only root on a manager
-    /// can read an encrypted key or secret.
-    ///
-    /// # Errors
-    /// If the Swarm does not answer, or the key is invalid.
-    pub async fn key(&self) -> Result<Option<ClusterKey>, StoreError> {
-        Ok(key::read(&self.engine, &self.names, &self.names.key())
-            .await?
-            .map(ClusterKey::new))
-    }
-
-    /// Stores the key of a cluster that has none yet. Returns false if it has another one.
-    ///
-    /// # Errors
-    /// If the Swarm does not answer.
-    pub async fn store_key(&self, key: &ClusterKey) -> Result<bool, StoreError> {
-        let is_stored =
-            key::store(&self.engine, &self.names, &self.names.key(), key.expose()).await?;
-        self.guard_new_configs().await;
-        Ok(is_stored)
-    }
-
-    /// Stores secrets of the cluster, by fingerprint. Returns those of `needed` that the Swarm
-    /// still lacks.
-    ///
-    /// # Errors
-    /// If the Swarm does not answer.
-    pub async fn store_secrets(
-        &self,
-        secrets: &Secrets,
-        needed: &[String],
-    ) -> Result<Vec<String>, StoreError> {
-        for (fingerprint, secret) in secrets.iter() {
-            secrets::put(&self.engine, &self.names, fingerprint, secret).await?;
-        }
-        self.guard_new_configs().await;
-        let mut missing = Vec::new();
-        for fingerprint in needed
-            .iter()
-            .filter(|fingerprint| secrets.get(fingerprint).is_none())
-        {
-            if secrets::find(&self.engine, &self.names, fingerprint)
-                .await?
-                .is_none()
-            {
-                missing.push(fingerprint.clone());
-            }
-        }
-        Ok(missing)
-    }
-
-    /// Returns the secret with this fingerprint, if the Swarm has it.
-    ///
-    /// # Errors
-    /// If the Swarm does not answer, or the secret is not valid UTF-8.
-    pub async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, StoreError> {
-        secrets::read(&self.engine, &self.names, fingerprint).await
+    fn service(&self) -> Result<&dyn EngineService, EffectError> {
+        let missing = || EffectError::new("this process cannot stop or start the manager's Docker");
+        self.service.as_deref().ok_or_else(missing)
     }
 
     /// Records that `node` belongs to `member`. Only for a node that an operator has verified.
@@ -225,9 +131,7 @@ impl ManagerEngine {
             .find(|found| found.id == *node);
         let found = found.ok_or_else(|| SwarmError::NoSuchNode(node.clone()))?;
         control::edit_node(&self.engine, &found, |spec| {
-            spec.labels
-                .get_or_insert_default()
-                .insert(MEMBER_LABEL.to_owned(), member.to_string());
+            spec["Labels"][MEMBER_LABEL] = json!(member);
         })
         .await
     }
@@ -252,45 +156,26 @@ impl ManagerEngine {
                 .map(|member| Address::from(member.as_str()));
             let member = recorded.or_else(|| Some(node.claim.as_ref()?.address.clone()));
             let operation = member.and_then(|member| operations.get(&member));
-            let edit = |spec: &mut NodeSpec| {
-                spec.labels
-                    .iter_mut()
-                    .for_each(|labels| labels.retain(|name, _| !name.starts_with("kit.")));
+            let edit = |spec: &mut Value| {
+                if let Some(labels) = spec["Labels"].as_object_mut() {
+                    labels.retain(|name, _| !name.starts_with("kit."));
+                }
                 if let Some(former) = operation.and_then(|operation| operation.availability) {
-                    control::set_availability(spec, former);
+                    spec["Availability"] = json!(former);
                 }
             };
             control::edit_node(&self.engine, &node, edit).await?;
         }
-        for config in all_named(&self.engine, self.names.prefix()).await? {
-            remove(&self.engine, &self.names, &config.id).await?;
+        for config in self.engine.configs(self.names.prefix()).await? {
+            self.remove_config(&config.id).await?;
         }
-        // Last, because a controller creates it again while the cluster state exists.
-        guard::remove(&self.engine, &self.names).await?;
-        Ok(sealed::remove_seal(&self.engine, &self.names).await?)
-    }
-
-    /// Returns the key of the cluster's join tickets. Creates a missing one.
-    ///
-    /// # Errors
-    /// If the Swarm does not answer, or the key is invalid.
-    pub async fn ticket_key(&self) -> Result<TicketKey, StoreError> {
-        let name = self.names.tickets();
-        if let Some(stored) = key::read(&self.engine, &self.names, &name).await? {
-            return Ok(TicketKey::new(stored));
-        }
-        let new = random_key().map_err(|error| {
-            StoreError::Unavailable(format!("cannot read /dev/urandom: {error}"))
-        })?;
-        if key::store(&self.engine, &self.names, &name, &new).await? {
-            self.guard_new_configs().await;
-            return Ok(TicketKey::new(new));
-        }
-        // Another process created it first.
-        let stored = key::read(&self.engine, &self.names, &name).await?;
-        stored.map(TicketKey::new).ok_or_else(|| {
-            StoreError::Corrupt(format!("config {name} was deleted by another process"))
-        })
+        // Last, because a controller creates the guard again while the cluster state exists.
+        let (guard, seal) = (self.names.guard(), self.names.seal());
+        let delete = async |docker: bollard::Docker| docker.delete_service(&guard).await;
+        if_exists(&guard, self.engine.send_request(CALL_TIMEOUT, delete).await)?;
+        let delete = async |docker: bollard::Docker| docker.delete_secret(&seal).await;
+        if_exists(&seal, self.engine.send_request(CALL_TIMEOUT, delete).await)?;
+        Ok(())
     }
 }
 
@@ -339,11 +224,11 @@ impl SwarmControl for ManagerEngine {
     }
 
     async fn stop_local_engine(&self) -> Result<(), EffectError> {
-        self.service.stop().await.map_err(EffectError::new)
+        self.service()?.stop().await.map_err(EffectError::new)
     }
 
     async fn start_local_engine(&self) -> Result<(), EffectError> {
-        self.service.start().await.map_err(EffectError::new)
+        self.service()?.start().await.map_err(EffectError::new)
     }
 
     async fn join_credentials(
@@ -371,48 +256,38 @@ impl SwarmControl for ManagerEngine {
 #[async_trait]
 impl StateStore for ManagerEngine {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        cluster_state::read(&self.engine, &self.names).await
+        self.read_state().await
     }
 
     async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
-        let _writing = self.writing.lock().await;
-        let result = cluster_state::create(&self.engine, &self.names, cluster_state).await;
+        let result = self.write_state(None, cluster_state).await;
         // After an error, the leader's controller tries again.
         let _ = timeout(QUERY_TIMEOUT, self.guard_configs()).await;
         result
     }
 
     async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
-        let _writing = self.writing.lock().await;
-        cluster_state::update(&self.engine, &self.names, base, cluster_state).await
+        self.write_state(Some(base), cluster_state).await
     }
 
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
-        revisions::read(&self.engine, &self.names, revision).await
+        self.read_revision(revision).await
     }
 
     async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
-        revisions::put(&self.engine, &self.names, revision, bytes).await?;
-        self.guard_new_configs().await;
-        // Errors are ignored: the next call deletes old secrets.
-        if let Ok(stored) = self.revisions().await {
-            let _ = secrets::prune(&self.engine, &self.names, &stored).await;
-        }
-        Ok(())
+        self.write_revision(revision, bytes).await
     }
 
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {
-        revisions::list(&self.engine, &self.names).await
+        self.list_revisions().await
     }
 
     async fn audit_log(&self) -> Result<Vec<AuditEntry>, StoreError> {
-        audit_log::read(&self.engine, &self.names.audit_log()).await
+        self.read_audit_log().await
     }
 
     async fn add_to_audit_log(&self, entry: &AuditEntry) -> Result<(), StoreError> {
-        audit_log::add(&self.engine, &self.names.audit_log(), entry).await?;
-        self.guard_new_configs().await;
-        Ok(())
+        self.write_audit_entry(entry).await
     }
 }
 
@@ -432,7 +307,18 @@ impl Engine {
             .filter_map(Result::ok)
             .map(|pem| CaDigest::of_der(&pem.contents))
             .collect();
-        let (managers, ips) = self.managers().await?;
+        let mut voters = self.manager_nodes().await?;
+        voters.retain(|node| node.manager_status.is_some());
+        let ips = voters
+            .iter()
+            .filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
+        let ips = ips
+            .map(|address: SocketAddr| address.ip())
+            .sorted()
+            .dedup()
+            .collect();
+        let managers = voters.into_iter().filter_map(|node| node.id);
+        let managers = managers.map(NodeId::new).sorted().collect_vec();
         match swarm.id {
             Some(swarm) if !swarm.is_empty() && !ca.is_empty() && !managers.is_empty() => {
                 Ok(SwarmPin {
@@ -448,21 +334,6 @@ impl Engine {
         }
     }
 
-    /// Returns the node IDs of the voting managers, and the IP addresses that they advertise. Both
-    /// are sorted.
-    async fn managers(&self) -> Result<(Vec<NodeId>, Vec<IpAddr>), EngineError> {
-        let nodes = self.manager_nodes().await?;
-        let addresses = nodes
-            .iter()
-            .filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
-        let ips = addresses.map(|address: SocketAddr| address.ip()).sorted();
-        let voters = nodes
-            .into_iter()
-            .filter(|node| node.manager_status.is_some());
-        let managers = voters.filter_map(|node| node.id).map(NodeId::new).sorted();
-        Ok((managers.collect(), ips.dedup().collect()))
-    }
-
     /// Lists the nodes with the role of a manager.
     async fn manager_nodes(&self) -> Result<Vec<models::Node>, EngineError> {
         let filters = Some(HashMap::from([(
@@ -475,13 +346,6 @@ impl Engine {
         })
         .await
     }
-}
-
-/// Returns random bytes from the kernel.
-fn random_key() -> io::Result<[u8; KEY_BYTES]> {
-    let mut bytes = [0; KEY_BYTES];
-    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(bytes)
 }
 
 /// Time until the second attempt at one request. A request that began under a leader that died
@@ -626,30 +490,27 @@ async fn list_nodes(
     let listed = engine
         .send_request(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await)
         .await?;
-    let services = if reads_tasks {
-        Some(timeout(TASKS_TIMEOUT, list_services(engine, &listed)).await)
-    } else {
-        None
-    };
-    let mut nodes: Vec<Node> = listed
-        .into_iter()
-        .map(|node| node_of(node, uid))
-        .try_collect()?;
-    nodes.sort_unstable_by(|one, other| one.id.cmp(&other.id));
     let mut swarm = SwarmView {
-        nodes,
+        nodes: listed
+            .iter()
+            .map(|node| node_of(node.clone(), uid))
+            .try_collect()?,
         ..SwarmView::default()
     };
-    match services {
-        None => {}
-        Some(Ok(Ok(services))) => swarm.set_services(services.into()),
-        Some(Ok(Err(error))) => swarm.workload = Workload::Unreadable(error.to_string()),
-        Some(Err(_)) => {
-            let why = format!(
-                "Docker did not list them within {} s",
-                TASKS_TIMEOUT.as_secs()
-            );
-            swarm.workload = Workload::Unreadable(why);
+    swarm
+        .nodes
+        .sort_unstable_by(|one, other| one.id.cmp(&other.id));
+    if reads_tasks {
+        match timeout(TASKS_TIMEOUT, list_services(engine, &listed)).await {
+            Ok(Ok(services)) => swarm.set_services(services.into()),
+            Ok(Err(error)) => swarm.workload = Workload::Unreadable(error.to_string()),
+            Err(_) => {
+                let why = format!(
+                    "Docker did not list them within {} s",
+                    TASKS_TIMEOUT.as_secs()
+                );
+                swarm.workload = Workload::Unreadable(why);
+            }
         }
     }
     Ok(swarm)
@@ -713,6 +574,11 @@ fn label<'a>(node: &'a models::Node, name: &str) -> Option<&'a str> {
         .map(String::as_str)
 }
 
+/// Converts a value of one of Docker's enums to the variant of Kit with the same name.
+fn by_name<T: DeserializeOwned>(value: impl Serialize) -> Option<T> {
+    serde_json::from_value(json!(value)).ok()
+}
+
 fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
     let claim = claim_of(&node, uid);
     let Some(id) = node.id.filter(|id| !id.is_empty()) else {
@@ -720,37 +586,16 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
     };
     let without = |field| SwarmError::IncompleteNode(id.clone(), field);
     let spec = node.spec.ok_or_else(|| without("spec"))?;
-    let role = match spec.role {
-        Some(NodeSpecRoleEnum::MANAGER) => NodeRole::Manager,
-        Some(NodeSpecRoleEnum::WORKER) => NodeRole::Worker,
-        Some(NodeSpecRoleEnum::EMPTY) | None => return Err(without("role")),
-    };
-    let availability = match spec.availability {
-        Some(NodeSpecAvailabilityEnum::ACTIVE) => Availability::Active,
-        Some(NodeSpecAvailabilityEnum::PAUSE) => Availability::Pause,
-        Some(NodeSpecAvailabilityEnum::DRAIN) => Availability::Drain,
-        Some(NodeSpecAvailabilityEnum::EMPTY) | None => return Err(without("availability")),
-    };
+    let role = by_name(spec.role).ok_or_else(|| without("role"))?;
+    let availability = by_name(spec.availability).ok_or_else(|| without("availability"))?;
+    let status = node.status.unwrap_or_default();
     // `ManagerStatus.Addr` is no evidence: the node advertises it itself.
-    let seen = node
-        .status
-        .as_ref()
-        .and_then(|status| status.addr.as_deref())
-        .and_then(|text| text.parse().ok());
+    let seen = status.addr.and_then(|text| text.parse().ok());
     let ip = seen.filter(|ip: &IpAddr| !ip.is_unspecified() && !ip.is_loopback());
-    let state = match node.status.and_then(|status| status.state) {
-        Some(models::NodeState::READY) => NodeState::Ready,
-        Some(models::NodeState::DOWN) => NodeState::Down,
-        Some(models::NodeState::DISCONNECTED) => NodeState::Disconnected,
-        Some(models::NodeState::UNKNOWN) | None => NodeState::Unknown,
-    };
+    let state = by_name(status.state).unwrap_or(NodeState::Unknown);
     let manager = node.manager_status.map(|status| ManagerStatus {
         leader: status.leader == Some(true),
-        reachability: match status.reachability {
-            Some(models::Reachability::REACHABLE) => Reachability::Reachable,
-            Some(models::Reachability::UNREACHABLE) => Reachability::Unreachable,
-            Some(models::Reachability::UNKNOWN) | None => Reachability::Unknown,
-        },
+        reachability: by_name(status.reachability).unwrap_or(Reachability::Unknown),
     });
     let version = node
         .version
@@ -784,6 +629,8 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
+
+    use kit_model::{Availability, NodeRole};
 
     use super::*;
     use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
@@ -1047,6 +894,21 @@ mod tests {
             seen.nodes.len() == 4 && matches!(seen.workload, Workload::Unreadable(_)),
             "{seen:?}"
         );
+    }
+
+    #[test]
+    fn each_state_of_docker_has_a_variant() {
+        use models::{NodeSpecAvailabilityEnum as Docker, NodeSpecRoleEnum};
+
+        assert_eq!(by_name(NodeSpecRoleEnum::MANAGER), Some(NodeRole::Manager));
+        assert_eq!(by_name(NodeSpecRoleEnum::WORKER), Some(NodeRole::Worker));
+        assert_eq!(by_name::<NodeRole>(NodeSpecRoleEnum::EMPTY), None);
+        assert_eq!(by_name(Docker::ACTIVE), Some(Availability::Active));
+        assert_eq!(by_name(Docker::PAUSE), Some(Availability::Pause));
+        let disconnected = by_name(models::NodeState::DISCONNECTED);
+        assert_eq!(disconnected, Some(NodeState::Disconnected));
+        let unreachable = by_name(models::Reachability::UNREACHABLE);
+        assert_eq!(unreachable, Some(Reachability::Unreachable));
     }
 
     /// Root on any worker sets its labels. A long address in the journal would leave no room for

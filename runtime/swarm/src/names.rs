@@ -126,8 +126,8 @@ impl Names {
     }
 
     /// Returns a random name for a further part of a revision.
-    pub(crate) fn part(&self, revision: &RevisionId, random: u64) -> String {
-        format!("{}-{:04x}", self.revision(revision), random & 0xffff)
+    pub(crate) fn part(&self, revision: &RevisionId, random: u16) -> String {
+        format!("{}-{random:04x}", self.revision(revision))
     }
 }
 
@@ -164,7 +164,7 @@ mod tests {
                 &sha256_hex(b"x")[7..23]
             )
         );
-        assert_eq!(names.part(&revision, u64::MAX).len(), 64);
+        assert_eq!(names.part(&revision, u16::MAX).len(), 64);
         assert_eq!(names.sealed(&names.secret(&"f".repeat(32))).len(), 64);
         assert!(
             names

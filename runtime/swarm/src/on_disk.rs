@@ -4,6 +4,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use kit_model::NodeId;
+use kit_system::{PathError, atomic_file};
 use x509_parser::pem::parse_x509_pem;
 
 /// The node's certificate, in Docker's data directory.
@@ -13,7 +14,7 @@ pub(crate) const CERTIFICATE: &str = "swarm/certificates/swarm-node.crt";
 const RAFT: &str = "swarm/raft";
 
 /// Maximum size of the certificate file. Real ones have about 2 KiB.
-const MAX_CERTIFICATE_BYTES: u64 = 64 << 10;
+const MAX_CERTIFICATE_BYTES: usize = 64 << 10;
 
 /// Organizational unit in a manager's certificate.
 const MANAGER: &str = "swarm-manager";
@@ -35,23 +36,17 @@ pub struct NodeOnDisk {
 ///
 /// # Errors
 /// If the certificate cannot be read.
-pub fn node_on_disk(directory: &Path) -> io::Result<Option<NodeOnDisk>> {
+pub fn node_on_disk(directory: &Path) -> Result<Option<NodeOnDisk>, PathError> {
     let path = directory.join(CERTIFICATE);
-    let to_error = |why: String| io::Error::other(format!("{}: {why}", path.display()));
-    match fs::metadata(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(to_error(error.to_string())),
-        Ok(metadata) if metadata.len() > MAX_CERTIFICATE_BYTES => {
-            return Err(to_error("too large for a certificate".into()));
-        }
-        Ok(_) => {}
-    }
-    let bytes = fs::read(&path).map_err(|error| to_error(error.to_string()))?;
+    let failed = PathError::at(&path);
+    let Some(bytes) = atomic_file::read_limited(&path, MAX_CERTIFICATE_BYTES).map_err(failed)?
+    else {
+        return Ok(None);
+    };
     let has_raft =
         fs::read_dir(directory.join(RAFT)).is_ok_and(|mut entries| entries.next().is_some());
-    let node = parse_node(&bytes, has_raft);
-    node.map(Some)
-        .ok_or_else(|| to_error("not the certificate of a node".into()))
+    let invalid = || failed(io::Error::other("not the certificate of a node"));
+    parse_node(&bytes, has_raft).map(Some).ok_or_else(invalid)
 }
 
 /// Returns the node of the first certificate, whether it is a manager, and when the certificate

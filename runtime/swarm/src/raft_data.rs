@@ -12,7 +12,7 @@ use crypto_secretbox::{KeyInit as _, XSalsa20Poly1305};
 use zeroize::Zeroizing;
 
 use crate::backup::{BackupError, NODE_KEY, copy_files};
-use crate::raft_log::{Field, LOG, entries, field};
+use crate::raft_log::{LOG, bytes_field, entries};
 
 /// Attempts to read files that Docker is replacing.
 const MAX_TRIES: usize = 5;
@@ -62,19 +62,19 @@ fn ciphers(key_file: &str) -> Vec<XSalsa20Poly1305> {
             .contains(&header)
             .then_some(())?;
         let record = Zeroizing::new(STANDARD.decode(value).ok()?);
-        XSalsa20Poly1305::new_from_slice(field(&record, 2)?.bytes()?).ok()
+        XSalsa20Poly1305::new_from_slice(bytes_field(&record, 2)?).ok()
     };
     key_file.lines().filter_map(cipher).collect()
 }
 
 /// Decrypts a `MaybeEncryptedRecord`, whose fields are the algorithm, the data and the nonce.
 fn decrypt(ciphers: &[XSalsa20Poly1305], record: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let nonce: [u8; 24] = field(record, 3)?.bytes()?.try_into().ok()?;
-    let data = field(record, 2)?.bytes()?;
+    let nonce: [u8; 24] = bytes_field(record, 3)?.try_into().ok()?;
+    let data = bytes_field(record, 2)?;
     let decrypt = |cipher: &XSalsa20Poly1305| cipher.decrypt(&nonce.into(), data).ok();
     ciphers.iter().find_map(decrypt).map(Zeroizing::new)
 }
 
 fn snapshot_data(file: &[u8]) -> Option<&[u8]> {
-    field(field(file, 2)?.bytes()?, 1).and_then(Field::bytes)
+    bytes_field(bytes_field(file, 2)?, 1)
 }

@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 
 use crc32c::{crc32c, crc32c_append};
+use kit_system::atomic_file::if_exists;
 
 /// Directory of the log in Docker's data directory.
 pub(crate) const LOG: &str = "swarm/raft/wal-v3-encrypted";
@@ -37,12 +38,11 @@ pub enum RaftError {
 /// # Errors
 /// If a log file cannot be read.
 pub fn committed_on_disk(directory: &Path) -> io::Result<Option<u64>> {
-    let entries = match fs::read_dir(directory.join(LOG)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        entries => entries?,
-    };
     let mut last = None;
-    for entry in entries {
+    for entry in if_exists(fs::read_dir(directory.join(LOG)))?
+        .into_iter()
+        .flatten()
+    {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == "wal") {
             let bytes = fs::read(&file)
@@ -58,16 +58,12 @@ fn last_committed(mut bytes: &[u8]) -> Option<u64> {
     let mut last = None;
     while let Some((record, rest)) = next_record(bytes) {
         bytes = rest;
-        let number = match field(record, 1).and_then(Field::number) {
+        let number = match number_field(record, 1) {
             Some(STATE) => 3,
             Some(SNAPSHOT) => 1,
             _ => continue,
         };
-        let data = field(record, 3).and_then(Field::bytes);
-        last = last.max(
-            data.and_then(|data| field(data, number))
-                .and_then(Field::number),
-        );
+        last = last.max(bytes_field(record, 3).and_then(|data| number_field(data, number)));
     }
     last
 }
@@ -77,7 +73,7 @@ pub(crate) fn entries(mut file: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut checksum = None;
     std::iter::from_fn(move || next_valid(&mut file, &mut checksum))
         .filter(|(kind, _)| *kind == ENTRY)
-        .filter_map(|(_, entry)| field(entry, 4)?.bytes())
+        .filter_map(|(_, entry)| bytes_field(entry, 4))
 }
 
 /// Verifies the newest snapshot and the files of the log, the oldest first. The log must be
@@ -93,7 +89,7 @@ pub(crate) fn verify<'a>(
     for mut bytes in log {
         while !bytes.is_empty() {
             let (kind, data) = next_valid(&mut bytes, &mut checksum).ok_or(RaftError::Checksum)?;
-            let number = |name| field(data, name).and_then(Field::number).unwrap_or(0);
+            let number = |name| number_field(data, name).unwrap_or(0);
             match kind {
                 SNAPSHOT => has_start |= number(1) == start,
                 STATE => committed = number(3),
@@ -111,10 +107,10 @@ pub(crate) fn verify<'a>(
 
 /// Returns the index of the last entry in a snapshot file. None if its checksum is wrong.
 fn snapshot_index(file: &[u8]) -> Option<u64> {
-    let snapshot = field(file, 2)?.bytes()?;
-    let metadata = field(snapshot, 2)?.bytes()?;
-    let is_intact = field(file, 1)?.number()? == u64::from(crc32c(snapshot));
-    field(metadata, 2)?.number().filter(|_| is_intact)
+    let snapshot = bytes_field(file, 2)?;
+    let metadata = bytes_field(snapshot, 2)?;
+    let is_intact = number_field(file, 1)? == u64::from(crc32c(snapshot));
+    number_field(metadata, 2).filter(|_| is_intact)
 }
 
 /// Returns the length of the complete records at the start of a log file. Docker may be writing
@@ -129,9 +125,9 @@ pub(crate) fn valid_length(file: &[u8]) -> usize {
 /// Each checksum continues that of the record before, also from one file to the next.
 fn next_valid<'a>(bytes: &mut &'a [u8], checksum: &mut Option<u32>) -> Option<(u64, &'a [u8])> {
     let (record, rest) = next_record(bytes)?;
-    let kind = field(record, 1)?.number()?;
-    let stored = u32::try_from(field(record, 2)?.number()?).ok()?;
-    let data = field(record, 3).and_then(Field::bytes).unwrap_or_default();
+    let kind = number_field(record, 1)?;
+    let stored = u32::try_from(number_field(record, 2)?).ok()?;
+    let data = bytes_field(record, 3).unwrap_or_default();
     let before = checksum.or((kind == CHECKSUM).then_some(stored))?;
     if crc32c_append(before, data) != stored {
         return None;
@@ -159,32 +155,28 @@ fn next_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Value of a Protocol Buffers field.
-#[derive(Clone, Copy)]
-pub(crate) enum Field<'a> {
+enum Field<'a> {
     Number(u64),
     Bytes(&'a [u8]),
 }
 
-impl<'a> Field<'a> {
-    fn number(self) -> Option<u64> {
-        if let Self::Number(number) = self {
-            Some(number)
-        } else {
-            None
-        }
-    }
-
-    pub(crate) fn bytes(self) -> Option<&'a [u8]> {
-        if let Self::Bytes(bytes) = self {
-            Some(bytes)
-        } else {
-            None
-        }
+/// Returns a number in a Protocol Buffers message.
+fn number_field(message: &[u8], wanted: u64) -> Option<u64> {
+    match field(message, wanted)? {
+        Field::Number(number) => Some(number),
+        Field::Bytes(_) => None,
     }
 }
 
-/// Returns a field of a Protocol Buffers message.
-pub(crate) fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
+/// Returns bytes, or another message, in a Protocol Buffers message.
+pub(crate) fn bytes_field(message: &[u8], wanted: u64) -> Option<&[u8]> {
+    match field(message, wanted)? {
+        Field::Bytes(bytes) => Some(bytes),
+        Field::Number(_) => None,
+    }
+}
+
+fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
     while !message.is_empty() {
         let key = varint(&mut message)?;
         let field = match key & 7 {

@@ -9,7 +9,7 @@ use kit_model::{Admission, NodeId, Outcome, Pin, START_FIRST, ServiceChange};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::control::{out_of_sequence, outcome_of};
+use crate::control::{out_of_sequence, write};
 use crate::engine::{CALL_TIMEOUT, Engine};
 use crate::workload::is_pending;
 
@@ -147,29 +147,6 @@ async fn label_nodes(
         }
     }
     Outcome::Done
-}
-
-/// Updates an object of a `collection`, such as `services`, if it still has its version.
-async fn write(
-    engine: &Engine,
-    collection: &str,
-    object: &Value,
-    admission: Admission<'_>,
-) -> Outcome {
-    if let Err(why) = admission() {
-        return Outcome::NotSent(why);
-    }
-    let id = object["ID"].as_str().unwrap_or_default();
-    let path = format!(
-        "/{collection}/{id}/update?version={}",
-        object["Version"]["Index"]
-    );
-    outcome_of(
-        engine
-            .send_json(&path, Some(&object["Spec"]))
-            .await
-            .map(drop),
-    )
 }
 
 /// Adds a pin. Docker restarts no task for a change of the placement that its node fits.

@@ -52,7 +52,7 @@ pub(crate) async fn list_services(
     let mut tasks_by_service = tasks
         .into_iter()
         .into_group_map_by(|task| task.service_id.clone().unwrap_or_default());
-    let nodes: Vec<NodeAttributes> = nodes.iter().map(attributes_of).collect();
+    let nodes: Vec<NodeAttributes> = nodes.iter().cloned().map(attributes_of).collect();
     let convert = |service: models::Service| {
         let tasks = service
             .id
@@ -404,49 +404,27 @@ fn tasks_of(tasks: Vec<models::Task>) -> Vec<Task> {
     converted
 }
 
-fn attributes_of(node: &models::Node) -> NodeAttributes {
-    let description = node.description.as_ref();
-    let platform = description.and_then(|description| description.platform.as_ref());
+fn attributes_of(node: models::Node) -> NodeAttributes {
+    let description = node.description.unwrap_or_default();
+    let platform = description.platform.unwrap_or_default();
+    let role = node.spec.and_then(|spec| spec.role);
     let fixed = [
-        ("node.id", node.id.clone()),
-        (
-            "node.hostname",
-            description.and_then(|description| description.hostname.clone()),
-        ),
-        (
-            "node.ip",
-            node.status.as_ref().and_then(|status| status.addr.clone()),
-        ),
-        (
-            "node.role",
-            node.spec
-                .as_ref()
-                .and_then(|spec| spec.role)
-                .map(|role| role.to_string()),
-        ),
-        (
-            "node.platform.os",
-            platform.and_then(|platform| platform.os.clone()),
-        ),
-        (
-            "node.platform.arch",
-            platform.and_then(|platform| platform.architecture.clone()),
-        ),
+        ("node.id", node.id),
+        ("node.hostname", description.hostname),
+        ("node.ip", node.status.and_then(|status| status.addr)),
+        ("node.role", role.map(|role| role.to_string())),
+        ("node.platform.os", platform.os),
+        ("node.platform.arch", platform.architecture),
     ];
-    let mut attributes: NodeAttributes = fixed
+    let fixed = fixed
         .into_iter()
-        .filter_map(|(key, value)| Some((key.to_owned(), value?)))
-        .collect();
-
-    let engine_labels =
-        description.and_then(|description| description.engine.as_ref()?.labels.as_ref());
-    attributes.extend(
-        engine_labels
-            .into_iter()
-            .flatten()
-            .map(|(name, value)| (format!("{ENGINE_LABELS}{name}"), value.clone())),
-    );
-    attributes
+        .filter_map(|(key, value)| Some((key.to_owned(), value?)));
+    let labels = description.engine.and_then(|engine| engine.labels);
+    let labels = labels
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (format!("{ENGINE_LABELS}{name}"), value));
+    fixed.chain(labels).collect()
 }
 
 /// True if a node has a platform of an image. Nodes name their architecture as the kernel does, and

@@ -14,9 +14,9 @@ use std::{fmt, io};
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
-use crate::PathError;
 use crate::own_program::{OWN_PROGRAM, own_sha256, sha256_of};
 use crate::process::last_error_line;
+use crate::{PathError, atomic_file};
 
 /// Environment variable with the paths of Linux programs, separated by colons.
 const VARIABLE: &str = "KIT_LINUX_KITC";
@@ -329,9 +329,7 @@ fn download(url: &str, sha256: &str, cache: &Path) -> io::Result<PathBuf> {
         return Err(io::Error::other(problem));
     }
     std::fs::create_dir_all(cache)?;
-    let part = tempfile::NamedTempFile::new_in(cache)?;
-    std::fs::write(&part, bytes)?;
-    part.persist(&path)?;
+    atomic_file::replace_private(&path, &bytes)?;
     Ok(path)
 }
 

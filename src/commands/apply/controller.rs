@@ -6,7 +6,7 @@ use itertools::Itertools as _;
 use kit_controller::{ControllerExit, IfRunning, ThisMachine};
 use kit_graph::Graph;
 use kit_model::{Address, Spec};
-use kit_operator::{Connection, ControllerSet, Operator, Route};
+use kit_operator::{ControllerSet, Operator, Route};
 use kit_provider::Revision;
 use kit_system::codes;
 use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
@@ -42,15 +42,12 @@ impl Apply {
             .with_help(format!("the managers are {}", leaders.iter().join(", "))));
         }
         let operator = self.operator(graph).await?;
-        if !operator.connection.can_run_controller(&member) {
+        if !operator.can_run_controller(&member) {
             return Err(runs_on_its_manager(&member));
         }
 
         if operator.route() == Route::Simulated {
-            operator
-                .connection
-                .cache_first_revision(&member, revision)
-                .await?;
+            operator.cache_first_revision(&member, revision).await?;
         }
         self.run_one_controller(&operator, member, &revision.spec, listener)
             .await
@@ -67,9 +64,9 @@ impl Apply {
         let engine = remote::engine_of_this_machine()?;
 
         let mut reported = false;
-        let (connection, graph) = loop {
+        let (operator, graph) = loop {
             let service = kit_agent::engine_of_this_machine();
-            match Connection::of_this_machine(
+            match Operator::of_this_machine(
                 &machine,
                 engine.clone(),
                 service,
@@ -93,12 +90,11 @@ impl Apply {
                 () = sleep(RETRY_INTERVAL) => {}
             }
         };
-        connection.must_be(self.cluster_args.selected())?;
+        operator.must_be(self.cluster_args.selected())?;
         let spec = Revision::of(&graph)?.spec;
-        let join_service = connection
+        let join_service = operator
             .prepare_controller(Arc::clone(&spec), events(self.format))
             .await?;
-        let operator = Operator::new(connection);
         let _tasks =
             manager_tasks::start(&operator, &member, join_service, graph, events(self.format))?;
         self.run_one_controller(&operator, member, &spec, listener)
@@ -115,7 +111,7 @@ impl Apply {
     ) -> Result<(), Failure> {
         let members = [member];
         let mut hosted = ControllerSet::start(
-            &operator.connection,
+            operator,
             &members,
             &events(self.format),
             IfRunning::Exit,

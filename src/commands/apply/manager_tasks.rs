@@ -7,12 +7,13 @@ use kit_graph::Graph;
 use kit_model::Address;
 use kit_operator::{Operator, ThisManager};
 use kit_provider::Revision;
-use kit_system::event_log::{EventLog, EventRecord, EventSink};
+use kit_system::event_log::{EventLog, EventSink};
 use kit_system::machine::BOOT_DOCUMENT;
 use tokio::task::JoinSet;
 
 use crate::Failure;
 use crate::commands::boot;
+use crate::output::log::RecordedEvents;
 use crate::status_server::serve_metrics;
 
 /// Starts the tasks of `manager`, which is this machine. They end when the result is dropped.
@@ -24,9 +25,9 @@ pub(super) fn start(
     graph: Graph,
     events: Arc<dyn EventSink>,
 ) -> Result<JoinSet<()>, Failure> {
-    let events: Arc<dyn EventSink> = Arc::new(LoggedEvents {
-        manager: manager.clone(),
-        log: EventLog::in_directory(&operator.connection.member_directory(manager)),
+    let events: Arc<dyn EventSink> = Arc::new(RecordedEvents {
+        manager: Some(manager.clone()),
+        file: EventLog::in_directory(&operator.member_directory(manager)),
         shown: events,
     });
     // No person waits for this process.
@@ -42,22 +43,4 @@ pub(super) fn start(
     tasks.spawn(async { drop(facts.await) });
     tasks.spawn(serve_metrics(manager));
     Ok(tasks)
-}
-
-/// Shows events, and adds them to those of the manager's controller.
-struct LoggedEvents {
-    manager: Address,
-    log: EventLog,
-    shown: Arc<dyn EventSink>,
-}
-
-impl EventSink for LoggedEvents {
-    fn event(&self, event: &EventRecord) {
-        let event = EventRecord {
-            controller: Some(self.manager.clone()),
-            ..event.clone()
-        };
-        self.log.event(&event);
-        self.shown.event(&event);
-    }
 }

@@ -14,6 +14,7 @@ use std::process::Command;
 
 use kit_loader::{Disk, Files, Project};
 
+use crate::files::relative_path;
 use crate::input::find_files::is_skipped;
 use crate::output::printable::printable_line;
 
@@ -136,14 +137,10 @@ impl GitRevision {
         if path.starts_with(".") || path.starts_with("..") {
             return path.to_owned();
         }
-        let target = self.root.join(path);
-        let common = self.current.ancestors().enumerate();
-        let mut paths = common.filter_map(|(levels, ancestor)| {
-            let up = PathBuf::from_iter(std::iter::repeat_n("..", levels));
-            Some(up.join(target.strip_prefix(ancestor).ok()?))
-        });
-        let relative = paths.next().filter(|path| path != Path::new(""));
-        relative.unwrap_or_else(|| ".".into())
+        match relative_path(&self.current, &self.root.join(path)) {
+            relative if relative == Path::new("") => ".".into(),
+            relative => relative,
+        }
     }
 
     /// Returns the files in a directory tree that `keep` accepts, as a search on the disk would.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use kit_lang::SourceId;
-use kit_loader::{Files, Locked, NoClusterFile, Project};
+use kit_loader::{Files, NoClusterFile, Project};
 
 use super::git::GitRevision;
 use super::unknown::Preview;
@@ -14,7 +14,7 @@ use crate::files::display_path;
 use crate::input::arguments::InputArgs;
 use crate::input::environment::ONE_ENVIRONMENT;
 use crate::input::find_files::{below, is_kit, is_kit_or_parameters};
-use crate::input::load::{load, load_from};
+use crate::input::load::{load, load_from, load_modules};
 use crate::output::findings::Findings;
 use crate::output::printable::printable_line;
 use crate::{Console, Failure, codes};
@@ -314,15 +314,7 @@ impl Version {
         let (root, unreadable) = load_from(files, cluster, &mut findings.sources);
         findings.diagnostics.extend(unreadable);
         let input_args = input_args.only_variables_of(&findings.sources.parse(root).file());
-        let mut remotes = Locked::in_files(files, Some(cluster));
-        let found = kit_loader::load(
-            &mut findings.sources,
-            root,
-            Some(cluster),
-            files,
-            &mut remotes,
-        );
-        findings.add(found);
+        load_modules(files, cluster, root, &mut findings);
         let (inputs, input_errors) =
             input_args.read_with(&mut findings.sources, &|path, sources| match &self.git {
                 Some(git) if !git.is_outside(path) => load_from(git, path, sources),

@@ -2,12 +2,6 @@
 
 const PAGE: &str = include_str!("../../../docs/contributing/invariants.md");
 
-/// Returns the section of each invariant. It starts with the name and the title:
-/// `I21: the cluster recovers`.
-pub(crate) fn sections() -> impl Iterator<Item = &'static str> {
-    PAGE.split("\n## ").skip(1)
-}
-
 /// Returns the assumptions that all invariants share, as a Markdown list.
 pub(crate) fn common_assumptions() -> &'static str {
     PAGE.split("\n\n")
@@ -15,9 +9,10 @@ pub(crate) fn common_assumptions() -> &'static str {
         .unwrap_or_default()
 }
 
-/// Returns the section of an invariant, such as `I21` or `i21`.
+/// Returns the section of an invariant, such as `I21` or `i21`. It starts with the name and the
+/// title: `I21: the cluster recovers`.
 pub(crate) fn section(invariant: &str) -> Option<&'static str> {
-    sections().find(|section| {
+    PAGE.split("\n## ").skip(1).find(|section| {
         section
             .split_once(':')
             .is_some_and(|(name, _)| name.eq_ignore_ascii_case(invariant))
@@ -33,7 +28,6 @@ mod tests {
         for name in kit_simulator::INVARIANTS
             .iter()
             .map(|invariant| invariant.name)
-            .chain(["I14"])
         {
             let text = section(name).expect(name);
             assert!(

@@ -14,10 +14,9 @@ use kit_system::ssh::SshLogin;
 
 use crate::cluster::ClusterArgs;
 use crate::commands::apply::Apply;
-use crate::commands::init::quoted;
+use crate::commands::init::{check_text, quoted};
 use crate::input::Input;
 use crate::input::arguments::InputArgs;
-use crate::output::findings::Findings;
 use crate::output::printable::printable_line;
 use crate::{Console, Exit, Failure, files};
 
@@ -66,12 +65,7 @@ impl Swarm {
         check_managers(&swarm)?;
         let text = describe(&swarm, &login, &self.name);
         let text = kit_lang::format(&text).unwrap_or(text);
-        let mut findings = Findings::default();
-        let root = findings.sources.add(file_name.clone(), text.as_str());
-        findings
-            .diagnostics
-            .extend(kit_compiler::check(&mut findings.sources, root).diagnostics);
-        findings.fail_on_errors(console)?;
+        check_text(&file_name, &text, console)?;
         files::write_new(&self.file, text.as_bytes())?;
         writeln!(console.out(), "created {file_name}")?;
         for node in swarm.nodes.iter().filter(|node| !is_listed(node)) {
@@ -339,7 +333,7 @@ mod tests {
     #[test]
     fn even_or_failed_managers_are_refused() {
         let help = |managers, names: &[&str]| match check_managers(&swarm(managers, names)) {
-            Err(Failure::Coded(failure)) => failure.help,
+            Err(Failure::Coded(failure, _)) => failure.help,
             _ => None,
         };
         assert_eq!(help(3, &["a", "b", "c", "down"]), None);

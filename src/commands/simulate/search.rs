@@ -2,19 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::time::Instant;
 
 use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SearchNode, SimulatedCluster, Simulator};
 use parking_lot::Mutex;
 
-use super::{Finding, Results, Simulate, Source, check_placement, on_all_cores, print_findings};
+use super::{Results, Simulate, Source, check_placement, on_all_cores};
 use crate::output::formats::Format;
 use crate::{Console, Exit, Failure, codes};
 
 /// Cases of one operation that the search has run.
 #[derive(serde::Serialize)]
-struct Coverage {
+pub(super) struct Coverage {
     operation: &'static str,
     /// Commits and requests of the run without faults.
     steps: usize,
@@ -49,16 +48,15 @@ impl Simulate {
         cluster: &SimulatedCluster,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        self.check_targets(cluster)?;
         check_placement(cluster)?;
-        let (begun, is_human) = (Instant::now(), self.format == Format::Human);
+        let is_human = self.format == Format::Human;
         let mut search = Search {
             simulator: Simulator::new(cluster.clone(), Policy::default()),
             kinds: self.kinds(),
             shows_progress: is_human && console.is_interactive(),
             runs: 0,
             expected: None,
-            results: Mutex::default(),
+            results: Mutex::new(Results::new()),
         };
         let scenarios = match &self.schedule.0[..] {
             [] => cluster.search_scenarios(),
@@ -100,24 +98,9 @@ impl Simulate {
         if is_human {
             writeln!(console.out(), "{:9} {pairs} of {possible}", "pairs")?;
         }
-        let (runs, results) = (search.runs as u64, search.results.into_inner());
-        let findings = self.findings(
-            source,
-            std::slice::from_ref(cluster),
-            results.broken.values(),
-        );
-        if is_human {
-            print_findings(&findings, &results, begun.elapsed(), console)?;
-        } else {
-            let findings = Vec::from_iter(findings.iter().map(Finding::to_json));
-            let covered = Vec::from_iter(operations.iter().map(|operation| &operation.coverage));
-            let all = serde_json::json!({
-                "runs": runs, "broken": results.broken.len(),
-                "coverage": covered, "findings": findings,
-            });
-            writeln!(console.out(), "{all:#}")?;
-        }
-        Ok(Exit::problem_if(!results.broken.is_empty()))
+        let coverage = Vec::from_iter(operations.iter().map(|operation| &operation.coverage));
+        let results = search.results.into_inner();
+        self.report(source, cluster, &results, &coverage, console)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Finds the files that `kitc test` runs: the named files, and files with tests in the named
 //! directories.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use itertools::Itertools as _;
 use kit_loader::{Files as _, Project};
 
 use crate::input::find_files::{Found, below, is_kit};
@@ -11,7 +11,7 @@ use crate::input::load::cluster_file_of;
 use crate::{Failure, files};
 
 /// A file and its tests.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Unit {
     /// The tested file.
     pub(crate) file: PathBuf,
@@ -28,30 +28,26 @@ pub(crate) struct Unit {
 pub(crate) fn units(paths: &[PathBuf]) -> Result<(Vec<Unit>, Found), Failure> {
     let (mut units, mut skipped) = (Vec::new(), Found::default());
     for path in paths {
-        let found = if !files::is_stdio(path) && path.is_dir() {
+        if !files::is_stdio(path) && path.is_dir() {
             let found = below(path, is_kit)?;
             skipped.links.extend(found.links);
-            found
-                .files
-                .iter()
-                .filter_map(|path| with_tests(path))
-                .collect()
+            units.extend(
+                found
+                    .files
+                    .iter()
+                    .filter_map(|path| with_tests(path))
+                    .sorted(),
+            );
         } else if let Some(cluster) = cluster_file_of(path) {
-            let environment = Some(path.clone());
-            BTreeSet::from([Unit {
-                environment,
+            units.push(Unit {
+                environment: Some(path.clone()),
                 ..named(&cluster)
-            }])
+            });
         } else {
-            BTreeSet::from([named(path)])
-        };
-        for unit in found {
-            if !units.contains(&unit) {
-                units.push(unit);
-            }
+            units.push(named(path));
         }
     }
-    Ok((units, skipped))
+    Ok((units.into_iter().unique().collect(), skipped))
 }
 
 /// Returns the unit of a named file: its own tests and those of its test file. For a test file,

@@ -91,8 +91,6 @@ enum SecretError {
     StandardInput(#[source] std::io::Error),
     #[error("`{path}` cannot be read: {1}", path = files::display_path(.0))]
     File(PathBuf, #[source] std::io::Error),
-    #[error("`{}` is a directory", files::display_path(.0))]
-    Directory(PathBuf),
     #[error("the secret is not valid UTF-8")]
     NotUtf8,
     #[error("the secret is larger than {MAX_SECRET_BYTES} bytes")]
@@ -116,14 +114,9 @@ fn text_of(secret: Secret<'_>) -> Result<String, SecretError> {
             };
             READ.get_or_init(|| bytes).clone()
         }
-        Secret::File(path) => {
-            let unreadable = |error| SecretError::File(path.to_owned(), error);
-            let file = std::fs::File::open(path).map_err(unreadable)?;
-            if file.metadata().map_err(unreadable)?.is_dir() {
-                return Err(SecretError::Directory(path.to_owned()));
-            }
-            read_limited(file).map_err(unreadable)?
-        }
+        Secret::File(path) => std::fs::File::open(path)
+            .and_then(read_limited)
+            .map_err(|error| SecretError::File(path.to_owned(), error))?,
     };
     let text = String::from_utf8(bytes).map_err(|_| SecretError::NotUtf8)?;
     let text = without_line_break(&text);

@@ -12,8 +12,8 @@ use async_trait::async_trait;
 use cluster::{TestCluster, member};
 use kit_conformance::CloudWorld;
 use kit_graph::{Instance, Properties, Value};
-use kit_model::{Address, ClusterUid, Provider, StateStore, millis};
-use kit_sim::{CloudFault, SimClock, SimFile, SimMember, SimProvider, SimSettings};
+use kit_model::{Address, BootInstant, ClusterUid, Now, Provider, StateStore, Timestamp, millis};
+use kit_sim::{CloudFault, Sender, SimFile, SimMember, SimProvider, SimSettings};
 use kit_swarm_conformance::{StoreWorld, SwarmWorld};
 use tempfile::TempDir;
 
@@ -31,13 +31,16 @@ impl Simulated {
         let directory = tempfile::tempdir().expect("a directory");
         let clock = Arc::new(AtomicU64::new(cluster.now.as_millis()));
         let settings = cluster.cloud.settings().clone();
-        let file = SimFile::open_with(
-            directory.path(),
-            settings,
-            1,
-            SimClock::Manual(Arc::clone(&clock)),
-        )
-        .expect("a fresh file");
+        let time = Arc::clone(&clock);
+        let now = move || {
+            let ms = time.load(Ordering::SeqCst);
+            Now {
+                boot: BootInstant::from_millis(ms),
+                wall: Timestamp::from_millis(ms),
+            }
+        };
+        let file =
+            SimFile::open(directory.path(), settings, 1, Arc::new(now)).expect("a fresh file");
         file.with(|cloud| {
             *cloud = cluster.cloud;
         })
@@ -46,7 +49,7 @@ impl Simulated {
             .map(|number| (member(number), file.on_member(member(number))))
             .collect();
         Self {
-            provider: file.provider(),
+            provider: file.provider(Sender::Operator),
             file,
             clock,
             managers,
@@ -77,7 +80,7 @@ impl Simulated {
 
     fn inject(&self, fault: &CloudFault) {
         self.file
-            .with(|cloud| cloud.inject(fault, cloud.now()))
+            .with(|cloud| cloud.inject(fault))
             .expect("written")
             .expect("possible");
     }
@@ -156,7 +159,7 @@ impl SwarmWorld for Simulated {
     }
 
     async fn mend(&self) {
-        self.inject(&CloudFault::MendAll);
+        self.file.with(cluster::mend_all).expect("written");
     }
 
     async fn pass(&self, duration: Duration) {

@@ -7,10 +7,10 @@ use kit_compiler::{FilePath, file_paths};
 use kit_lang::{Diagnostic, SourceId, Span};
 use url::Url;
 
-use super::{Identity, Loader, Open, Refused, boxed};
+use super::{Loader, Open, Refused, boxed};
 use crate::codes;
 use crate::display_path::display_path;
-use crate::location::Base;
+use crate::location::{Base, Location};
 
 /// Maximum size of a file in bytes. A whole revision has at most as many, after compression.
 const MAX_FILE_BYTES: usize = 1 << 20;
@@ -35,8 +35,8 @@ impl Loader<'_> {
     fn text_file(&mut self, call: &FilePath, base: &Base) -> Result<Option<SourceId>, Refused> {
         let names = names_in_path(call)?;
         let identity = match base {
-            Base::Directory(directory) => Identity::File(directory.join(names.join("/"))),
-            Base::Remote(module) => Identity::Remote(address_of(module, &names).into()),
+            Base::Directory(directory) => Location::File(directory.join(names.join("/"))),
+            Base::Remote(module) => Location::Remote(address_of(module, &names)),
         };
         if let Some(known) = self.text_files.get(&identity) {
             return Ok(*known);

@@ -67,11 +67,11 @@ impl Evaluator<'_> {
                 let message =
                     format!("the floating IP {ip} of {group} is also the address of {owner}");
                 let error = Diagnostic::error(codes::IP_TWICE, span, message);
-                self.report.push(|_| {
+                self.report.push(
                     error
                         .with_label(place, owner)
-                        .with_help("use an address that no machine and no other group has")
-                });
+                        .with_help("use an address that no machine and no other group has"),
+                );
             }
         }
     }
@@ -103,25 +103,22 @@ impl Evaluator<'_> {
                     .map(|span| (span, name)),
             );
         }
-        self.report.push(|_| {
-            let message = format!("{first_name} and {name} have the same IP address {ip}");
-            let mut error = Diagnostic::error(codes::IP_TWICE, span, message);
-            for (place, name) in places.into_iter().filter(|(place, _)| *place != span) {
-                error = error.with_label(place, name.clone());
-            }
-            if first_span == span && first.0 == second.0 {
-                error = error
-                    .with_help("compute the address from the variable of the `for`, such as `net.subnet.host(10 + n)`");
-            }
-            error
-        });
+        let message = format!("{first_name} and {name} have the same IP address {ip}");
+        let mut error = Diagnostic::error(codes::IP_TWICE, span, message);
+        for (place, name) in places.into_iter().filter(|(place, _)| *place != span) {
+            error = error.with_label(place, name.clone());
+        }
+        if first_span == span && first.0 == second.0 {
+            let help = "compute the address from the variable of the `for`, such as `net.subnet.host(10 + n)`";
+            error = error.with_help(help);
+        }
+        self.report.push(error);
     }
 
     /// The place of the IP of a member, and the address of the member.
     fn ip_location(&mut self, (def, index): Member) -> Option<(Span, String)> {
         let member = self.member_value(def, index)?;
-        let population = self.population(def).ok()?;
-        let entry = population.entries.get(index as usize)?;
+        let entry = self.known_entry(def, index)?;
         let written = Item::field(&entry.decl.items, own::IP)
             .filter(|_| member.ip.origin.kind != OriginKind::File)
             .map(|ip| self.program.expr_span(def.module, ip));

@@ -4,7 +4,7 @@ use kit_lang::Diagnostic;
 
 use super::super::{Evaluator, LeaderGroup, Mode};
 use super::Expanded;
-use crate::hir::{Expr, Item, TextSpan};
+use crate::hir::{Item, TextSpan};
 use crate::value::{Data, Origin, ResourceConfig};
 use crate::{codes, diagnostics};
 
@@ -23,14 +23,14 @@ impl Evaluator<'_> {
         };
         let first = program.span(0, cluster.keyword);
         for second in module.clusters.iter().skip(1) {
-            self.report.push(|_| {
+            self.report.push(
                 Diagnostic::error(
                     codes::CLUSTER_COUNT,
                     program.span(0, second.keyword),
                     "the file has two `cluster` blocks",
                 )
-                .with_label(first, "first block")
-            });
+                .with_label(first, "first block"),
+            );
         }
         // An unknown field is probably a missing one with a wrong name.
         let mut has_errors = false;
@@ -56,9 +56,8 @@ impl Evaluator<'_> {
                         if let Some(field) =
                             config.fields.iter().find(|field| field.has_runtime_field())
                         {
-                            self.fail_at(codes::NEEDED_EARLIER, field.origin, || {
-                                "the provider cannot depend on a value that is known only at run time".to_owned()
-                            });
+                            let message = "the provider cannot depend on a value that is known only at run time";
+                            self.fail_at(codes::NEEDED_EARLIER, field.origin, message);
                         }
                         self.complete(&config.fields, config.def, found.origin, None);
                         self.check_plugin(config, found.origin);
@@ -75,11 +74,6 @@ impl Evaluator<'_> {
                         }
                         expanded.leader = Some(group.def);
                         self.leads = LeaderGroup::Group(group.def, origin);
-                    } else if let Expr::Str(name) = program.expr(0, *value)
-                        && let Some(group) = program.group_named(0, name)
-                    {
-                        // The quotes are an error, but the group is known.
-                        self.leads = LeaderGroup::Group(group, origin);
                     }
                 }
                 _ => has_errors = true,
@@ -100,7 +94,7 @@ impl Evaluator<'_> {
         ];
         for (field, _) in missing.into_iter().filter(|(_, is_missing)| *is_missing) {
             self.report
-                .push(|_| diagnostics::missing_cluster_field(first, field));
+                .push(diagnostics::missing_cluster_field(first, field));
         }
         expanded
     }
@@ -128,9 +122,8 @@ impl Evaluator<'_> {
         if let Some(Data::Str(program)) = self.config_field(provider, kit_graph::PLUGIN)
             && !program.starts_with("#!")
         {
-            self.fail_at(codes::REQUIRE_FAILED, origin, || {
-                "the program in the field `plugin` must begin with a line such as \"#!/usr/bin/env python3\"".to_owned()
-            });
+            let message = "the program in the field `plugin` must begin with a line such as \"#!/usr/bin/env python3\"";
+            self.fail_at(codes::REQUIRE_FAILED, origin, message);
         }
     }
 
@@ -145,7 +138,7 @@ impl Evaluator<'_> {
             return;
         }
         let span = self.program.span(0, TextSpan::default());
-        self.report.push(|_| {
+        self.report.push(
             Diagnostic::error(
                 codes::CLUSTER_COUNT,
                 span,
@@ -154,7 +147,7 @@ impl Evaluator<'_> {
             .with_help(match is_module {
                 true => "this is a module; use the file of a cluster that uses it",
                 false => "add `cluster { name = \"…\", provider = … }`",
-            })
-        });
+            }),
+        );
     }
 }

@@ -1,10 +1,8 @@
 //! Evaluation of a `test`: with its own parameters.
 
-use super::super::{ErrorSite, Evaluator};
+use super::super::Evaluator;
 use super::{Expanded, Kind};
-use crate::codes;
-use crate::hir::{DefRef, ExprId, Item, Refinement, TestDecl, Ty};
-use crate::value::Value;
+use crate::hir::{Item, TestDecl};
 
 impl<'a> Evaluator<'a> {
     /// Evaluates all declarations with the parameters of a test, and then the test.
@@ -13,13 +11,9 @@ impl<'a> Evaluator<'a> {
             return self.expand();
         };
         self.test_body = Some(test.body);
-        let param = |item: &Item| match item {
-            Item::Field { name, value, .. } => {
-                Some((self.program.find_def(0, *name)?.index, *value))
-            }
-            _ => None,
-        };
-        self.given_by_test = test.parameters.iter().filter_map(param).collect();
+        let param = |(name, _, value)| Some((self.program.find_def(0, name)?.index, value));
+        let fields = test.parameters.iter().filter_map(Item::as_field);
+        self.given_by_test = fields.filter_map(param).collect();
         // The rules of a policy read the resources of the test.
         let is_policy = self.program.policies.contains(&0);
         if is_policy {
@@ -42,21 +36,5 @@ impl<'a> Evaluator<'a> {
         self.declarations(body, None);
         self.duplicate_addresses(of_cluster);
         self.leads = leads;
-    }
-
-    /// The value of a parameter in a test.
-    pub(crate) fn param_of_test(
-        &mut self,
-        def: DefRef,
-        test_value: ExprId,
-        ty: &Ty,
-        refinement: Option<&Refinement>,
-    ) -> Value {
-        let program = self.program;
-        let value = self.eval(def.module, test_value);
-        let span = program.expr_span(def.module, test_value);
-        let site = ErrorSite::new(codes::PARAM_TYPE, codes::PARAM_REFINED, Some(span));
-        let value = self.coerce(value, ty, &site);
-        self.refined(value, refinement, &site, program.def_name(def))
     }
 }

@@ -1,15 +1,16 @@
 //! The size of a group, and the IDs of its members.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use indexmap::IndexMap;
 use kit_lang::{Diagnostic, to_u32};
 
+use super::requires::with_mentions;
 use super::roles::is_for_members;
 use super::{Entry, GroupState, Population};
 use crate::codes;
 use crate::eval::eval_stack::Task;
-use crate::eval::{Evaluator, MAX_ELEMENTS, Slot};
+use crate::eval::{Evaluator, MAX_ELEMENTS};
 use crate::hir::{DefRef, Expr, ExprId, Item, MemberDecl, MemberId};
 use crate::names::own;
 use crate::value::{Data, Origin, Value};
@@ -37,7 +38,7 @@ impl<'a> Evaluator<'a> {
         self.program.group_field(def, own::COUNT)
     }
 
-    pub(super) fn state(&mut self, def: DefRef) -> &mut GroupState<'a> {
+    pub(crate) fn state(&mut self, def: DefRef) -> &mut GroupState<'a> {
         self.groups.entry(def).or_default()
     }
 
@@ -48,41 +49,40 @@ impl<'a> Evaluator<'a> {
         if conditions.is_empty() {
             return Ok(true);
         }
-        match self.existence.get(&def) {
-            Some(Slot::Done(exists)) => return exists.clone(),
-            Some(_) => return Err(self.group_cycle(def)),
-            None => self.existence.insert(def, Slot::Open),
-        };
-        let outer = self.begin(Task::Group(def));
-        let mut exists = Ok(true);
-        for condition in conditions {
-            let value = self.eval(def.module, *condition);
-            exists = match self.known_early(
-                &value,
-                def.module,
-                *condition,
-                "the existence of a group",
-            ) {
-                Some(Data::Bool(true)) => continue,
-                Some(Data::Bool(false)) => Ok(false),
-                _ if matches!(value.data, Data::Unknown(_)) => Err(value),
-                _ => Err(Value::error(value.origin)),
-            };
-            break;
+        if let Some(exists) = self.existence.get(&def) {
+            return exists.clone();
         }
-        self.end(outer);
-        self.existence.insert(def, Slot::Done(exists.clone()));
+        let exists = self.run(Task::Group(def), |evaluator| {
+            for condition in conditions {
+                let value = evaluator.eval(def.module, *condition);
+                match evaluator.known_early(
+                    &value,
+                    def.module,
+                    *condition,
+                    "the existence of a group",
+                ) {
+                    Some(Data::Bool(true)) => {}
+                    Some(Data::Bool(false)) => return Ok(false),
+                    _ if matches!(value.data, Data::Unknown(_)) => return Err(value),
+                    _ => return Err(Value::error(value.origin)),
+                }
+            }
+            Ok(true)
+        })?;
+        self.existence.insert(def, exists.clone());
         exists
     }
 
     /// Reports a use of a group whose condition is false.
     pub(super) fn absent_group(&mut self, def: DefRef, origin: Origin) -> Value {
         let group = self.program.path_of(def);
-        self.fail_at(codes::MAY_BE_NONE, origin, || {
+        self.fail_at(
+            codes::MAY_BE_NONE,
+            origin,
             format!(
                 "the group `{group}` does not exist, because the condition of its `if` is false"
-            )
-        })
+            ),
+        )
     }
 
     /// The machine configuration of a group. Members can change its fields.
@@ -90,22 +90,18 @@ impl<'a> Evaluator<'a> {
         if let Some(machine) = &self.state(def).machine {
             return machine.clone();
         }
-        let origin = Origin::def(def);
-        if std::mem::replace(&mut self.state(def).machine_is_open, true) {
-            // The checker has reported most of these cycles.
-            if !self.report.has_errors() {
-                self.cycle(Task::Machine(def));
-            }
-            return Value::error(origin);
+        let (task, error) = (Task::Machine(def), Value::error(Origin::def(def)));
+        // The checker has reported most of these cycles.
+        if self.is_open(task) && self.report.has_errors() {
+            return error;
         }
-        let outer = self.begin(Task::Machine(def));
-        let machine = match self.program.group_field(def, own::MACHINE) {
-            Some(expr) => self.eval(def.module, expr),
-            None => Value::error(origin),
-        };
-        self.end(outer);
-        self.state(def).machine = Some(machine.clone());
-        machine
+        let expr = self.program.group_field(def, own::MACHINE);
+        match self.run(task, |evaluator| {
+            expr.map_or(error, |expr| evaluator.eval(def.module, expr))
+        }) {
+            Ok(machine) => self.state(def).machine.insert(machine).clone(),
+            Err(error) => error,
+        }
     }
 
     /// The number of machines of a group. For a range it is the maximum, so that rules hold for the
@@ -126,18 +122,15 @@ impl<'a> Evaluator<'a> {
                 Err(other) => Value::new(other.data, origin),
             };
         };
-        if self.state(def).population_is_open {
-            return self.group_cycle(def);
-        }
-        self.state(def).population_is_open = true;
-        let outer = self.begin(Task::Group(def));
-        let mut count = self.eval(def.module, expr);
-        self.end(outer);
-        self.state(def).population_is_open = false;
+        let mut count = match self.run(Task::Group(def), |evaluator| {
+            evaluator.eval(def.module, expr)
+        }) {
+            Ok(count) => count,
+            Err(error) => return error,
+        };
         match count.data {
             Data::Runtime(_) => {
-                let message =
-                    || "a count cannot depend on a value that is known only at run time".to_owned();
+                let message = "a count cannot depend on a value that is known only at run time";
                 let help = Some("use a parameter, a constant or a data source");
                 count = self.fail(codes::NEEDED_EARLIER, def.module, expr, message, help);
             }
@@ -148,40 +141,32 @@ impl<'a> Evaluator<'a> {
                 } else {
                     codes::TOO_MUCH
                 };
-                let mut error = Diagnostic::error(
-                    code,
-                    span,
-                    format!("count is {number}: expected 0 to {MAX_COUNT}"),
-                );
-                for mention in self
-                    .mentions(def.module, expr, &[])
-                    .into_iter()
-                    .filter(|mention| mention.span != span)
-                {
-                    error = error.with_label(mention.span, mention.text);
-                }
-                self.report.push(|_| error);
+                let message = format!("count is {number}: expected 0 to {MAX_COUNT}");
+                let mentions = self.mentions(def.module, expr, &[]);
+                self.report.push(with_mentions(
+                    Diagnostic::error(code, span, message),
+                    mentions,
+                ));
                 count = Value::error(count.origin);
             }
-            Data::Range(min, max) if 0 <= min && min <= max && max <= MAX_COUNT => {
-                self.state(def).min_count = Some(min);
-                count.data = Data::Int(max);
+            Data::Range(min, max) if min > max => {
+                let message =
+                    format!("count is {min}..={max}, which is empty: write the minimum first");
+                count = self.fail(codes::NEGATIVE_COUNT, def.module, expr, message, None);
             }
-            Data::Range(min, max) => {
-                let code = if min < 0 || min > max {
+            Data::Range(min, max) if min < 0 || max > MAX_COUNT => {
+                let code = if min < 0 {
                     codes::NEGATIVE_COUNT
                 } else {
                     codes::TOO_MUCH
                 };
-                let message = || match min > max {
-                    true => {
-                        format!("count is {min}..={max}, which is empty: write the minimum first")
-                    }
-                    false => {
-                        format!("count is {min}..={max}: expected a range within 0..={MAX_COUNT}")
-                    }
-                };
+                let message =
+                    format!("count is {min}..={max}: expected a range within 0..={MAX_COUNT}");
                 count = self.fail(code, def.module, expr, message, None);
+            }
+            Data::Range(min, max) => {
+                self.state(def).min_count = Some(min);
+                count.data = Data::Int(max);
             }
             _ => {}
         }
@@ -205,11 +190,6 @@ impl<'a> Evaluator<'a> {
         Value::new(data, Origin::expr(def.module, expr))
     }
 
-    fn group_cycle(&mut self, def: DefRef) -> Value {
-        self.cycle(Task::Group(def));
-        Value::error(Origin::def(def))
-    }
-
     /// The members of a group, or the value that they depend on if it is unknown or an error.
     pub(crate) fn population(&mut self, def: DefRef) -> Result<Rc<Population<'a>>, Value> {
         if !self.group_exists(def)? {
@@ -218,22 +198,18 @@ impl<'a> Evaluator<'a> {
         if let Some(population) = &self.state(def).population {
             return population.clone();
         }
-        if self.state(def).population_is_open {
-            return Err(self.group_cycle(def));
-        }
-        self.state(def).population_is_open = true;
-        let outer = self.begin(Task::Group(def));
-        let mut population = Population::default();
-        let flow = self.populate(def, self.program.group_items(def), &mut population);
-        self.end(outer);
+        let (items, mut population) = (self.program.group_items(def), Population::default());
+        let flow = self.run(Task::Group(def), |evaluator| {
+            evaluator.populate(def, items, &mut population)
+        })?;
         self.duplicate_hosts(def, &population);
         let result = flow.map(|()| Rc::new(population));
         let members = result
             .as_ref()
             .map_or(0, |population| population.entries.len());
         let state = self.state(def);
-        state.population_is_open = false;
-        state.members = vec![Slot::New; members];
+
+        state.members = vec![None; members];
         state.population = Some(result.clone());
         result
     }
@@ -306,35 +282,34 @@ impl<'a> Evaluator<'a> {
         let is_valid =
             is_syntax_error || self.check_label(&id, MAX_ID_BYTES, span, "ID of a member");
         if population.entries.len() >= MAX_ELEMENTS {
-            self.report.error(codes::TOO_MUCH, span, || {
-                format!("more than {MAX_ELEMENTS} members")
-            });
+            self.report.error(
+                codes::TOO_MUCH,
+                span,
+                format!("more than {MAX_ELEMENTS} members"),
+            );
             return Err(Value::error(Origin::def(def)));
         }
         let index = to_u32(population.entries.len());
-        match population.by_id.entry(id.clone()) {
-            indexmap::map::Entry::Occupied(first) => {
-                let first = population.entries[*first.get() as usize].decl.span;
-                let first = self.program.span(module, first);
-                let error = Diagnostic::error(
-                    codes::MEMBER_TWICE,
-                    span,
-                    format!("duplicate member ID `{id}`"),
-                );
-                let error = match first == span {
-                    true => {
-                        error.with_help("use a variable of the `for` in the ID: `member \"m${n}\"`")
-                    }
-                    false => error.with_label(first, "first member"),
-                };
-                if is_valid {
-                    self.report.push(|_| error);
+        let first = *population.by_id.entry(id.clone()).or_insert(index);
+        if let Some(first) = population.entries.get(first as usize) {
+            let first = self.program.span(module, first.decl.span);
+            let error = Diagnostic::error(
+                codes::MEMBER_TWICE,
+                span,
+                format!("duplicate member ID `{id}`"),
+            );
+            let error = match first == span {
+                true => {
+                    error.with_help("use a variable of the `for` in the ID: `member \"m${n}\"`")
                 }
-                self.state(def).has_duplicate = true;
+                false => error.with_label(first, "first member"),
+            };
+            if is_valid {
+                self.report.push(error);
             }
-            indexmap::map::Entry::Vacant(free) => drop(free.insert(index)),
+            self.state(def).has_duplicate = true;
         }
-        let env = (self.stack.len() > self.base).then(|| Box::from(&self.stack[self.base..]));
+        let env = self.stack[self.base..].into();
         population.entries.push(Entry { id, decl, env });
         Ok(())
     }
@@ -364,24 +339,23 @@ impl<'a> Evaluator<'a> {
         {
             return;
         }
-        let mut hosts: IndexMap<String, usize> = IndexMap::new();
-        for (index, entry) in population.entries.iter().enumerate() {
-            let first = *hosts.entry(entry.id.replace('_', "-")).or_insert(index);
-            let first = &population.entries[first];
+        let mut hosts = BTreeMap::new();
+        for entry in &population.entries {
+            let host = entry.id.replace('_', "-");
+            let first = *hosts.entry(host.clone()).or_insert(entry);
             if first.id == entry.id {
                 continue;
             }
             let span = |entry: &Entry<'_>| self.program.span(def.module, entry.decl.span);
             let (span, first_span) = (span(entry), span(first));
-            self.report.push(|_| {
-                let host = entry.id.replace('_', "-");
-                let message = format!(
-                    "`{}` and `{}` have the same host name `{host}`",
-                    first.id, entry.id
-                );
+            let message = format!(
+                "`{}` and `{}` have the same host name `{host}`",
+                first.id, entry.id
+            );
+            self.report.push(
                 Diagnostic::error(codes::MEMBER_TWICE, span, message)
-                    .with_label(first_span, "first member")
-            });
+                    .with_label(first_span, "first member"),
+            );
         }
     }
 }

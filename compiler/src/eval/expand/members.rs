@@ -7,8 +7,8 @@ use kit_lang::Span;
 use super::{Entry, MemberValue};
 use crate::check::GroupInfo;
 use crate::codes;
+use crate::eval::Evaluator;
 use crate::eval::eval_stack::Task;
-use crate::eval::{Evaluator, Slot};
 use crate::hir::{DefRef, ExprId, Item};
 use crate::names::{Name, own};
 use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, Value};
@@ -44,25 +44,18 @@ impl<'a> Evaluator<'a> {
             return Some(value.clone());
         }
         let population = self.population(def).ok()?;
-        // The machine can use the IPs of members, so it comes before the slot is open.
-        let machine = self.group_machine(def);
-        match self.state(def).members.get(index as usize)? {
-            Slot::Done(value) => return Some(value.clone()),
-            Slot::Open => {
-                self.cycle(Task::Member(def, index));
-                return None;
-            }
-            Slot::New => {}
+        // The machine can use the IPs of members, so it comes before the task of the member.
+        let machine = self.machine_config(def);
+        if let Some(value) = self.state(def).members.get(index as usize)? {
+            return Some(value.clone());
         }
-        self.state(def).members[index as usize] = Slot::Open;
-        let outer = self.begin(Task::Member(def, index));
         let entry = &population.entries[index as usize];
-        if let Some(env) = &entry.env {
-            self.stack.extend_from_slice(env);
-        }
-        let value = Rc::new(self.member_fields(def, &machine, (index, entry)));
-        self.end(outer);
-        self.state(def).members[index as usize] = Slot::Done(value.clone());
+        let value = self.run(Task::Member(def, index), |evaluator| {
+            evaluator.stack.extend_from_slice(&entry.env);
+            Rc::new(evaluator.member_fields(def, machine.as_deref(), (index, entry)))
+        });
+        let value = value.ok()?;
+        self.state(def).members[index as usize] = Some(value.clone());
         Some(value)
     }
 
@@ -74,107 +67,72 @@ impl<'a> Evaluator<'a> {
         let population = self.population(def).ok()?;
         let entry = population.entries.get(index as usize)?;
         let written = Item::field(&entry.decl.items, own::IP)?;
-        let what = Task::Ip(def, index);
-        if self.is_open(what) {
-            self.cycle(what);
-            let error = Value::error(Origin::def(def));
-            self.state(def).ips.insert(index, error.clone());
-            return Some(error);
-        }
-        let outer = self.begin(what);
-        if let Some(env) = &entry.env {
-            self.stack.extend_from_slice(env);
-        }
-        let ip = self.eval(def.module, written);
-        self.end(outer);
+        let ip = self.run(Task::Ip(def, index), |evaluator| {
+            evaluator.stack.extend_from_slice(&entry.env);
+            evaluator.eval(def.module, written)
+        });
+        let ip = ip.unwrap_or_else(|error| error);
         // A cycle may have set an error.
         Some(self.state(def).ips.entry(index).or_insert(ip).clone())
     }
 
     /// The place of the ID of a member.
     pub(crate) fn member_span(&self, def: DefRef, index: u32) -> Option<Span> {
-        let population = self.known_population(def)?;
-        Some(self.program.span(
-            def.module,
-            population.entries.get(index as usize)?.decl.span,
-        ))
+        Some(
+            self.program
+                .span(def.module, self.known_entry(def, index)?.decl.span),
+        )
+    }
+
+    /// A member's ID and declaration. Each index comes from a population that is known.
+    pub(super) fn known_entry(&self, def: DefRef, index: u32) -> Option<&Entry<'a>> {
+        self.known_population(def)?.entries.get(index as usize)
     }
 
     /// The fields of a member, if all of them are evaluated.
     fn known_member(&self, def: DefRef, index: u32) -> Option<&Rc<MemberValue>> {
-        self.groups.get(&def)?.members.get(index as usize)?.value()
+        self.groups.get(&def)?.members.get(index as usize)?.as_ref()
     }
 
     fn member_fields(
         &mut self,
         def: DefRef,
-        machine: &Value,
+        machine: Option<&ResourceConfig>,
         (index, entry): (u32, &Entry<'a>),
     ) -> MemberValue {
-        let program = self.program;
         let origin = Origin::def(def);
-        let described = match &machine.data {
-            Data::Config(config) => Some(config.def),
-            _ => self.group_info(def).and_then(|info| info.machine),
-        };
-        let Some(kind) = described else {
-            let error = Value::error(origin);
-            // The IP is needed to find duplicates.
-            let ip = Item::field(&entry.decl.items, own::IP);
-            let ip = ip.map_or_else(|| error.clone(), |ip| self.eval(def.module, ip));
-            return MemberValue {
-                ip,
-                volume: error,
-                overrides: Vec::new(),
-            };
-        };
-        let schema = program.schema(kind);
-        let mut field_values = std::mem::take(&mut self.scratch);
-        // Each member resets the buffer, so it is initialized once for a group.
-        if field_values.len() != schema.fields.len() {
-            field_values.clear();
-            field_values.resize(schema.fields.len(), Value::new(Data::Missing, origin));
-        }
-        let error = self
-            .member_overrides(def, kind, (index, entry), &mut field_values)
-            .err();
+        let unset = Value::new(machine.map_or(Data::Error, |_| Data::None), origin);
         let mut member = MemberValue {
-            ip: Value::new(Data::None, origin),
-            volume: Value::new(Data::None, origin),
+            ip: unset.clone(),
+            volume: unset,
             overrides: Vec::new(),
         };
-        for (position, (field, own)) in schema.fields.iter().zip(&mut field_values).enumerate() {
-            let is_given = !own.is_missing();
-            let pinned = match field.name {
-                own::IP => &mut member.ip,
-                own::VOLUME => &mut member.volume,
-                _ => {
-                    // `none` instead of `none` is not an override.
-                    let is_same = own.is_none()
-                        && matches!(&machine.data, Data::Config(config)
-                            if config.fields[position].is_none());
-                    if is_same {
-                        own.data = Data::Missing;
-                    } else if is_given {
-                        member.overrides.push((
-                            position,
-                            std::mem::replace(own, Value::new(Data::Missing, origin)),
-                        ));
-                    }
-                    continue;
+        let Some(machine) = machine else {
+            // The IP is needed to find duplicates.
+            if let Some(ip) = Item::field(&entry.decl.items, own::IP) {
+                member.ip = self.eval(def.module, ip);
+            }
+            return member;
+        };
+        let mut given = self.filled_fields(machine.def, Value::new(Data::Missing, origin));
+        let error = self
+            .member_overrides(def, machine.def, (index, entry), &mut given)
+            .err();
+        let fields = self.program.schema(machine.def).fields.iter().zip(given);
+        for (position, (field, given)) in fields.enumerate() {
+            let inherited = &machine.fields[position];
+            let given = Some(given).filter(|given| !given.is_missing());
+            let otherwise = || error.as_ref().unwrap_or(inherited).clone();
+            match (field.name, given) {
+                (own::IP, given) => member.ip = given.unwrap_or_else(otherwise),
+                (own::VOLUME, given) => member.volume = given.unwrap_or_else(otherwise),
+                // `none` instead of `none` is not an override.
+                (_, Some(given)) if !(given.is_none() && inherited.is_none()) => {
+                    member.overrides.push((position, given))
                 }
-            };
-            *pinned = match (&error, &machine.data) {
-                _ if is_given => std::mem::replace(own, Value::new(Data::Missing, origin)),
-                (Some(error), _) => error.clone(),
-                (None, Data::Config(config)) => config.fields[position].clone(),
-                (None, Data::Unknown(unknown)) => {
-                    Value::new(Data::Unknown(*unknown), machine.origin)
-                }
-                (None, _) => Value::error(machine.origin),
-            };
+                _ => {}
+            }
         }
-        self.scratch = field_values;
         member
     }
 
@@ -194,17 +152,11 @@ impl<'a> Evaluator<'a> {
         }
         let known_ip = self.state(def).ips.get(&index).cloned();
         let schema = self.program.schema(kind);
-        let outer = entry.env.is_some().then(|| self.begin_member());
+        let outer = (!entry.env.is_empty()).then(|| self.begin_member());
         let mut unknown = false;
-        for item in items {
-            let Item::Field {
-                name, value: expr, ..
-            } = item
-            else {
-                continue;
-            };
-            let Some(position) = schema.position(*name) else {
-                unknown |= *name != own::NODE && self.program.common_field(kind, *name).is_none();
+        for (name, _, expr) in items.iter().filter_map(Item::as_field) {
+            let Some(position) = schema.position(name) else {
+                unknown |= name != own::NODE && self.program.common_field(kind, name).is_none();
                 continue;
             };
             let field = &schema.fields[position];
@@ -212,10 +164,10 @@ impl<'a> Evaluator<'a> {
                 continue;
             }
             overrides[position] = match &known_ip {
-                Some(ip) if *name == own::IP => self.field_value(ip.clone(), field),
-                _ => self.cached_field(module, *expr, field),
+                Some(ip) if name == own::IP => self.field_value(ip.clone(), field),
+                _ => self.cached_field(module, expr, field),
             };
-            if *name == own::IP
+            if name == own::IP
                 && let Some(error) = self.state(def).ips.get(&index).filter(|ip| ip.is_error())
             {
                 // A cycle.
@@ -273,13 +225,9 @@ impl<'a> Evaluator<'a> {
                     .map(|index| member_reference(def, *index, origin)),
                 Err(other) => Some(Value::new(other.data, origin)),
             },
-            (ResourceKind::Member, "id") => match self.population(def) {
-                Ok(population) => population
-                    .entries
-                    .get(index as usize)
-                    .map(|entry| Value::new(Data::Str(entry.id.clone()), origin)),
-                Err(other) => Some(Value::new(other.data, origin)),
-            },
+            (ResourceKind::Member, "id") => self
+                .known_entry(def, index)
+                .map(|entry| Value::new(Data::Str(entry.id.clone()), origin)),
             (ResourceKind::Member, "machine") => Some(part(ResourceKind::Machine)),
             (ResourceKind::Member, "ip")
                 if self.known_member(def, index).is_none()
@@ -295,9 +243,11 @@ impl<'a> Evaluator<'a> {
                         &member.volume
                     };
                     match &value.data {
-                        _ if self.is_unset_on_member(def, index, name, value) => {
-                            self.missing_identity(name, origin)
-                        }
+                        _ if self.is_unset_on_member(def, index, name, value) => self.fail_at(
+                            codes::MAY_BE_NONE,
+                            origin,
+                            format!("the `{text}` of this member is `none`"),
+                        ),
                         _ if name == own::IP => value.clone(),
                         Data::Config(_) => part(ResourceKind::Volume),
                         other => Value::new(other.clone(), origin),
@@ -312,63 +262,36 @@ impl<'a> Evaluator<'a> {
     }
 
     fn machine_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Option<Value> {
-        let program = self.program;
         let config = self.machine_config(resource.def)?;
-        let schema = program.schema(config.def);
-        let Some(position) = schema.position(name) else {
-            return Some(self.lacking_field(config.def, name, origin));
-        };
-        if schema.fields[position].is_runtime {
-            return Some(self.runtime_field(resource, name, origin));
+        let field = self.program.schema(config.def).field(name);
+        // Runtime fields do not depend on the member, which may use them.
+        if field.is_none_or(|field| field.is_runtime) {
+            return Some(self.config_value(resource, &config, name, origin));
         }
-        let member = self.member_value(resource.def, resource.index)?;
-        Some(match name {
-            own::IP => member.ip.clone(),
-            own::VOLUME => member.volume.clone(),
-            _ => member
-                .override_at(position)
-                .unwrap_or(&config.fields[position])
-                .clone(),
-        })
+        let machine = self
+            .member_value(resource.def, resource.index)?
+            .machine(self.program, &config);
+        Some(self.config_value(resource, &machine, name, origin))
     }
 
     fn volume_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Option<Value> {
-        let program = self.program;
-        let member = self.member_value(resource.def, resource.index)?;
-        let Data::Config(volume) = &member.volume.data else {
-            return None;
-        };
-        let schema = program.schema(volume.def);
-        let Some(position) = schema.position(name) else {
-            return Some(self.lacking_field(volume.def, name, origin));
-        };
-        if schema.fields[position].is_runtime {
-            return Some(self.runtime_field(resource, name, origin));
+        match &self.member_value(resource.def, resource.index)?.volume.data {
+            Data::Config(volume) => Some(self.config_value(resource, volume, name, origin)),
+            _ => None,
         }
-        Some(volume.fields[position].clone())
     }
 
     /// True if a member lacks an IP or volume that it sets according to its type: the value is
     /// `none`.
-    fn is_unset_on_member(&mut self, def: DefRef, index: u32, field: Name, value: &Value) -> bool {
+    fn is_unset_on_member(&self, def: DefRef, index: u32, field: Name, value: &Value) -> bool {
         if self.is_presence_test || !value.is_none() {
             return false;
         }
-        let population = self.population(def).ok();
-        let id = population.and_then(|population| {
-            self.program
-                .names
-                .find(&population.entries.get(index as usize)?.id)
-        });
+        let id = self
+            .known_entry(def, index)
+            .and_then(|entry| self.program.names.find(&entry.id));
         self.group_info(def)
             .is_some_and(|info| info.owns(id, field))
-    }
-
-    fn missing_identity(&mut self, field: Name, origin: Origin) -> Value {
-        let field = self.program.names.text(field);
-        self.fail_at(codes::MAY_BE_NONE, origin, || {
-            format!("the `{field}` of this member is `none`")
-        })
     }
 
     /// `managers.members["m1"]`
@@ -405,9 +328,11 @@ impl<'a> Evaluator<'a> {
         }
         if self.count_field(resource.def).is_some() {
             let group = self.program.path_of(resource.def);
-            return Err(self.fail_at(codes::POPULATION, origin, || {
-                format!("the group `{group}` has a count, so its machines cannot be iterated")
-            }));
+            return Err(self.fail_at(
+                codes::POPULATION,
+                origin,
+                format!("the group `{group}` has a count, so its machines cannot be iterated"),
+            ));
         }
         let population = self.population(resource.def)?;
         let all = (0..).zip(&population.entries).map(|(index, entry)| {
@@ -423,9 +348,7 @@ impl<'a> Evaluator<'a> {
     pub(crate) fn address(&self, resource: Resource) -> String {
         let name = self.program.path_of(resource.def);
         let member = || {
-            let id = self
-                .known_population(resource.def)
-                .and_then(|known| known.entries.get(resource.index as usize));
+            let id = self.known_entry(resource.def, resource.index);
             id.map_or_else(String::new, |entry| format!("{name}.{}", entry.id))
         };
         match resource.kind {
@@ -433,7 +356,7 @@ impl<'a> Evaluator<'a> {
             ResourceKind::Entry => {
                 let described =
                     match &self.slots[resource.def.module as usize][resource.def.index as usize] {
-                        Slot::Done(Value {
+                        Some(Value {
                             data: Data::Map(entries),
                             ..
                         }) => entries

@@ -65,26 +65,22 @@ impl Evaluator<'_> {
         let moves = resolver.and_then(|resolver| resolver.resolve(&mut warnings));
         self.report.extend(warnings);
         moves.unwrap_or_else(|error| {
-            self.report.push(|_| *error);
+            self.report.push(*error);
             Moves::default()
         })
     }
 
     /// The cluster's file and the instances that it declares.
     fn declared_modules(&self) -> Vec<u16> {
-        let first = u16::try_from(self.program.modules.len()).unwrap_or(u16::MAX);
-        let instances = (first..).take(self.instances.len());
-        let is_used = |module: &u16| !self.is_part_of_unused(*module);
-        std::iter::once(0)
-            .chain(instances.filter(is_used))
+        let modules = self.program.with_instances(0);
+        modules
+            .filter(|module| !self.is_part_of_unused(*module))
             .collect()
     }
 
     fn declared_moves(&self) -> Vec<Move> {
         let program = self.program;
-        if program.modules.iter().all(|module| module.moves.is_empty()) {
-            return Vec::new();
-        }
+
         let of_module = |module: u16| {
             program.module(module).moves.iter().map(move |moved| Move {
                 from: program.address_in(module, &moved.from),

@@ -9,13 +9,7 @@ use crate::names::own;
 use crate::value::{Data, Origin, Value, ValueMap};
 
 fn is_node(item: &Item) -> bool {
-    matches!(
-        item,
-        Item::Field {
-            name: own::NODE,
-            ..
-        }
-    )
+    matches!(item.as_field(), Some((own::NODE, ..)))
 }
 
 impl Evaluator<'_> {
@@ -45,8 +39,7 @@ impl Evaluator<'_> {
         };
         for member in &self.population(group)?.entries {
             let depth = self.stack.len();
-            self.stack
-                .extend_from_slice(member.env.as_deref().unwrap_or_default());
+            self.stack.extend_from_slice(&member.env);
             let written = self.node_among(group.module, &member.decl.items);
             let node = written.map(|expr| expr.map(|expr| self.eval(group.module, expr)));
             self.stack.truncate(depth);
@@ -55,7 +48,7 @@ impl Evaluator<'_> {
             if let Some(first) = entries.insert(member.id.clone(), node) {
                 let first = self.origin_span(first.origin);
                 self.report
-                    .push(|_| diagnostics::field_twice(span, first, "node"));
+                    .push(diagnostics::field_twice(span, first, "node"));
             }
         }
         Ok(match entries.is_empty() {

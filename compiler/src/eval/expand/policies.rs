@@ -3,6 +3,7 @@
 use kit_lang::{Diagnostic, Span};
 
 use super::super::{Evaluator, Mode};
+use super::requires::with_mentions;
 use crate::codes;
 use crate::hir::{DefKind, ExprId, Item, Program, Refinement, RequireDecl, Ty};
 use crate::value::{Data, Origin, Unknown, Value};
@@ -76,14 +77,9 @@ impl<'a> Evaluator<'a> {
             .map(|mention| mention.span)
             .or_else(|| variables.find_map(|variable| self.span_in_cluster(variable.origin)))
             .unwrap_or(condition);
-        self.report.push(|_| {
-            let mut error = Diagnostic::error(codes::REQUIRE_FAILED, span, message)
-                .maybe_label((span != condition).then_some((condition, "rule of the policy")));
-            for mention in mentions.into_iter().filter(|mention| mention.span != span) {
-                error = error.with_label(mention.span, mention.text);
-            }
-            error
-        });
+        let error = Diagnostic::error(codes::REQUIRE_FAILED, span, message)
+            .maybe_label((span != condition).then_some((condition, "rule of the policy")));
+        self.report.push(with_mentions(error, mentions));
     }
 
     /// The place of a value in the files or inputs of the cluster.
@@ -123,11 +119,11 @@ impl<'a> Evaluator<'a> {
             "a rule of a policy needs {}, which has no value here",
             unknown.describe(program)
         );
-        self.report.push(|_| {
+        self.report.push(
             Diagnostic::error(code, span, message)
                 .with_label(program.expr_span(rule.0, rule.1), "rule of the policy")
-                .with_help(help)
-        });
+                .with_help(help),
+        );
     }
 
     /// True for a condition after `where` that is a rule of a policy.

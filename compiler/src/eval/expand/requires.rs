@@ -8,7 +8,7 @@ use crate::hir::{
 };
 use crate::names::Name;
 use crate::value::{Data, Origin, OriginKind, Value, show_value};
-use crate::walk::parts_of_expr;
+use crate::walk::{descendants, parts_of_expr};
 use crate::{codes, diagnostics};
 
 /// A value of the user that a condition uses.
@@ -18,6 +18,16 @@ pub(crate) struct Mention {
     is_default: bool,
     /// The module or instance of the value.
     pub(super) module: u16,
+}
+
+/// Adds a label for each value, except the one at the place of the error.
+pub(super) fn with_mentions(mut error: Diagnostic, mentions: Vec<Mention>) -> Diagnostic {
+    for mention in mentions {
+        if mention.span != error.span {
+            error = error.with_label(mention.span, mention.text);
+        }
+    }
+    error
 }
 
 impl<'a> Evaluator<'a> {
@@ -30,14 +40,14 @@ impl<'a> Evaluator<'a> {
         used: Option<Span>,
     ) {
         self.missing_fields(fields, def, origin, used);
-        let outer = self.enter_body();
-        self.stack.extend_from_slice(fields);
+
         let (requires, names) = self.requires_of(def);
         let outer_quiet = self.is_quiet;
         self.is_quiet |= fields.iter().any(Value::has_runtime_value);
-        self.requires(def.module, requires, &names, Some(origin));
+        self.with_variables(fields.iter().cloned(), |evaluator| {
+            evaluator.requires(def.module, requires, &names, Some(origin))
+        });
         self.is_quiet = outer_quiet;
-        self.leave_body(outer);
     }
 
     /// The rules of a resource type or a role, and the names of the variables that they use.
@@ -86,10 +96,10 @@ impl<'a> Evaluator<'a> {
         let used = used.unwrap_or_else(|| self.origin_span(origin));
         let kind = program.path_of(def);
         let missing = missing.map(|(field, _)| field);
-        self.report.push(|_| {
+        self.report.push(
             diagnostics::missing_fields(program, span, &kind, missing)
-                .maybe_label((used != span).then_some((used, "used here")))
-        });
+                .maybe_label((used != span).then_some((used, "used here"))),
+        );
     }
 
     /// Checks rules, with their variables on the stack. Rules with unknown values are checked when
@@ -185,23 +195,17 @@ impl<'a> Evaluator<'a> {
         let user = user
             .filter(|_| require.is_advice && file_of(span).is_none())
             .filter(|user| file_of(*user).is_some_and(|file| !file.is_std));
-        self.report.push_of(cause, code, span, |_| {
-            let mut diagnostic = match require.is_advice {
+        self.report.push_of(cause, code, span, || {
+            let diagnostic = match require.is_advice {
                 true => Diagnostic::warning(code, span, message).with_help(format!(
                     "if this is intended, add a comment above: `# allow {code}: reason`"
                 )),
                 false => Diagnostic::error(code, span, message).maybe_help(rule),
             };
-            if is_own && span != condition {
-                diagnostic = diagnostic.with_label(condition, "requirement");
-            }
-            if let Some(user) = user {
-                diagnostic = diagnostic.with_label(user, "in this instance");
-            }
-            for mention in mentions.into_iter().filter(|mention| mention.span != span) {
-                diagnostic = diagnostic.with_label(mention.span, mention.text);
-            }
-            diagnostic
+            let diagnostic = diagnostic
+                .maybe_label((is_own && span != condition).then_some((condition, "requirement")))
+                .maybe_label(user.map(|user| (user, "in this instance")));
+            with_mentions(diagnostic, mentions)
         });
     }
 
@@ -272,27 +276,31 @@ impl<'a> Evaluator<'a> {
             let Item::Require(require) = item else {
                 return u64::MAX;
             };
-            let mut paths = Vec::new();
-            collect_paths(program, def.module, require.condition, &mut paths);
-            let slots = paths
-                .into_iter()
-                .filter_map(|path| root_slot(program, def.module, path));
-            slots.fold(0, |mask, slot| {
-                mask | 1u64.checked_shl(slot).unwrap_or(u64::MAX)
-            })
+            variables_in(program, def.module, vec![require.condition])
+                .fold(0, |mask, slot| mask | bit(slot as usize))
         };
         requires.iter().map(fields).collect()
     }
 }
 
-/// The variable at the beginning of a path.
-fn root_slot(program: &Program, module: u16, mut path: ExprId) -> Option<u32> {
-    loop {
-        match program.expr(module, path) {
-            Expr::Local(slot) => return Some(*slot),
-            Expr::Field { base, .. } | Expr::Index { base, .. } => path = *base,
-            _ => return None,
-        }
+/// The slots of the variables that some expressions use.
+pub(super) fn variables_in(
+    program: &Program,
+    module: u16,
+    exprs: Vec<ExprId>,
+) -> impl Iterator<Item = u32> {
+    descendants(program, module, exprs).filter_map(|expr| match expr {
+        Expr::Local(slot) => Some(*slot),
+        _ => None,
+    })
+}
+
+/// Returns the mask of a field. A field beyond the width of a mask counts as all fields.
+pub(super) fn bit(position: usize) -> u64 {
+    if position < 64 {
+        1 << position
+    } else {
+        u64::MAX
     }
 }
 
@@ -309,9 +317,7 @@ fn collect_paths(program: &Program, module: u16, expr: ExprId, paths: &mut Vec<E
         paths.push(expr);
         return;
     }
-    let mut parts = Vec::new();
-    parts_of_expr(program, module, root, &mut parts);
-    for part in parts {
+    for part in parts_of_expr(program.expr(module, root)) {
         collect_paths(program, module, part, paths);
     }
 }

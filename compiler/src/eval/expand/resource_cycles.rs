@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::{Evaluator, Slot};
-use crate::cycles::{self, Step};
+use super::super::Evaluator;
+use crate::cycles;
 use crate::hir::{DefKind, DefRef};
 use crate::value::{Data, Origin, Resource, ResourceKind, RuntimeValue, Value};
 
@@ -18,21 +18,17 @@ impl Evaluator<'_> {
         }
         let needs = self.needs();
         let Some(cycle) = cycle(&needs) else { return };
-        let steps: Vec<Step> = cycle
-            .iter()
-            .map(|(resource, used)| Step {
-                name: self.address(*resource),
-                used: Some(self.origin_span(*used)),
-            })
-            .collect();
-        let (first, _) = cycle[0];
-        let message = format!(
-            "`{}` needs a value that is known only after its creation",
-            steps[0].name
+        let steps = Vec::from_iter(
+            cycle
+                .iter()
+                .map(|(resource, used)| (self.address(*resource), Some(self.origin_span(*used)))),
         );
+        let (first, _) = cycle[0];
+        let (name, closing) = &steps[0];
+        let message = format!("`{name}` needs a value that is known only after its creation");
         let declared = self.program.def_span(first.def);
         self.report
-            .push(|_| cycles::error(&message, declared, &steps));
+            .push(cycles::error(&message, &steps, *closing, declared));
     }
 
     fn needs(&self) -> Needs {
@@ -41,7 +37,7 @@ impl Evaluator<'_> {
             let found = needs
                 .entry(Resource::new(ResourceKind::Group, *def, 0))
                 .or_default();
-            let members = group.members.iter().filter_map(|member| member.value());
+            let members = group.members.iter().flatten();
             let own = members
                 .clone()
                 .flat_map(|member| [&member.ip, &member.volume]);
@@ -60,27 +56,12 @@ impl Evaluator<'_> {
         for (module, slots) in (0..=u16::MAX).zip(&self.slots) {
             for (index, slot) in (0..).zip(slots) {
                 let def = DefRef { module, index };
-                let Slot::Done(value) = slot else { continue };
-                if !matches!(self.program.def(def).kind, DefKind::Resource { .. }) {
-                    continue;
-                }
-                match &value.data {
-                    Data::Map(entries) => {
-                        for (index, value) in (0..).zip(entries.values()) {
-                            collect(
-                                value,
-                                needs
-                                    .entry(Resource::new(ResourceKind::Entry, def, index))
-                                    .or_default(),
-                            );
-                        }
+                if let (Some(declared), DefKind::Resource { .. }) =
+                    (slot, &self.program.def(def).kind)
+                {
+                    for (resource, value) in declared.resources(def) {
+                        collect(value, needs.entry(resource).or_default());
                     }
-                    _ => collect(
-                        value,
-                        needs
-                            .entry(Resource::new(ResourceKind::Resource, def, 0))
-                            .or_default(),
-                    ),
                 }
             }
         }
@@ -90,25 +71,17 @@ impl Evaluator<'_> {
 
 /// Collects the resources that a value depends on.
 fn collect(value: &Value, found: &mut Vec<(Resource, Origin)>) {
-    let mut needs = |resource: Resource| {
-        // A group and its members are one node.
-        let whole = if resource.is_of_group() {
-            Resource::new(ResourceKind::Group, resource.def, 0)
-        } else {
-            resource
-        };
-        if !found.iter().any(|(known, _)| *known == whole) {
-            found.push((whole, value.origin));
-        }
+    let resource = match (&value.data, value.as_runtime()) {
+        (Data::Resource(resource), _) | (_, Some(RuntimeValue::Field(resource, _))) => *resource,
+        _ => return value.for_each_inside(|inner| collect(inner, found)),
     };
-    match &value.data {
-        Data::Resource(resource) => needs(*resource),
-        Data::Runtime(runtime) => match &**runtime {
-            RuntimeValue::Field(resource, _) => needs(*resource),
-            RuntimeValue::Concat(parts) => parts.iter().for_each(|part| collect(part, found)),
-            RuntimeValue::Secret(_) => {}
-        },
-        _ => value.for_each_inside(|inner| collect(inner, found)),
+    // A group and its members are one node.
+    let whole = match resource.is_of_group() {
+        true => Resource::new(ResourceKind::Group, resource.def, 0),
+        false => resource,
+    };
+    if !found.iter().any(|(known, _)| *known == whole) {
+        found.push((whole, value.origin));
     }
 }
 

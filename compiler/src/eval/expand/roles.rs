@@ -5,25 +5,16 @@ use std::rc::Rc;
 
 use kit_lang::{Diagnostic, Span, to_u32};
 
-use super::MemberValue;
+use super::requires::{bit, variables_in};
 use crate::codes;
 use crate::disclosure::sent_fields;
-use crate::eval::access::is_constant;
 use crate::eval::eval_stack::Task;
 use crate::eval::loop_cache::Invariants;
 use crate::eval::{ErrorSite, Evaluator, LeaderGroup};
-use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, ROLE_VARIABLES, Ty};
+use crate::hir::{DefKind, DefRef, ExprId, FieldTy, Item, Program, ROLE_VARIABLES, Ty};
 use crate::names::{Name, own};
-use crate::value::{Data, Origin, Unknown, Value};
-use crate::walk::parts_of_expr;
-
-/// The slots of some [`ROLE_VARIABLES`].
-const MEMBERS: u32 = 1;
-const MACHINES: u32 = 3;
-const LEADER: u32 = 4;
-const READS_SECRETS: u32 = 5;
-const SETS_ROLE: u32 = 6;
-const HAS_DATA_VOLUME: u32 = 7;
+use crate::value::{Data, Origin, ResourceConfig, Unknown, Value};
+use crate::walk::parts_of_items;
 
 /// Rules of groups: a machine, members or a count, and the rules of the role.
 impl<'a> Evaluator<'a> {
@@ -32,9 +23,7 @@ impl<'a> Evaluator<'a> {
         if matches!(self.group_exists(def), Ok(true))
             && !std::mem::replace(&mut self.state(def).is_checked, true)
         {
-            let outer = self.isolate(def.module);
-            self.check_group(def, provider);
-            self.restore(outer);
+            self.isolated(def.module, |evaluator| evaluator.check_group(def, provider));
         }
     }
 
@@ -45,9 +34,11 @@ impl<'a> Evaluator<'a> {
         let has_errors = program.group_role(def).is_none()
             || self.group_info(def).is_some_and(|info| info.has_errors);
         if self.program.group_field(def, own::MACHINE).is_none() && !has_errors {
-            self.report.error(codes::MISSING_FIELD, span, || {
-                format!("missing field `machine` of `{}`", program.path_of(def))
-            });
+            self.report.error(
+                codes::MISSING_FIELD,
+                span,
+                format!("missing field `machine` of `{}`", program.path_of(def)),
+            );
         }
         if let Data::Config(config) = &machine.data {
             self.same_provider(config.def, machine.origin, provider);
@@ -57,36 +48,37 @@ impl<'a> Evaluator<'a> {
         match (self.count_field(def), has_members) {
             (Some(count), true) => {
                 let count = program.expr_span(def.module, count);
-                self.report.push(|_| {
+                self.report.push(
                     Diagnostic::error(
                         codes::POPULATION,
                         count,
                         "a group has either members or a count, not both",
                     )
-                    .with_label(span, "this group has members")
-                });
+                    .with_label(span, "this group has members"),
+                );
             }
             (Some(_), false) => self.counted_machines(def, &machine),
             (None, false) => {
                 if !has_errors {
-                    let message = || {
-                        format!(
-                            "the group `{}` has neither members nor a count",
-                            program.path_of(def)
-                        )
-                    };
+                    let message = format!(
+                        "the group `{}` has neither members nor a count",
+                        program.path_of(def)
+                    );
                     self.report.error(codes::POPULATION, span, message);
                 }
                 return;
             }
             (None, true) => {
-                if let Ok(population) = &population {
-                    self.members(def, population.entries.len());
+                if let Ok(population) = &population
+                    && let Some(config) = self.machine_config(def)
+                {
+                    self.with_variables(config.fields.iter().cloned(), |evaluator| {
+                        evaluator.members(def, population.entries.len(), &config, machine.origin);
+                    });
                 }
             }
         }
-        for item in self
-            .program
+        for item in program
             .group_items(def)
             .iter()
             .filter(|item| item.has(Item::is_require))
@@ -129,15 +121,15 @@ impl<'a> Evaluator<'a> {
             }
             let (span, declared) = (self.origin_span(value.origin), program.def_span(def));
             let field = program.names.text(field.name);
-            self.report.push(|_| {
+            self.report.push(
                 Diagnostic::error(
                     codes::PINNED_COUNT,
                     span,
                     format!("machines of a group with a count cannot have `{field}`"),
                 )
                 .with_label(declared, "this group has a count")
-                .with_help("give the group members instead")
-            });
+                .with_help("give the group members instead"),
+            );
         }
         if self.report.error_count() == before {
             self.counted = Some(config.clone());
@@ -150,136 +142,95 @@ impl<'a> Evaluator<'a> {
             .map(|expr| self.program.expr_span(def.module, expr))
     }
 
-    /// Checks the machine of each member.
-    pub(super) fn members(&mut self, def: DefRef, count: usize) {
-        let Some(config) = self.machine_config(def) else {
-            return;
-        };
-        let (kind, base) = (config.def, &config.fields);
-        let machine = self.group_machine(def);
+    /// Checks the machine of each member. The stack has the fields of `config`, the group's machine
+    /// with this origin. Those of each member replace them in turn.
+    fn members(&mut self, def: DefRef, count: usize, config: &ResourceConfig, origin: Origin) {
         let program = self.program;
-        let schema = program.schema(kind);
-        let (ip_at, volume_at) = (schema.position(own::IP), schema.position(own::VOLUME));
+        let (kind, schema) = (config.def, program.schema(config.def));
         let (requires, names) = self.requires_of(kind);
         let fields_of_requires = self.fields_of_requires(kind);
         // Rules that use no field of a member are checked once.
         let mut is_checked = vec![false; requires.len()];
-        let pinned = ip_at.map_or(0, bit) | volume_at.map_or(0, bit);
+        let pinned = [own::IP, own::VOLUME]
+            .into_iter()
+            .filter_map(|name| schema.position(name));
+        let identity = Vec::from_iter(pinned.clone().chain(login_fields(program, kind)));
+        let pinned = pinned.fold(0, |mask, position| mask | bit(position));
         // Scripts of a machine that get neither secrets nor runtime fields.
-        let scripts = ["power", "patch"].map(|name| {
-            let name = program.names.find(name)?;
-            Some((name, schema.position(name)?))
-        });
-        for &(name, position) in scripts.iter().flatten() {
-            self.check_script_variables(name, &base[position]);
+        let scripts = ["power", "patch"].map(|name| program.field_position(kind, name));
+        for &position in scripts.iter().flatten() {
+            self.check_script_variables(schema.fields[position].name, &config.fields[position]);
         }
-        let login_fields = login_fields(program, kind);
-        // The stack has the fields of the group; those of each member replace them in turn.
-        let bottom = self.stack.len();
-        self.stack.extend_from_slice(base);
-        let invariants = Invariants::before(to_u32(base.len())).without(pinned);
-        let outer_loop = self.begin_loop(bottom, invariants);
+        let invariants = Invariants::before(to_u32(config.fields.len())).without(pinned);
+        let outer_loop = self.begin_loop(self.base, invariants);
         let mut changed_before = pinned;
         let named = self
             .group_info(def)
             .and_then(|info| info.machine_named.as_ref());
-        let is_quiet = self.is_quiet || base.iter().any(Value::has_runtime_value);
-        let outer_quiet = std::mem::replace(&mut self.is_quiet, is_quiet);
+        let used = self.machine_span(def);
+        let is_quiet = config.fields.iter().any(Value::has_runtime_value);
+        let outer_quiet = self.is_quiet;
         for index in (0..).take(count) {
             let Some(member) = self.member_value(def, index) else {
                 continue;
             };
-            self.check_identity(def, index, &member, &login_fields, base);
-            let outer = std::mem::replace(&mut self.base, bottom);
+            let machine = member.machine(program, config);
+            for &position in &identity {
+                self.check_identity_is_known(
+                    def,
+                    index,
+                    schema.fields[position].name,
+                    &machine.fields[position],
+                );
+            }
             let mut changed = pinned;
-            self.is_quiet = is_quiet
-                || member
-                    .overrides
-                    .iter()
-                    .any(|(_, value)| value.has_runtime_value());
+            self.is_quiet = is_quiet;
             for (position, value) in &member.overrides {
-                self.stack[self.base + position] = value.clone();
                 changed |= bit(*position);
-                if let Some(&(name, _)) = scripts.iter().flatten().find(|(_, at)| at == position) {
-                    self.check_script_variables(name, value);
+                self.is_quiet |= value.has_runtime_value();
+                if scripts.contains(&Some(*position)) {
+                    self.check_script_variables(schema.fields[*position].name, value);
                 }
             }
             // Members that set the same fields share a cache.
             if std::mem::replace(&mut changed_before, changed) != changed {
-                self.begin_loop(bottom, invariants.without(changed));
+                self.begin_loop(self.base, invariants.without(changed));
             }
-            for (position, value) in [(ip_at, &member.ip), (volume_at, &member.volume)] {
-                if let Some(position) = position {
-                    self.stack[self.base + position] = value.clone();
-                }
-            }
-            self.check_fields_are_set(def, kind, machine.origin);
+            self.missing_fields(&machine.fields, kind, origin, used);
             if let Some(named) = named {
-                self.check_named_machine(def, index, kind, named);
+                self.check_named_machine(def, index, machine.clone(), named);
             }
+            self.stack.truncate(self.base);
+            self.stack.extend(machine.fields);
             for (at, item) in requires.iter().enumerate() {
-                let is_shared = fields_of_requires
-                    .get(at)
-                    .is_some_and(|fields| fields & changed == 0);
+                let is_shared = fields_of_requires[at] & changed == 0;
                 if !is_shared || !std::mem::replace(&mut is_checked[at], true) {
                     self.requires(
                         kind.module,
                         std::slice::from_ref(item),
                         &names,
-                        Some(machine.origin),
+                        Some(origin),
                     );
                 }
             }
-            for (position, _) in &member.overrides {
-                self.stack[bottom + position] = base[*position].clone();
-            }
-            self.base = outer;
         }
         self.is_quiet = outer_quiet;
         self.end_loop(outer_loop);
-        self.stack.truncate(bottom);
-    }
-
-    /// Checks that the IP, the volume and the login of a member are known. `base` has the fields of
-    /// the group's machine.
-    fn check_identity(
-        &mut self,
-        def: DefRef,
-        index: u32,
-        member: &MemberValue,
-        login_fields: &[(Name, usize)],
-        base: &[Value],
-    ) {
-        self.check_identity_is_known(def, index, own::IP, &member.ip);
-        self.check_identity_is_known(def, index, own::VOLUME, &member.volume);
-        for (name, position) in login_fields {
-            let own = member.override_at(*position);
-            self.check_identity_is_known(def, index, *name, own.unwrap_or(&base[*position]));
-        }
-    }
-
-    /// Reports missing fields of the machine that is on the stack.
-    fn check_fields_are_set(&mut self, def: DefRef, kind: DefRef, origin: Origin) {
-        let schema = self.program.schema(kind);
-        let mut fields = schema.fields.iter().zip(&self.stack[self.base..]);
-        if fields.any(|(field, value)| !field.is_runtime && value.is_missing()) {
-            let fields = self.stack[self.base..].to_vec();
-            self.missing_fields(&fields, kind, origin, self.machine_span(def));
-        }
     }
 
     /// Checks the conditions of a named machine type with the fields of a member.
-    fn check_named_machine(&mut self, def: DefRef, index: u32, kind: DefRef, mut named: &'a Ty) {
+    fn check_named_machine(
+        &mut self,
+        def: DefRef,
+        index: u32,
+        machine: ResourceConfig,
+        mut named: &'a Ty,
+    ) {
         let Some(span) = self.member_span(def, index) else {
             return;
         };
-        let fields = self.stack[self.base..].to_vec();
-        let machine = Data::config(kind, fields);
-        let mut machine = Value::new(machine, self.span_origin(span));
-        let site = ErrorSite {
-            span: Some(span),
-            ..ErrorSite::default()
-        };
+        let mut machine = Value::new(Data::Config(Rc::new(machine)), self.span_origin(span));
+        let site = ErrorSite::at(codes::REFINEMENT, span);
         // The resolver excludes cycles of type names.
         while let Ty::Alias(alias) = named
             && let DefKind::Type { ty, refinement } = &self.program.def(*alias).kind
@@ -297,13 +248,9 @@ impl<'a> Evaluator<'a> {
         ) {
             return;
         }
-        let Ok(population) = self.population(def) else {
-            return;
-        };
-        let Some(entry) = population.entries.get(index as usize) else {
-            return;
-        };
-        let expr = Item::field(&entry.decl.items, field);
+        let expr = self
+            .known_entry(def, index)
+            .and_then(|entry| Item::field(&entry.decl.items, field));
         if let Some(expr) = expr.or_else(|| self.program.group_field(def, own::MACHINE)) {
             let what = format!("the {} of a member", self.program.names.text(field));
             self.known_early(value, def.module, expr, &what);
@@ -313,43 +260,29 @@ impl<'a> Evaluator<'a> {
     /// Evaluates the fields of the role, and checks its rules.
     fn role(&mut self, def: DefRef, role: DefRef) {
         let program = self.program;
-        let schema = program.schema(role);
         let origin = Origin::def(def);
-        let mut fields = self.filled_fields(role, Value::new(Data::Missing, origin));
-        for item in self.program.group_items(def) {
-            let Item::Field { name, value, .. } = item else {
-                continue;
-            };
-            let Some(position) = schema.position(*name) else {
-                continue;
-            };
-            let known = self.role_fields.get(&(def, *name)).cloned();
-            let value = known.unwrap_or_else(|| self.eval(def.module, *value));
-            self.check_script_variables(*name, &value);
-            fields[position] = self.field_value(value, &schema.fields[position]);
-            if let name @ ("autoscale" | "backup") = program.names.text(*name) {
-                self.check_hook(name, &mut fields[position]);
+        let mut fields = Vec::new();
+        for field in &program.schema(role).fields {
+            let has_value = field.may_be_absent() || program.group_field(def, field.name).is_some();
+            let value = has_value
+                .then(|| self.role_field(def, field.name))
+                .flatten();
+            let mut value = value.unwrap_or(Value::new(Data::Missing, origin));
+            self.check_script_variables(field.name, &value);
+            if let name @ ("autoscale" | "backup") = program.names.text(field.name) {
+                self.check_hook(name, &mut value);
             }
+            fields.push(value);
         }
-        if let Some(position) = schema.position(own::NODES)
-            && self.members_set_nodes(def)
-            && let Some(nodes) = self.role_field(def, own::NODES)
-        {
-            fields[position] = nodes;
-        }
-        let outer = self.enter_body();
-        let (requires, names) = self.requires_of(role);
-        let used = *self
-            .used_by_role
-            .entry(role)
-            .or_insert_with(|| used_variables(program, role, requires));
-        let variables = self.role_variables(def, used);
-        self.stack.extend(variables);
-        self.role_defaults(role, &mut fields, origin);
         self.missing_fields(&fields, role, origin, None);
-        self.stack.extend_from_slice(&fields);
-        self.requires(role.module, requires, &names, Some(origin));
-        self.leave_body(outer);
+        let (requires, names) = self.requires_of(role);
+        let variables = self.role_variables(def, role, parts_of_items(requires));
+        self.with_variables(
+            variables.into_iter().chain(fields.iter().cloned()),
+            |evaluator| {
+                evaluator.requires(role.module, requires, &names, Some(origin));
+            },
+        );
         self.state(def).role = fields;
     }
 
@@ -364,39 +297,42 @@ impl<'a> Evaluator<'a> {
         if let Some(known) = known.or_else(|| self.role_fields.get(&(def, name)).cloned()) {
             return Some(known);
         }
-        let (task, origin) = (Task::RoleField(def, name), Origin::def(def));
-        if self.is_open(task) {
-            self.cycle(task);
-            return Some(Value::error(origin));
+        let value = self.run(Task::RoleField(def, name), |evaluator| {
+            evaluator.compute_role_field(def, role, field)
+        });
+        if let Ok(value) = &value {
+            self.role_fields.insert((def, name), value.clone());
         }
-        let outer = self.begin(task);
-        let value = match (program.group_field(def, name), field.default) {
+        Some(value.unwrap_or_else(|error| error))
+    }
+
+    fn compute_role_field(&mut self, def: DefRef, role: DefRef, field: &FieldTy) -> Value {
+        let (program, origin) = (self.program, Origin::def(def));
+        let value = match (program.group_field(def, field.name), field.default) {
             (Some(expr), _) => self.eval(def.module, expr),
             (None, Some(default)) => {
-                if !is_constant(program, default.module, default.expr) {
-                    let variables = self.role_variables(def, used_variables(program, role, &[]));
-                    self.stack.extend(variables);
-                }
-                let value = self.eval(default.module, default.expr);
+                let variables = self.role_variables(def, role, vec![default.expr]);
+                let value = self.with_variables(variables, |evaluator| {
+                    evaluator.eval(default.module, default.expr)
+                });
                 self.as_default(value)
             }
             (None, None) if program.is_optional(&field.ty) => Value::new(Data::None, origin),
-            (None, None) => self.fail_at(codes::MISSING_FIELD, origin, || {
-                format!(
+            (None, None) => {
+                let message = format!(
                     "missing field `{}` of `{}`",
-                    program.names.text(name),
+                    program.names.text(field.name),
                     program.path_of(role)
-                )
-            }),
+                );
+                self.fail_at(codes::MISSING_FIELD, origin, message)
+            }
         };
-        let mut value = self.field_value(value, field);
-        if name == own::NODES && self.members_set_nodes(def) {
-            let nodes = self.with_nodes_of_members(def, value);
-            value = self.field_value(nodes.unwrap_or_else(|other| other), field);
+        let value = self.field_value(value, field);
+        if field.name != own::NODES || !self.members_set_nodes(def) {
+            return value;
         }
-        self.end(outer);
-        self.role_fields.insert((def, name), value.clone());
-        Some(value)
+        let nodes = self.with_nodes_of_members(def, value);
+        self.field_value(nodes.unwrap_or_else(|other| other), field)
     }
 
     /// Reports secrets and runtime fields in the record `name`. Controllers read it from the
@@ -410,7 +346,7 @@ impl<'a> Evaluator<'a> {
                 self.check_script_variables(*field, value);
             } else if value.has_runtime_field() {
                 let field = self.program.names.text(*field);
-                let message = || format!("`{field}` of `{name}` is known only at run time");
+                let message = format!("`{field}` of `{name}` is known only at run time");
                 self.fail_at(codes::RUNTIME_VALUE_USED, value.origin, message);
             }
         }
@@ -440,115 +376,78 @@ impl<'a> Evaluator<'a> {
             let message = format!("the variable {name} of the script `{field}` {problem}");
             let help = "only `setup` can use it: write it to a file there, and read that file";
             self.report
-                .push(|_| Diagnostic::error(code, span, message).with_help(help));
+                .push(Diagnostic::error(code, span, message).with_help(help));
         }
     }
 
-    /// The values of [`crate::hir::ROLE_VARIABLES`] for a group. Those without a bit in `used` are
-    /// missing.
-    fn role_variables(&mut self, def: DefRef, used: u64) -> [Value; ROLE_VARIABLES.len()] {
-        let origin = Origin::def(def);
-        let missing = Value::new(Data::Missing, origin);
-        let is_used = |slot: u32| used & (1 << slot) != 0;
-        // With a duplicate ID, the number of members is not certain.
-        let unknown = self.state(def).has_duplicate.then(|| Value::error(origin));
-        let count = unknown.clone().unwrap_or_else(|| self.group_count(def));
-        let members = match unknown {
-            Some(unknown) => unknown,
-            None if is_used(MEMBERS) => self.member_records(def),
-            None => missing.clone(),
+    /// The values of [`ROLE_VARIABLES`] for a group. Those that the expressions `users` of its role
+    /// do not use are missing.
+    fn role_variables(&mut self, def: DefRef, role: DefRef, users: Vec<ExprId>) -> Vec<Value> {
+        let used = BTreeSet::from_iter(variables_in(self.program, role.module, users));
+        let value = |(slot, name)| match used.contains(&slot) {
+            true => self.role_variable(def, name),
+            false => Value::new(Data::Missing, Origin::def(def)),
         };
-        let leads = match self.leads {
-            LeaderGroup::Group(leader, origin) if leader == def => {
-                Value::new(Data::Bool(true), origin)
-            }
-            LeaderGroup::Group(..) | LeaderGroup::None => Value::new(Data::Bool(false), origin),
-            // The groups of a test belong to no cluster.
-            LeaderGroup::Unknown if self.test_body.is_some() => {
-                Value::new(Data::Unknown(Unknown::Param(def)), origin)
-            }
-            LeaderGroup::Unknown => Value::error(origin),
-        };
-        let machines = if is_used(MACHINES) {
-            self.machine_records(def)
-        } else {
-            missing.clone()
-        };
-        let leader = match self.leads {
-            _ if !is_used(LEADER) => missing.clone(),
-            LeaderGroup::Group(leader, _) => self.first_machine(leader),
-            LeaderGroup::None | LeaderGroup::Unknown => self.first_machine(def),
-        };
-        let reads_secrets = if is_used(READS_SECRETS) {
-            self.reads_secrets(def)
-        } else {
-            missing.clone()
-        };
-        let sets_role = match is_used(SETS_ROLE) {
-            true => self.any_machine(def, "role", |role| matches!(role.data, Data::Str(_))),
-            false => missing.clone(),
-        };
-        let has_data_volume = match is_used(HAS_DATA_VOLUME) {
-            true => self.any_machine(def, "data_volume", |volume| {
-                matches!(volume.data, Data::Config(_))
-            }),
-            false => missing,
-        };
-        [
-            count,
-            members,
-            leads,
-            machines,
-            leader,
-            reads_secrets,
-            sets_role,
-            has_data_volume,
-            self.has_range(def),
-            self.machine_kind(def),
-        ]
+        (0..).zip(ROLE_VARIABLES).map(value).collect()
     }
 
-    /// The type of the machine of a group, such as `aws.Machine`.
-    fn machine_kind(&mut self, def: DefRef) -> Value {
+    fn role_variable(&mut self, def: DefRef, name: &str) -> Value {
         let (program, origin) = (self.program, Origin::def(def));
-        self.machine_config(def).map_or_else(
-            || Value::error(origin),
-            |config| Value::new(Data::Str(program.path_of(config.def).into()), origin),
-        )
+        match (name, self.leads) {
+            // With a duplicate ID, the number of members is not certain.
+            ("count" | "members", _) if self.state(def).has_duplicate => Value::error(origin),
+            ("count", _) => self.group_count(def),
+            ("members", _) => self.member_records(def),
+            ("leads", LeaderGroup::Group(leader, named)) if leader == def => {
+                Value::new(Data::Bool(true), named)
+            }
+            ("leads", LeaderGroup::Group(..) | LeaderGroup::None) => {
+                Value::new(Data::Bool(false), origin)
+            }
+            // The groups of a test belong to no cluster.
+            ("leads", _) if self.test_body.is_some() => {
+                Value::new(Data::Unknown(Unknown::Param(def)), origin)
+            }
+            ("machines", _) => self.machine_records(def),
+            ("leader", LeaderGroup::Group(leader, _)) => self.first_machine(leader),
+            ("leader", _) => self.first_machine(def),
+            ("reads_secrets", _) => {
+                self.any_machine(def, "setup", |setup| setup.has_secret(program))
+            }
+            ("sets_role", _) => {
+                self.any_machine(def, "role", |role| matches!(role.data, Data::Str(_)))
+            }
+            ("has_data_volume", _) => self.any_machine(def, "data_volume", |volume| {
+                matches!(volume.data, Data::Config(_))
+            }),
+            ("has_range", _) => self.has_range(def),
+            ("machine_kind", _) if let Some(config) = self.machine_config(def) => {
+                Value::new(Data::Str(program.path_of(config.def).into()), origin)
+            }
+            _ => Value::error(origin),
+        }
     }
 
     /// The record of the first machine of a group, for the rules of roles.
     fn first_machine(&mut self, def: DefRef) -> Value {
-        if let Some(first) = &self.state(def).first_machine {
-            return first.clone();
-        }
         let machines = self.machine_records(def);
-        let first = match &machines.data {
+        match &machines.data {
             Data::List(records) => records
                 .first()
                 .cloned()
-                .unwrap_or_else(|| Value::error(machines.origin)),
+                .unwrap_or(Value::error(machines.origin)),
             _ => machines,
-        };
-        self.state(def).first_machine = Some(first.clone());
-        first
-    }
-
-    /// True if a setup script of the group, or of one of its members, reads a secret.
-    fn reads_secrets(&mut self, def: DefRef) -> Value {
-        let program = self.program;
-        self.any_machine(def, "setup", |setup| setup.has_secret(program))
+        }
     }
 
     /// True if a field of the machine of a group, or of one of its members, meets a condition. The
     /// origin is that field.
     fn any_machine(&mut self, def: DefRef, field: &str, meets: impl Fn(&Value) -> bool) -> Value {
         let no = Value::new(Data::Bool(false), Origin::def(def));
-        let Some((config, field)) = self.machine_config(def).zip(self.program.names.find(field))
-        else {
+        let Some(config) = self.machine_config(def) else {
             return no;
         };
-        let Some(position) = self.program.schema(config.def).position(field) else {
+        let Some(position) = self.program.field_position(config.def, field) else {
             return no;
         };
         let members = self
@@ -563,24 +462,6 @@ impl<'a> Evaluator<'a> {
         match values.iter().find(|value| meets(value)) {
             Some(value) => Value::new(Data::Bool(true), value.origin),
             None => no,
-        }
-    }
-
-    /// Sets missing fields of a role to their default values, which can use the variables on the
-    /// stack.
-    fn role_defaults(&mut self, role: DefRef, fields: &mut [Value], origin: Origin) {
-        for (field, value) in self.program.schema(role).fields.iter().zip(fields) {
-            match field.default {
-                Some(default) if value.is_missing() => {
-                    let found = self.eval(default.module, default.expr);
-                    let found = self.field_value(found, field);
-                    *value = self.as_default(found);
-                }
-                None if value.is_missing() && matches!(field.ty, Ty::Opt(_)) => {
-                    *value = self.absent(field, origin);
-                }
-                _ => {}
-            }
         }
     }
 
@@ -610,22 +491,14 @@ impl<'a> Evaluator<'a> {
             // Hosts that exist already have no declared network. The address of the first one
             // represents it.
             let first = self.member_value(def, 0).map(|member| member.ip.clone());
-            let addresses = match first {
-                Some(Value {
-                    data: Data::Ip(ip),
-                    origin,
-                }) => Value::new(Data::Cidr(ip.into()), origin),
-                Some(
-                    unknown @ Value {
-                        data: Data::Unknown(_),
-                        ..
-                    },
-                ) => unknown,
+            let addresses = match first.map(|ip| (ip.data, ip.origin)) {
+                Some((Data::Ip(ip), origin)) => Value::new(Data::Cidr(ip.into()), origin),
+                Some((unknown @ Data::Unknown(_), origin)) => Value::new(unknown, origin),
                 _ => return error(),
             };
             let text = |text: &str| Value::new(Data::Str(text.into()), origin);
             let fields = vec![(id, text(&group)), (network, text("")), (cidr, addresses)];
-            let record = Value::new(Data::Record(Rc::new(fields)), origin);
+            let record = Value::new(Data::record(fields), origin);
             return Value::new(Data::list([record]), origin);
         };
         let mut machines = Vec::new();
@@ -667,7 +540,7 @@ impl<'a> Evaluator<'a> {
                 ),
                 (cidr, addresses),
             ];
-            records.push(Value::new(Data::Record(Rc::new(fields)), place.origin));
+            records.push(Value::new(Data::record(fields), place.origin));
         }
         Value::new(Data::List(Rc::new(records)), origin)
     }
@@ -696,50 +569,9 @@ impl<'a> Evaluator<'a> {
                 (own::IP, own(&member.ip)),
                 (own::VOLUME, own(&member.volume)),
             ];
-            records.push(Value::new(Data::Record(Rc::new(fields)), here));
+            records.push(Value::new(Data::record(fields), here));
         }
         Value::new(Data::List(Rc::new(records)), origin)
-    }
-}
-
-/// The variables that the rules and default values of a role use, as bits by slot.
-fn used_variables(program: &Program, role: DefRef, requires: &[Item]) -> u64 {
-    let mut left = Vec::new();
-    roots_of(requires, &mut left);
-    left.extend(
-        program
-            .schema(role)
-            .fields
-            .iter()
-            .filter_map(|field| Some(field.default.as_ref()?.expr)),
-    );
-    let mut used = 0;
-    while let Some(expr) = left.pop() {
-        match program.expr(role.module, expr) {
-            Expr::Local(slot) => used |= 1u64.checked_shl(*slot).unwrap_or(0),
-            _ => parts_of_expr(program, role.module, expr, &mut left),
-        }
-    }
-    used
-}
-
-/// The expressions of rules that decide whether they are met.
-fn roots_of(items: &[Item], roots: &mut Vec<ExprId>) {
-    for item in items {
-        match item {
-            Item::Require(require) => {
-                roots.extend(require.message.into_iter().chain([require.condition]))
-            }
-            Item::For(repeated) => {
-                roots.extend(repeated.condition.into_iter().chain([repeated.iterated]));
-                roots_of(&repeated.items, roots);
-            }
-            Item::If(conditional) => {
-                roots.push(conditional.condition);
-                roots_of(&conditional.items, roots);
-            }
-            _ => {}
-        }
     }
 }
 
@@ -748,21 +580,8 @@ pub(super) fn is_for_members(item: &Item) -> bool {
     !matches!(item, Item::Field { .. } | Item::Error) && item.has(|item| !item.is_require())
 }
 
-/// Returns the mask of a field. A field beyond the width of a mask counts as all fields.
-fn bit(position: usize) -> u64 {
-    if position < 64 {
-        1 << position
-    } else {
-        u64::MAX
-    }
-}
-
-/// Returns the fields of a machine type that a login uses, with their positions.
-fn login_fields(program: &Program, kind: DefRef) -> Vec<(Name, usize)> {
-    let schema = program.schema(kind);
-    sent_fields(&program.path_of(kind))
-        .iter()
-        .filter_map(|name| program.names.find(name))
-        .filter_map(|name| Some((name, schema.position(name)?)))
-        .collect()
+/// Returns the positions of the fields of a machine type that a login uses.
+fn login_fields(program: &Program, kind: DefRef) -> impl Iterator<Item = usize> {
+    let names = sent_fields(&program.path_of(kind)).iter();
+    names.filter_map(move |name| program.field_position(kind, name))
 }

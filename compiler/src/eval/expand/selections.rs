@@ -2,11 +2,8 @@
 
 use std::rc::Rc;
 
-use kit_lang::to_u32;
-
 use super::super::Evaluator;
 use crate::hir::{DefKind, DefRef, Item, Ty};
-use crate::names::own;
 use crate::policies::Selection;
 use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, Value};
 
@@ -32,10 +29,8 @@ impl Evaluator<'_> {
     /// The definitions of the cluster or of the current test, and of all instances.
     fn cluster_defs(&self, is_wanted: fn(&DefKind) -> bool) -> Vec<DefRef> {
         let program = self.program;
-        let first = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
-        let instances = (first..=u16::MAX).take(self.instances.len());
-        std::iter::once(self.test_body.unwrap_or(0))
-            .chain(instances)
+        program
+            .with_instances(self.test_body.unwrap_or(0))
             .flat_map(|module| program.defs(module))
             .filter_map(|(def, declared)| is_wanted(&declared.kind).then_some(def))
             .collect()
@@ -88,12 +83,9 @@ impl Evaluator<'_> {
     fn declared_configs(&mut self) -> Entries {
         let mut all = Vec::new();
         for def in self.cluster_defs(|kind| matches!(kind, DefKind::Resource { .. })) {
-            let (kind, count) = match self.def_value(def).data {
-                Data::Map(entries) => (ResourceKind::Entry, to_u32(entries.len())),
-                _ => (ResourceKind::Resource, 1),
-            };
-            for resource in (0..count).map(|index| Resource::new(kind, def, index)) {
-                let mut value = self.config_of(resource);
+            let declared = self.def_value(def);
+            for (resource, value) in declared.resources(def) {
+                let mut value = value.clone();
                 match &value.data {
                     Data::Config(config) => {
                         value.data = self.with_all_params(resource, config, value.origin);
@@ -145,22 +137,18 @@ impl Evaluator<'_> {
             let machine = Value::new(machine.data, Origin::def(group));
             return Ok(vec![(program.path_of(group).into(), machine)]);
         }
-        let schema = program.schema(config.def);
         let mut machines = Vec::new();
         for (index, entry) in (0..).zip(&self.population(group)?.entries) {
             let origin = self.span_origin(program.span(group.module, entry.decl.span));
             let member = self
                 .member_value(group, index)
                 .ok_or_else(|| Value::error(origin))?;
-            let field = |(position, inherited): (usize, &Value)| match schema.fields[position].name
-            {
-                own::IP => member.ip.clone(),
-                own::VOLUME => member.volume.clone(),
-                _ => member.override_at(position).unwrap_or(inherited).clone(),
-            };
-            let fields = config.fields.iter().enumerate().map(field).collect();
+
             let address = self.address(Resource::new(ResourceKind::Member, group, index));
-            let machine = Value::new(Data::config(config.def, fields), origin);
+            let machine = Value::new(
+                Data::Config(Rc::new(member.machine(program, config))),
+                origin,
+            );
             machines.push((address.into(), machine));
         }
         Ok(machines)
@@ -189,8 +177,8 @@ impl Evaluator<'_> {
         groups.retain(|group| program.group_role(*group) == Some(role));
         let record = |group: DefRef| {
             let names = program.schema(role).fields.iter().map(|field| field.name);
-            let fields = names.zip(self.state(group).role.iter().cloned()).collect();
-            let record = Value::new(Data::Record(Rc::new(fields)), Origin::def(group));
+            let fields = names.zip(self.state(group).role.iter().cloned());
+            let record = Value::new(Data::record(fields), Origin::def(group));
             (program.path_of(group).into(), record)
         };
         Ok(groups.into_iter().map(record).collect())
@@ -225,7 +213,7 @@ impl Evaluator<'_> {
                 };
                 (field.name, found)
             });
-            let record = value(Data::Record(Rc::new(fields.collect())));
+            let record = value(Data::record(fields));
             records.push((program.path_of(group).into(), record));
         }
         Ok(records)

@@ -34,11 +34,10 @@ impl Evaluator<'_> {
         let message = format!(
             "groups with a range and stateful services need {bytes} bytes of the cluster state, and the limit is {MAX_BYTES}: only the first {fitting} groups fit"
         );
-        self.report.push(|_| {
-            Diagnostic::error(codes::TOO_MUCH, span, message).with_help(
+        self.report
+            .push(Diagnostic::error(codes::TOO_MUCH, span, message).with_help(
                 "use fewer such groups or shorter names, or fewer members of stateful services",
-            )
-        });
+            ));
     }
 
     fn record_bytes(&mut self, def: DefRef) -> usize {

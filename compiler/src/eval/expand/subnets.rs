@@ -42,11 +42,7 @@ impl Evaluator<'_> {
 
     /// Checks the zones, overlaps and sizes of all subnets.
     pub(super) fn check_subnets(&mut self, provider: Option<&Value>) {
-        let Some(Value {
-            data: Data::Config(provider),
-            ..
-        }) = provider
-        else {
+        let Some(Data::Config(provider)) = provider.map(|provider| &provider.data) else {
             return;
         };
         let subnets = std::mem::take(&mut self.subnets);
@@ -60,10 +56,7 @@ impl Evaluator<'_> {
     }
 
     pub(super) fn config_field(&self, config: &ResourceConfig, name: &str) -> Option<Data> {
-        let position = self
-            .program
-            .schema(config.def)
-            .position(self.program.names.find(name)?)?;
+        let position = self.program.field_position(config.def, name)?;
         Some(config.fields.get(position)?.data.clone())
     }
 
@@ -88,9 +81,9 @@ impl Evaluator<'_> {
                 self.user_span(subnet.origin),
                 message,
             );
-            self.report.push(|_| {
-                error.with_help(format!("use a zone such as {region}a, or another `region`"))
-            });
+            self.report.push(
+                error.with_help(format!("use a zone such as {region}a, or another `region`")),
+            );
         }
     }
 
@@ -118,12 +111,11 @@ impl Evaluator<'_> {
                     let message = format!(
                         "subnets of a VPC must not overlap: {first_name} has {outer}, and {name} has {inner}"
                     );
-                    let error = Diagnostic::error(
+                    self.report.error(
                         codes::REQUIRE_FAILED,
                         self.user_span(second.origin),
                         message,
                     );
-                    self.report.push(|_| error);
                 }
             }
         }
@@ -161,7 +153,7 @@ impl Evaluator<'_> {
             );
             let span = self.program.def_span(*def);
             self.report
-                .push(|_| Diagnostic::error(codes::REQUIRE_FAILED, span, message).with_help(help));
+                .push(Diagnostic::error(codes::REQUIRE_FAILED, span, message).with_help(help));
         }
     }
 

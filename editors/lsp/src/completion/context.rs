@@ -1,8 +1,6 @@
 //! Syntactic context of a completion request.
 
-use std::path::Path;
-
-use kit_compiler::Field;
+use kit_compiler::{Completed, SymbolKind};
 use kit_lang::ast::{self, AstNode as _};
 use kit_lang::{Span, SyntaxKind, SyntaxNode, SyntaxToken};
 use lsp_types::Range;
@@ -39,8 +37,8 @@ pub(crate) struct Context {
     pub(crate) metadata: Option<Vec<String>>,
     /// Only types are valid here.
     pub(crate) is_type: bool,
-    /// The fields of the enclosing record.
-    pub(crate) fields: Option<Vec<Field>>,
+    /// The fields of the enclosing record that are not yet set.
+    pub(crate) fields: Vec<Completed>,
     /// Variables in scope: `for` variables, function parameters and `it`.
     pub(crate) variables: Vec<String>,
     pub(crate) in_function: bool,
@@ -80,42 +78,42 @@ pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<Str
             if closed && u32::from(place.end()) == offset {
                 return None;
             }
-            if text
+            let files = kit_compiler::file_paths(view.source(), view.text(), &view.root());
+            let span = view.span_of(&text);
+            let texts = if text
                 .parent()
                 .is_some_and(|parent| parent.kind() == SyntaxKind::USE)
             {
-                return Some(Some((view.range_of(place), sibling_files(view))));
-            }
-            let files = kit_compiler::file_paths(view.source(), view.text(), &view.root());
-            if let Some(file) = files.iter().find(|file| file.span == view.span_of(&text)) {
-                return Some(Some((
-                    view.range_of(place),
-                    readable_files(view, &file.path),
-                )));
-            }
-            let wanted = view
-                .index()
-                .map(|index| index.values_wanted(view.span_of(&text)))
-                .unwrap_or_default();
-            let texts: Vec<String> = wanted
-                .into_iter()
-                .filter(|text| text.starts_with('"'))
-                .collect();
+                paths_in(view, "./", |name| {
+                    name.ends_with(".kit") && !name.ends_with(".test.kit")
+                })
+            } else if let Some(file) = files.iter().find(|file| file.span == span) {
+                let directory = &file.path[..file.path.rfind('/').map_or(0, |slash| slash + 1)];
+                paths_in(view, directory, |name| {
+                    !name.starts_with('.') && !name.ends_with(".kit")
+                })
+            } else {
+                let mut values = view
+                    .index()
+                    .map(|index| index.values_wanted(span))
+                    .unwrap_or_default();
+                values.retain(|value| value.starts_with('"'));
+                values
+            };
             Some((!texts.is_empty()).then(|| (view.range_of(place), texts)))
         }
         _ => None,
     }
 }
 
-/// The paths that `file` can read in the directory of `typed`, a path relative to the document.
-fn readable_files(view: &View, typed: &str) -> Vec<String> {
-    let Some(directory) = view.document.path.as_deref().and_then(Path::parent) else {
+/// The quoted paths of the other files in the directory `prefix`, relative to the document.
+fn paths_in(view: &View, prefix: &str, is_offered: fn(&str) -> bool) -> Vec<String> {
+    let Some(own) = &view.document.path else {
         return Vec::new();
     };
-    let prefix = &typed[..typed.rfind('/').map_or(0, |slash| slash + 1)];
-    let directory = directory.join(prefix);
+    let directory = own.with_file_name(prefix);
     let mut names = kit_loader::Files::names_in(&kit_loader::Disk, &directory);
-    names.retain(|name| !name.starts_with('.') && !name.ends_with(".kit"));
+    names.retain(|name| is_offered(name) && directory.join(name) != *own);
     names.sort();
     let path = |name: String| {
         let slash = if directory.join(&name).is_dir() {
@@ -128,26 +126,6 @@ fn readable_files(view: &View, typed: &str) -> Vec<String> {
     names.into_iter().map(path).collect()
 }
 
-/// The other `.kit` files in the document's directory, as relative `use` paths.
-fn sibling_files(view: &View) -> Vec<String> {
-    let path = view.document.path.as_deref();
-    let Some((path, directory)) = path.zip(path.and_then(Path::parent)) else {
-        return Vec::new();
-    };
-    let names = kit_loader::Files::names_in(&kit_loader::Disk, directory);
-    let own = path
-        .file_name()
-        .and_then(|name| name.to_str())
-        .unwrap_or_default();
-    let mut all: Vec<String> = names
-        .into_iter()
-        .filter(|name| name.ends_with(".kit") && !name.ends_with(".test.kit") && name != own)
-        .map(|name| format!("\"./{name}\""))
-        .collect();
-    all.sort();
-    all
-}
-
 /// Context of the name that ends at byte `end`.
 pub(crate) fn at(view: &View, end: u32) -> Option<Context> {
     let token = view.root().token_at_offset(end.into()).left_biased()?;
@@ -155,7 +133,7 @@ pub(crate) fn at(view: &View, end: u32) -> Option<Context> {
     let mut context = match parent.kind() {
         SyntaxKind::USE => Context::new(Wanted::Module),
         SyntaxKind::FIELD => return field(view, &parent, &token),
-        SyntaxKind::FIELD_EXPR => access(view, &ast::FieldExpr::cast(parent.clone())?, &token),
+        SyntaxKind::FIELD_EXPR => access(view, &ast::FieldExpr::cast(parent.clone())?),
         SyntaxKind::NAME_EXPR => value(view, &parent),
         SyntaxKind::TYPE_PATH | SyntaxKind::NAMED_TYPE => named_type(&parent, &token),
         SyntaxKind::ERROR | SyntaxKind::FILE if token.kind() == SyntaxKind::MODULE_PATH => {
@@ -188,113 +166,71 @@ fn field(view: &View, field: &SyntaxNode, token: &SyntaxToken) -> Option<Context
 
 /// Context of a field name in a block.
 fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
-    let mut context = Context::new(Wanted::Field);
-    add_variables(block, &mut context);
     let index = view.index()?;
-    let mut owner = block.parent()?;
-    let mut in_member = false;
-    loop {
-        context.fields = match owner.kind() {
-            SyntaxKind::RECORD_EXPR | SyntaxKind::CONSTRUCT_EXPR | SyntaxKind::WITH_EXPR => {
-                index.fields_wanted(view.span_of(&owner))
-            }
-            SyntaxKind::MEMBER => {
-                in_member = true;
-                None
-            }
-            SyntaxKind::GROUP => {
-                if !in_member {
-                    context.wanted = Wanted::Item;
-                }
-                let name = ast::Group::cast(owner.clone())?.name()?;
-                Some(index.fields_of_group(name.span(view.source()), in_member))
-            }
-            SyntaxKind::CLUSTER => Some(of_cluster(&owner)),
-            // `for` and `if` blocks contain fields of the enclosing block.
-            SyntaxKind::FOR | SyntaxKind::IF | SyntaxKind::BLOCK => None,
-            _ => return Some(context),
-        };
-        if context.fields.is_some() {
-            break;
-        }
-        owner = owner.parent()?;
-    }
-    if in_member {
-        // Offer only fields that the member itself has not set.
-        let member = block.ancestors().find_map(ast::Member::cast)?;
-        let written = field_names(member.block());
-        for field in context.fields.iter_mut().flatten() {
-            field.is_given = written.contains(&field.name);
-            field.is_required = false;
-        }
-    }
-    Some(context)
-}
-
-fn field_names(block: Option<ast::Block>) -> Vec<String> {
-    let fields = block.into_iter().flat_map(|block| block.fields());
-    fields
-        .filter_map(|field| field.key()?.plain_text())
-        .collect()
-}
-
-fn of_cluster(cluster: &SyntaxNode) -> Vec<Field> {
-    let written = field_names(cluster.children().find_map(ast::Block::cast));
-    [
-        ("name", "string"),
-        ("provider", "a provider"),
-        ("leader", "a group"),
-    ]
-    .into_iter()
-    .map(|(name, ty)| Field {
-        is_required: name != "leader",
-        is_given: written.iter().any(|written| written == name),
-        ..Field::built_in(name, ty.to_owned())
+    // `for` and `if` blocks contain fields of the enclosing block.
+    let is_part = |kind| matches!(kind, SyntaxKind::FOR | SyntaxKind::IF | SyntaxKind::BLOCK);
+    let outermost = block
+        .ancestors()
+        .take_while(|node| is_part(node.kind()))
+        .last()?;
+    let owner = outermost.parent()?;
+    let group = || {
+        let name = owner.ancestors().find_map(ast::Group::cast)?.name()?;
+        Some(&view.use_at(name.span(view.source()).start)?.symbol)
+    };
+    let (wanted, fields) = match owner.kind() {
+        SyntaxKind::GROUP => (Wanted::Item, index.fields_of_group(group()?)),
+        SyntaxKind::MEMBER => (Wanted::Field, index.fields_of_member(group()?)),
+        SyntaxKind::CLUSTER => (Wanted::Field, fields_of_cluster()),
+        _ => (
+            Wanted::Field,
+            index
+                .fields_wanted(view.span_of(&owner))
+                .unwrap_or_default(),
+        ),
+    };
+    Some(Context {
+        fields: not_given(fields, &outermost),
+        ..Context::new(wanted)
     })
-    .collect()
 }
 
-fn access(view: &View, field: &ast::FieldExpr, token: &SyntaxToken) -> Context {
+/// Returns the fields that are not set directly in a block or a file.
+pub(crate) fn not_given(mut fields: Vec<Completed>, parent: &SyntaxNode) -> Vec<Completed> {
+    let given = parent.children().filter_map(ast::Field::cast);
+    for key in given.filter_map(|field| field.key()) {
+        fields.retain(|field| !key.is(&field.name));
+    }
+    fields
+}
+
+fn fields_of_cluster() -> Vec<Completed> {
+    let field = |name, ty: &str| Completed::new(name, SymbolKind::BuiltInField, ty.to_owned());
+    vec![
+        field("name", "string").required(),
+        field("provider", "a provider").required(),
+        field("leader", "a group"),
+    ]
+}
+
+fn access(view: &View, field: &ast::FieldExpr) -> Context {
     let mut context = Context::new(Wanted::Access);
     let Some(base) = field.base() else {
         return context;
     };
-    // The cursor is in the name before the dot.
-    if base
+    let tokens = base
         .syntax()
-        .text_range()
-        .contains_range(token.text_range())
+        .descendants_with_tokens()
+        .filter_map(kit_lang::NodeOrToken::into_token);
+    let words = tokens.filter(|token| !token.kind().is_trivia());
+    let written: String = words.map(|token| token.to_string()).collect();
+    let mut path = written.split('.').map(str::to_owned);
+    if path.next().as_deref() == Some("meta") && !written.contains(['(', '[']) {
+        context.metadata = Some(path.collect());
+    } else if let Some(index) = view.index()
+        && !index.names_in_module(view.source(), &written).is_empty()
     {
-        return value(view, base.syntax());
-    }
-    let mut path: Vec<String> = Vec::new();
-    let mut at = base.clone();
-    // Terminates: the parser limits the depth of the tree.
-    loop {
-        match at {
-            ast::Expr::Field(inner) => {
-                path.extend(inner.field().map(|name| name.text().to_owned()));
-                let Some(next) = inner.base() else { break };
-                at = next;
-            }
-            ast::Expr::Name(name) => {
-                let root = name
-                    .name()
-                    .map(|name| name.text().to_owned())
-                    .unwrap_or_default();
-                if root == "meta" {
-                    path.reverse();
-                    context.metadata = Some(path);
-                } else if path.is_empty()
-                    && let Some(index) = view.index()
-                    && !index.names_in_module(view.source(), &root).is_empty()
-                {
-                    context.module = Some(root);
-                }
-                break;
-            }
-            _ => break,
-        }
+        context.module = Some(written);
     }
     context.base = Some(view.span_of(base.syntax()));
     context
@@ -311,13 +247,12 @@ fn named_type(path: &SyntaxNode, token: &SyntaxToken) -> Context {
     let is_construct = path
         .parent()
         .is_some_and(|parent| parent.kind() == SyntaxKind::CONSTRUCT_EXPR);
-    let words: Vec<SyntaxToken> = path
-        .children_with_tokens()
-        .filter_map(kit_lang::NodeOrToken::into_token)
-        .filter(|one| matches!(one.kind(), SyntaxKind::IDENT | SyntaxKind::TYPE_IDENT))
-        .collect();
-    let mut context = match words.as_slice() {
-        [module, name] if name == token => Context {
+    // Both kinds of nodes are `name` or `module.name`.
+    let dot = token
+        .prev_token()
+        .filter(|before| before.kind() == SyntaxKind::DOT);
+    let mut context = match dot.and_then(|dot| dot.prev_token()) {
+        Some(module) => Context {
             module: Some(module.text().to_owned()),
             ..Context::new(Wanted::Access)
         },

@@ -22,8 +22,6 @@ pub(crate) struct Client {
     pub(crate) initialized: Value,
     /// Messages from `window/logMessage`.
     pub(crate) logged: Vec<String>,
-    /// Messages from `window/showMessage`.
-    pub(crate) shown: Vec<String>,
     /// Patterns of the files that the server has asked to watch.
     pub(crate) watched: Vec<String>,
     /// Responses that arrived while waiting for another one.
@@ -32,7 +30,7 @@ pub(crate) struct Client {
 
 impl Client {
     /// Starts a server with the given workspace folders.
-    pub(crate) fn start(folders: &[&Path], pages: &Path, encodings: &[&str]) -> Client {
+    pub(crate) fn start(folders: &[&Path], pages: &Path) -> Client {
         let (connection, other) = Connection::memory();
         let pages = Pages::new(Some(pages.to_owned()));
         let server = std::thread::spawn(move || kit_lsp::serve(&other, pages));
@@ -43,7 +41,6 @@ impl Client {
             diagnostics: BTreeMap::new(),
             initialized: Value::Null,
             logged: Vec::new(),
-            shown: Vec::new(),
             watched: Vec::new(),
             early: BTreeMap::new(),
         };
@@ -60,7 +57,6 @@ impl Client {
                     "workspaceFolders": folders,
                     "capabilities": {
                         "workspace": { "didChangeWatchedFiles": { "dynamicRegistration": true } },
-                        "general": { "positionEncodings": encodings },
                         "textDocument": { "completion": { "completionItem": { "snippetSupport": true } } },
                     },
                 }),
@@ -181,14 +177,6 @@ impl Client {
             }
             "window/logMessage" => {
                 self.logged.push(
-                    notification.params["message"]
-                        .as_str()
-                        .unwrap_or_default()
-                        .to_owned(),
-                );
-            }
-            "window/showMessage" => {
-                self.shown.push(
                     notification.params["message"]
                         .as_str()
                         .unwrap_or_default()

@@ -144,6 +144,8 @@ fn valid_texts_have_equal_trees() {
     assert!(right.len() > 300, "only {} right texts", right.len());
     let wrong: Vec<String> = right
         .iter()
+        // A role in lower case is an error for both, but the compiler finds it after parsing.
+        .filter(|text| !text.text.contains("expected a role, found the module"))
         .filter_map(|text| {
             compare(text)
                 .err()

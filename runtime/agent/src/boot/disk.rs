@@ -7,8 +7,8 @@ mod superblock;
 #[cfg(test)]
 mod tests;
 mod tools;
-mod watch;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Seek as _, SeekFrom};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
@@ -16,23 +16,29 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use content::Content;
-use find::{AttachedDisk, DevicePaths, SearchResult, UnresponsiveDisks, find};
+use find::AttachedDisk;
 use itertools::Itertools as _;
-use kit_model::{BootDisk, BootDocument, DataDisk};
+use kit_model::{BootDisk, BootDocument, DataDisk, Usage};
 use kit_planner::{DiskName, DiskStep, disk as decide};
+use kit_system::mounts::is_mounted;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
-use rustix::fs::{Dev, major, minor, statvfs};
-use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use rustix::fs::{Dev, major, minor};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 use tools::Check;
 pub(super) use tools::wait_for_mkfs;
-use watch::{SEARCH_INTERVAL, Watch};
 
 use super::steps::Steps;
 
 /// Timeout for the disk to appear. A cloud attaches it once the machine runs, which may take
 /// minutes.
 const TIME_LIMIT: Duration = Duration::from_secs(300);
+
+/// Interval between searches for it.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Kind of the events.
+const KIND: &str = "boot-disk";
 
 /// File that records which disk was mounted, in the directory of the boot document, on the root
 /// disk.
@@ -53,59 +59,9 @@ pub(super) struct Disk<'a> {
     name: DiskName,
     place: &'a Path,
     memory: PathBuf,
-    shown: DevicePaths,
+    /// Directory with `dev` and `sys`.
+    root: &'a Path,
     time_limit: Duration,
-    search_interval: Duration,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct MountedDisk {
-    /// Origin of the mount.
-    pub(super) how: Outcome,
-    pub(super) device: String,
-    /// True if the volume grew, and its file system was grown.
-    pub(super) grown: bool,
-    /// Warnings for the operator.
-    pub(super) warnings: Vec<String>,
-}
-
-impl MountedDisk {
-    /// Reports the result for the disk with this serial number.
-    pub(super) fn report(self, serial: &str, steps: &mut Steps<'_>) {
-        let label = format!("disk {serial} ({})", self.device);
-        for warning in self.warnings {
-            steps.warn("boot-disk", warning);
-        }
-        if self.grown {
-            steps.did("boot-disk", format!("grew the file system of {label}"));
-        }
-        match self.how {
-            Outcome::AlreadyMounted => steps.is("boot-disk", format!("{label} is mounted")),
-            Outcome::Mounted => steps.did("boot-disk", format!("mounted {label}")),
-            Outcome::Formatted => steps.did(
-                "boot-disk",
-                format!("formatted and mounted the new {label}"),
-            ),
-        }
-    }
-}
-
-/// Result of mounting a disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// It was mounted before.
-    AlreadyMounted,
-    /// It was mounted.
-    Mounted,
-    /// It was new: formatted and mounted.
-    Formatted,
-}
-
-/// Record of a mounted disk, which is never formatted again.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Mounted {
-    serial: String,
-    uuid: String,
 }
 
 impl<'a> Disk<'a> {
@@ -121,9 +77,8 @@ impl<'a> Disk<'a> {
             name: DiskName::of(&document.uid, &document.address),
             place,
             memory: path.with_file_name(MOUNTED),
-            shown: DevicePaths::of_linux(),
+            root: Path::new("/"),
             time_limit: TIME_LIMIT,
-            search_interval: SEARCH_INTERVAL,
         }
     }
 
@@ -136,60 +91,80 @@ impl<'a> Disk<'a> {
         }
     }
 
-    /// Mounts the disk. `mounted` is true if something is mounted there already, which is then only
-    /// checked.
-    pub(super) async fn mount(&self, mounted: bool) -> Result<MountedDisk, OperatorError> {
-        let mut unresponsive = UnresponsiveDisks::default();
-        let (at, copies) = self.wait_for_disk(&mut unresponsive).await?;
-        let device_name = at.device.display().to_string();
-        let label = format!("disk {} ({device_name})", self.disk.serial);
-        let failed = |why: &str| OperatorError::new(codes::NO_VOLUME, format!("{label}: {why}"));
-        let copies = copies.iter().map(|copy| {
-            format!(
-                "{} also has the label {}: it is a copy, and is ignored",
-                copy.display_name(),
-                self.name.label
-            )
-        });
-        let silent = unresponsive
-            .silent()
-            .filter(|disk| disk.number != at.number)
-            .map(|disk| {
-                let seconds = superblock::READ_TIMEOUT.as_secs();
-                format!(
-                    "{} did not answer within {seconds} s, and is ignored; it may be defective",
-                    disk.display_name()
-                )
-            });
-        let mut warnings: Vec<String> = copies.chain(silent).collect();
-        if mounted {
+    /// Mounts the disk, or checks the one that is mounted. Its file system grows with the volume.
+    pub(super) async fn mount(&self, steps: &mut Steps<'_>) -> Result<(), OperatorError> {
+        let at = self.wait_for_disk().await?;
+        let device = at.device.display().to_string();
+        let label = format!("disk {} ({device})", self.disk.serial);
+        let mut is_new = false;
+        if is_mounted(self.place).context(codes::NO_VOLUME, &label)? {
             self.check_mounted(&at)?;
-            let grown = grow(&device_name, &mut warnings).await;
-            warnings.extend(self.low_space_warning());
-            return Ok(MountedDisk {
-                how: Outcome::AlreadyMounted,
-                device: device_name,
-                grown,
-                warnings,
-            });
+            steps.is(KIND, format!("{label} is mounted"));
+        } else {
+            is_new = self.needs_format(&at, &label).await?;
+            if is_new {
+                tools::make(&device, &self.name.label, &self.name.uuid)
+                    .await
+                    .context(codes::NO_VOLUME, &label)?;
+                steps.did(KIND, format!("formatted the new {label}"));
+            }
+            if let Check::Damaged(why) = tools::check(&device)
+                .await
+                .context(codes::NO_VOLUME, &label)?
+            {
+                let why =
+                    format!("{label}: its file system is damaged, and was not changed: {why}");
+                return Err(OperatorError::new(codes::NO_VOLUME, why).with_help(format!(
+                    "make a snapshot first; then repair it with `e2fsck -f {device}`, and run `kitc boot`"
+                )));
+            }
+            fs::create_dir_all(self.place).context(codes::NO_VOLUME, &label)?;
+            tools::mount(&device, &self.place.display().to_string())
+                .await
+                .context(codes::NO_VOLUME, &label)?;
+            self.record_mount()?;
+            steps.did(KIND, format!("mounted {label}"));
         }
-        if is_read_only(&at) {
+        let has_grown = match is_new {
+            true => Ok(false),
+            false => tools::grow(&device).await,
+        };
+        match has_grown {
+            Ok(true) => steps.did(KIND, format!("grew the file system of {label}")),
+            Ok(false) => {}
+            // The member works with the former size.
+            Err(why) => steps.warn(
+                KIND,
+                format!("the file system on {device} cannot grow: {why}"),
+            ),
+        }
+        if let Some(warning) = self.low_space_warning() {
+            steps.warn(KIND, warning);
+        }
+        Ok(())
+    }
+
+    /// Returns true for a new and blank disk, and false for one with the member's file system.
+    /// Refuses any other.
+    async fn needs_format(&self, at: &AttachedDisk, label: &str) -> Result<bool, OperatorError> {
+        let failed = |why: &str| OperatorError::new(codes::NO_VOLUME, format!("{label}: {why}"));
+        if is_read_only(at) {
             let why = "it is read-only; the provider attached it that way, or it failed: check the kernel's log";
             return Err(failed(why));
         }
         let content = content::observe(&at.device).await;
-        let content = content.context(codes::NO_VOLUME, &label)?;
+        let content = content.context(codes::NO_VOLUME, label)?;
         let was_mounted = self.was_mounted()?;
-        let how = match decide(
+        let is_blank = match decide(
             self.disk,
             &self.name,
             &content.found,
             content.bytes,
             was_mounted,
         ) {
-            DiskStep::Format => Outcome::Formatted,
-            DiskStep::Mount => Outcome::Mounted,
-            DiskStep::Refuse(why) => return Err(self.refused(&device_name, &why, &content)),
+            DiskStep::Format => true,
+            DiskStep::Mount => false,
+            DiskStep::Refuse(why) => return Err(self.refused(at, &why, &content)),
         };
         if let Some(whole) = content
             .file_system_bytes
@@ -203,81 +178,37 @@ impl<'a> Disk<'a> {
                 "nothing was changed; check that the provider attached the complete volume",
             ));
         }
-        if how == Outcome::Formatted {
-            tools::make(&device_name, &self.name.label, &self.name.uuid)
-                .await
-                .context(codes::NO_VOLUME, &label)?;
-        }
-        match tools::check(&device_name)
-            .await
-            .context(codes::NO_VOLUME, &label)?
-        {
-            Check::Intact => {}
-            Check::Damaged(why) => {
-                let error = failed(&format!(
-                    "its file system is damaged, and was not changed: {why}"
-                ));
-                return Err(error.with_help(format!(
-                    "make a snapshot first; then repair it with `e2fsck -f {device_name}`, and run `kitc boot`"
-                )));
-            }
-        }
-        fs::create_dir_all(self.place).context(codes::NO_VOLUME, &label)?;
-        tools::mount(&device_name, &self.place.display().to_string())
-            .await
-            .context(codes::NO_VOLUME, &label)?;
-        self.record_mount()?;
-        let grown = how == Outcome::Mounted && grow(&device_name, &mut warnings).await;
-        warnings.extend(self.low_space_warning());
-        Ok(MountedDisk {
-            how,
-            device: device_name,
-            grown,
-            warnings,
-        })
+        Ok(is_blank)
     }
 
-    /// Waits for the disk. Returns it with its copies.
-    async fn wait_for_disk(
-        &self,
-        unresponsive: &mut UnresponsiveDisks,
-    ) -> Result<(AttachedDisk, Vec<AttachedDisk>), OperatorError> {
-        let begun = Instant::now();
-        let watch = Watch::of(&self.shown.paths(), self.search_interval);
+    async fn wait_for_disk(&self) -> Result<AttachedDisk, OperatorError> {
+        let (serial, begun) = (&self.disk.serial, Instant::now());
+        let mut unresponsive = BTreeSet::new();
         loop {
-            watch.begin();
-            let others = match find(&self.shown, self.disk, &self.name.uuid, unresponsive).await {
-                SearchResult::One { disk, copies } => return Ok((disk, copies)),
-                SearchResult::Many { by, disks } => {
-                    let shown = list(&disks);
+            let disks = find::disks(self.root, self.disk);
+            let (by, found) =
+                find::matches(&disks, self.disk, &self.name.uuid, &mut unresponsive).await;
+            match found[..] {
+                [disk] => return Ok(disk.clone()),
+                [] if begun.elapsed() < self.time_limit => sleep(SEARCH_INTERVAL).await,
+                [] => {
+                    let seconds = self.time_limit.as_secs();
                     let why = format!(
-                        "several disks match {} by {by}: {shown}; none is used",
-                        self.disk.serial
+                        "disk {serial} is not attached after {seconds} s; Docker is not started"
                     );
+                    return Err(OperatorError::new(codes::NO_VOLUME, why).with_help(format!(
+                        "check that the provider attached {serial} to this machine; its disks: [{}]",
+                        disks.iter().map(AttachedDisk::display_name).join(", ")
+                    )));
+                }
+                _ => {
+                    let found = found.into_iter().map(AttachedDisk::display_name).join(", ");
+                    let why =
+                        format!("several disks match {serial} by {by}: {found}; none is used");
                     return Err(OperatorError::new(codes::WRONG_VOLUME, why)
                         .with_help("nothing was changed; detach the copies"));
                 }
-                SearchResult::None(others) => others,
-            };
-            let Some(left) = self
-                .time_limit
-                .checked_sub(begun.elapsed())
-                .filter(|left| !left.is_zero())
-            else {
-                let (serial, seconds) = (&self.disk.serial, self.time_limit.as_secs());
-                let shown = if others.is_empty() {
-                    "none".to_owned()
-                } else {
-                    list(&others)
-                };
-                let why = format!(
-                    "disk {serial} is not attached after {seconds} s; Docker is not started"
-                );
-                return Err(OperatorError::new(codes::NO_VOLUME, why).with_help(format!(
-                    "check that the provider attached {serial} to this machine; its disks: {shown}"
-                )));
-            };
-            watch.changed(left).await;
+            }
         }
     }
 
@@ -296,7 +227,8 @@ impl<'a> Disk<'a> {
             .with_help(format!("check /etc/fstab, unmount {place}, and run `kitc boot`, which mounts the disk itself")))
     }
 
-    fn refused(&self, device: &str, why: &str, content: &Content) -> OperatorError {
+    fn refused(&self, at: &AttachedDisk, why: &str, content: &Content) -> OperatorError {
+        let device = at.device.display();
         let error = format!("cannot use disk {} ({device}): {why}", self.disk.serial);
         let help = match &content.copy {
             Some(copy) if copy.uuid == self.name.uuid => format!(
@@ -311,14 +243,10 @@ impl<'a> Disk<'a> {
 
     fn low_space_warning(&self) -> Option<String> {
         const MIB: u64 = 1 << 20;
-        let space = statvfs(self.place).ok()?;
-        let (all, free) = (
-            space.f_blocks.saturating_mul(space.f_frsize),
-            space.f_bavail.saturating_mul(space.f_frsize),
-        );
-        (free < all / 100 * LOW_SPACE_PERCENT).then(|| {
-            let (serial, free, all) = (&self.disk.serial, free / MIB, all / MIB);
-            format!("disk {serial} is nearly full: {free} MiB of {all} MiB free; Docker fails without space")
+        let Usage { total, free } = super::facts::disk(self.place)?.bytes;
+        (free < total / 100 * LOW_SPACE_PERCENT).then(|| {
+            let (serial, free, total) = (&self.disk.serial, free / MIB, total / MIB);
+            format!("disk {serial} is nearly full: {free} MiB of {total} MiB free; Docker fails without space")
         })
     }
 
@@ -327,7 +255,7 @@ impl<'a> Disk<'a> {
         let bytes =
             atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES).at_path(&self.memory)?;
         // An unreadable record was never completed, so the disk was not mounted.
-        let record = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let record = bytes.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
         Ok(record == Some(self.mounted()))
     }
 
@@ -335,25 +263,14 @@ impl<'a> Disk<'a> {
         if self.was_mounted()? {
             return Ok(());
         }
-        let bytes = serde_json::to_vec(&self.mounted()).at_path(&self.memory)?;
-        atomic_file::replace(&self.memory, &bytes).at_path(&self.memory)
+        atomic_file::replace(&self.memory, self.mounted().to_string().as_bytes())
+            .at_path(&self.memory)
     }
 
-    fn mounted(&self) -> Mounted {
-        Mounted {
-            serial: self.disk.serial.clone(),
-            uuid: self.name.uuid.clone(),
-        }
+    /// Returns the record of a mounted disk, which is never formatted again.
+    fn mounted(&self) -> Value {
+        json!({ "serial": self.disk.serial, "uuid": self.name.uuid })
     }
-}
-
-/// Grows a mounted file system to the size of its device. An error is only a warning: the member
-/// works with the former size.
-async fn grow(device: &str, warnings: &mut Vec<String>) -> bool {
-    tools::grow(device).await.unwrap_or_else(|why| {
-        warnings.push(format!("the file system on {device} cannot grow: {why}"));
-        false
-    })
 }
 
 /// Returns the bytes by which the file system that is mounted at `place` could grow. None if it
@@ -364,7 +281,7 @@ pub(super) fn room_to_grow(place: &Path) -> Option<u64> {
         let metadata = entry.metadata();
         metadata.is_ok_and(|it| it.file_type().is_block_device() && it.rdev() == number)
     };
-    let devices = fs::read_dir(DevicePaths::of_linux().dev).ok()?;
+    let devices = fs::read_dir("/dev").ok()?;
     let mut disk = fs::File::open(devices.flatten().find(is_its_disk)?.path()).ok()?;
     // The kernel keeps the superblock of a mounted file system in memory, so a defective disk does
     // not block this read.
@@ -383,8 +300,4 @@ fn major_and_minor(number: u64) -> String {
 fn is_read_only(at: &AttachedDisk) -> bool {
     let path = format!("/sys/dev/block/{}/ro", major_and_minor(at.number));
     fs::read_to_string(path).is_ok_and(|printed| printed.trim() == "1")
-}
-
-fn list(disks: &[AttachedDisk]) -> String {
-    disks.iter().map(AttachedDisk::display_name).join(", ")
 }

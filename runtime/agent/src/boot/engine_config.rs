@@ -3,39 +3,38 @@
 //! On a host, the file belongs to its administrators and their tools, such as Ansible. The labels
 //! are in it only while Docker reads it.
 
-use std::fmt::Display;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use kit_model::BootDocument;
 use kit_swarm::{ADDRESS_LABEL, GENERATION_LABEL, UID_LABEL};
-use kit_system::{OperatorError, atomic_file, codes};
-use serde_json::{Map, Value};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
+use serde_json::{Map, Value, json};
 
 /// Maximum size of the file, in bytes.
 const MAX_CONFIG_BYTES: usize = 1 << 20;
 
-const LABELS: &str = "labels";
+pub(super) type Settings = Map<String, Value>;
 
-pub(super) struct EngineConfig {
-    path: PathBuf,
-}
+/// The file at this path.
+pub(super) struct EngineConfig<'a>(pub(super) &'a Path);
 
-impl EngineConfig {
-    pub(super) fn at(path: &Path) -> Self {
-        Self {
-            path: path.to_owned(),
-        }
+impl EngineConfig<'_> {
+    /// True if the labels of this machine are in it: Docker was started here before.
+    pub(super) fn has_labels(&self, document: &BootDocument) -> io::Result<bool> {
+        Ok(!set_labels(&mut self.settings()?, Some(document))?)
     }
 
-    /// Returns true if the labels of this machine are in it: Docker was started here before.
-    pub(super) fn has_labels(&self, document: &BootDocument) -> Result<bool, OperatorError> {
-        Ok(self.labelled(Some(document))?.is_none())
-    }
-
-    /// Adds the labels of this machine. Returns false if they are there already.
-    pub(super) fn add_labels(&self, document: &BootDocument) -> Result<bool, OperatorError> {
-        self.write(Some(document))
+    /// Sets the labels of this machine, or none of Kit. Returns false if the file is like that
+    /// already.
+    pub(super) fn set_labels(
+        &self,
+        document: Option<&BootDocument>,
+    ) -> Result<bool, OperatorError> {
+        let written = self.edit(|settings| set_labels(settings, document));
+        Ok(written
+            .context(codes::ENGINE_NOT_STARTED, self.0.display())?
+            .is_some())
     }
 
     /// Sets the labels of this machine, or none of Kit, until the result is dropped. The file always
@@ -45,99 +44,66 @@ impl EngineConfig {
         document: Option<&BootDocument>,
     ) -> Result<TemporaryLabels, OperatorError> {
         // An earlier version, or an interrupted boot, has left its labels.
-        self.remove_labels()?;
-        let original = self.read()?;
-        let (config, _) = self.with_labels(original.as_deref(), document)?;
-        let temporary = self.to_bytes(&config)?;
+        self.set_labels(None)?;
         // The file may be a link.
-        let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
-        atomic_file::replace_config(&path, &temporary).map_err(|error| self.failed(error))?;
-        Ok(TemporaryLabels {
-            path,
-            original,
-            temporary,
-        })
-    }
-
-    /// Removes Kit's labels. Returns false if there are none.
-    pub(super) fn remove_labels(&self) -> Result<bool, OperatorError> {
-        self.write(None)
-    }
-
-    fn write(&self, document: Option<&BootDocument>) -> Result<bool, OperatorError> {
-        let Some(text) = self.labelled(document)? else {
-            return Ok(false);
-        };
-        atomic_file::replace_config(&self.path, &text).map_err(|error| self.failed(error))?;
-        Ok(true)
-    }
-
-    fn failed(&self, why: impl Display) -> OperatorError {
-        OperatorError::new(
-            codes::ENGINE_NOT_STARTED,
-            format!("{}: {why}", self.path.display()),
-        )
-    }
-
-    /// Returns the file with the labels of this machine, or without any of Kit. None if it is like
-    /// that already.
-    fn labelled(&self, document: Option<&BootDocument>) -> Result<Option<Vec<u8>>, OperatorError> {
-        let (config, has_changed) = self.with_labels(self.read()?.as_deref(), document)?;
-        has_changed.then(|| self.to_bytes(&config)).transpose()
-    }
-
-    fn read(&self) -> Result<Option<Vec<u8>>, OperatorError> {
-        atomic_file::read_limited(&self.path, MAX_CONFIG_BYTES).map_err(|error| self.failed(error))
-    }
-
-    fn to_bytes(&self, config: &Map<String, Value>) -> Result<Vec<u8>, OperatorError> {
-        serde_json::to_vec_pretty(config).map_err(|error| self.failed(error))
-    }
-
-    /// Returns the settings of `file` with these labels of Kit, and true if it has other ones.
-    fn with_labels(
-        &self,
-        file: Option<&[u8]>,
-        document: Option<&BootDocument>,
-    ) -> Result<(Map<String, Value>, bool), OperatorError> {
-        let mut config: Map<String, Value> = match file {
-            Some(bytes) if !bytes.trim_ascii().is_empty() => {
-                serde_json::from_slice(bytes).map_err(|error| self.failed(error))?
-            }
-            _ => Map::new(),
-        };
-        let mut labels = match config.remove(LABELS) {
-            None => Vec::new(),
-            Some(Value::Array(labels)) => labels,
-            Some(_) => return Err(self.failed("`labels` must be a list")),
-        };
-        let before = labels.clone();
-        let names = [UID_LABEL, ADDRESS_LABEL, GENERATION_LABEL];
-        let is_ours = |label: &Value| {
-            let name = label
-                .as_str()
-                .and_then(|label| label.split_once('='))
-                .map(|(name, _)| name);
-            name.is_some_and(|name| names.contains(&name))
-        };
-        labels.retain(|label| !is_ours(label));
-        let values = document.into_iter().flat_map(|it| {
-            [
-                it.uid.to_string(),
-                it.address.to_string(),
-                it.generation.to_string(),
-            ]
+        let path = fs::canonicalize(self.0).unwrap_or_else(|_| self.0.to_owned());
+        let labels = self.read().and_then(|original| {
+            let with_labels =
+                |settings: &mut Settings| set_labels(settings, document).map(|_| true);
+            Ok(TemporaryLabels {
+                original,
+                temporary: EngineConfig(&path).edit(with_labels)?,
+                path,
+            })
         });
-        labels.extend(
-            names
-                .iter()
-                .zip(values)
-                .map(|(name, value)| Value::String(format!("{name}={value}"))),
-        );
-        let has_changed = labels != before;
-        config.insert(LABELS.to_owned(), Value::Array(labels));
-        Ok((config, has_changed))
+        labels.context(codes::ENGINE_NOT_STARTED, self.0.display())
     }
+
+    /// Changes the settings, and writes them if `change` returns true. Returns the written bytes.
+    pub(super) fn edit(
+        &self,
+        change: impl FnOnce(&mut Settings) -> io::Result<bool>,
+    ) -> io::Result<Option<Vec<u8>>> {
+        let mut settings = self.settings()?;
+        if !change(&mut settings)? {
+            return Ok(None);
+        }
+        let bytes = serde_json::to_vec_pretty(&settings)?;
+        atomic_file::replace_config(self.0, &bytes)?;
+        Ok(Some(bytes))
+    }
+
+    fn read(&self) -> io::Result<Option<Vec<u8>>> {
+        atomic_file::read_limited(self.0, MAX_CONFIG_BYTES)
+    }
+
+    fn settings(&self) -> io::Result<Settings> {
+        match self.read()? {
+            Some(bytes) if !bytes.trim_ascii().is_empty() => Ok(serde_json::from_slice(&bytes)?),
+            _ => Ok(Settings::new()),
+        }
+    }
+}
+
+/// Replaces Kit's labels by those of `document`. Returns true if they were other ones.
+fn set_labels(settings: &mut Settings, document: Option<&BootDocument>) -> io::Result<bool> {
+    let Value::Array(labels) = settings.entry("labels").or_insert(json!([])) else {
+        return Err(io::Error::other("`labels` must be a list"));
+    };
+    let before = labels.clone();
+    labels.retain(|label| {
+        let label = label.as_str().and_then(|label| label.split_once('='));
+        !matches!(
+            label,
+            Some((UID_LABEL | ADDRESS_LABEL | GENERATION_LABEL, _))
+        )
+    });
+    if let Some(document) = document {
+        labels.push(json!(format!("{UID_LABEL}={}", document.uid)));
+        labels.push(json!(format!("{ADDRESS_LABEL}={}", document.address)));
+        labels.push(json!(format!("{GENERATION_LABEL}={}", document.generation)));
+    }
+    Ok(*labels != before)
 }
 
 /// Restores the former content of the file when it is dropped, unless another program has written
@@ -146,12 +112,12 @@ pub(super) struct TemporaryLabels {
     path: PathBuf,
     /// None if there was no file.
     original: Option<Vec<u8>>,
-    temporary: Vec<u8>,
+    temporary: Option<Vec<u8>>,
 }
 
 impl Drop for TemporaryLabels {
     fn drop(&mut self) {
-        if !fs::read(&self.path).is_ok_and(|content| content == self.temporary) {
+        if fs::read(&self.path).ok() != self.temporary {
             return;
         }
         // After an error the labels stay, and the next boot removes them.
@@ -193,7 +159,7 @@ mod tests {
     fn temporary_labels_leave_the_file_as_it_was() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("daemon.json");
-        let (config, document) = (EngineConfig::at(&path), document());
+        let (config, document) = (EngineConfig(&path), document());
         for original in [
             None,
             Some("{ \"mtu\":1400,\n\t\"labels\": [\"rack=7\"] }\n"),
@@ -210,7 +176,7 @@ mod tests {
     fn file_that_another_program_writes_in_between_stays() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("daemon.json");
-        let labels = EngineConfig::at(&path).set_temporary_labels(Some(&document()));
+        let labels = EngineConfig(&path).set_temporary_labels(Some(&document()));
         fs::write(&path, r#"{"mtu": 1400}"#).unwrap();
         drop(labels.unwrap());
         assert_eq!(fs::read_to_string(&path).unwrap(), r#"{"mtu": 1400}"#);
@@ -220,8 +186,8 @@ mod tests {
     fn temporary_labels_remove_those_of_an_earlier_version() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("daemon.json");
-        let (config, document) = (EngineConfig::at(&path), document());
-        config.add_labels(&document).unwrap();
+        let (config, document) = (EngineConfig(&path), document());
+        config.set_labels(Some(&document)).unwrap();
         drop(config.set_temporary_labels(Some(&document)).unwrap());
         assert!(!fs::read_to_string(&path).unwrap().contains("kit."));
     }
@@ -230,15 +196,15 @@ mod tests {
     fn labels_are_added_and_other_settings_stay() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("docker/daemon.json");
-        let (config, document) = (EngineConfig::at(&path), document());
-        assert!(config.add_labels(&document).unwrap());
-        assert!(!config.add_labels(&document).unwrap());
+        let (config, document) = (EngineConfig(&path), document());
+        assert!(config.set_labels(Some(&document)).unwrap());
+        assert!(!config.set_labels(Some(&document)).unwrap());
         fs::write(
             &path,
             r#"{"log-level":"warn","labels":["rack=7","kit.generation=3"]}"#,
         )
         .unwrap();
-        assert!(config.add_labels(&document).unwrap());
+        assert!(config.set_labels(Some(&document)).unwrap());
         let written: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
         let labels = [
             "rack=7",
@@ -252,7 +218,7 @@ mod tests {
         );
         for torn in ["{", "[]", r#"{"labels":"rack=7"}"#] {
             fs::write(&path, torn).unwrap();
-            let error = config.add_labels(&document).unwrap_err();
+            let error = config.set_labels(Some(&document)).unwrap_err();
             assert!(error.message.contains("daemon.json"), "{error}");
             assert_eq!(fs::read_to_string(&path).unwrap(), torn);
         }

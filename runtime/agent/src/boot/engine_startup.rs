@@ -10,7 +10,6 @@ use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::engine_config::TemporaryLabels;
 use super::{ENGINE_TIMEOUT, Installation, Machine, POLL_INTERVAL};
 
 /// Timeout for a running Docker to return its labels. A busy one answers later, and must not be
@@ -70,7 +69,7 @@ impl Machine<'_> {
             if let Ok(identity) = self.engine.identity(INFO_TIMEOUT).await {
                 return Some(identity);
             }
-            if begun.elapsed() < STARTING_TIMEOUT && self.services.is_starting().await {
+            if begun.elapsed() < STARTING_TIMEOUT && self.services.is_engine_starting().await {
                 started_at = Instant::now();
             } else if started_at.elapsed() > BUSY_TIMEOUT || !self.engine_listens().await {
                 return None;
@@ -91,48 +90,20 @@ impl Machine<'_> {
         !matches!(connection, Ok(Err(error)) if is_closed(&error))
     }
 
-    /// Stops Docker. Returns `why`, or the error if a running Docker cannot be stopped.
-    pub(super) async fn without_engine(&self, runs: bool, why: OperatorError) -> OperatorError {
-        match self.stop_engine().await {
-            Err(error) if runs => error,
-            _ => why,
-        }
-    }
-
     /// Stops Docker if it is installed. Without Docker, its service may be missing too.
-    pub(super) async fn ensure_engine_stopped(&self) -> Result<(), OperatorError> {
+    pub(super) async fn ensure_engine_stopped(&mut self) -> Result<(), OperatorError> {
         match self.stop_engine().await {
             Err(error) if self.engine_listens().await => Err(error),
             _ => Ok(()),
         }
     }
 
-    pub(super) async fn stop_engine(&self) -> Result<(), OperatorError> {
+    pub(super) async fn stop_engine(&mut self) -> Result<(), OperatorError> {
+        self.engine_runs = false;
         self.services
             .stop()
             .await
             .context(codes::ENGINE_NOT_STARTED, "cannot stop Docker")
-    }
-
-    /// Writes the labels of this member into Docker's configuration. On a host, they stay until the
-    /// result is dropped.
-    fn write_labels(&mut self) -> Result<Option<TemporaryLabels>, OperatorError> {
-        let config = self.paths.engine_config();
-        if self.is_host() {
-            return config.set_temporary_labels(Some(&self.document)).map(Some);
-        }
-        if config.add_labels(&self.document)? {
-            self.steps.did(
-                "boot-labels",
-                "added the labels of this member to Docker's configuration",
-            );
-        } else {
-            self.steps.is(
-                "boot-labels",
-                "Docker's configuration has the labels of this member",
-            );
-        }
-        Ok(None)
     }
 
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
@@ -142,7 +113,14 @@ impl Machine<'_> {
             self.provide_engine().await?;
         }
         self.move_containerd().await;
-        let _labels = self.write_labels()?;
+        let (config, document) = (self.paths.engine_config(), Some(&self.document));
+        // On a host, the labels stay only until Docker has read them.
+        let _labels = if self.is_host() {
+            Some(config.set_temporary_labels(document)?)
+        } else {
+            config.set_labels(document)?;
+            None
+        };
         let log = self.services.engine_log();
         let failed = |why: String| {
             OperatorError::new(
@@ -169,7 +147,7 @@ impl Machine<'_> {
                 }
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
-            if let Some(why) = self.services.failure().await {
+            if let Some(why) = self.services.engine_failure().await {
                 return Err(failed(format!("it fails at every start: {why}")));
             }
         };
@@ -227,9 +205,10 @@ mod tests {
 
     use async_trait::async_trait;
     use kit_graph::{Script, Value};
-    use kit_model::{BootDocument, BootReport, Generation};
+    use kit_model::{BootDocument, Generation};
     use kit_planner::SwarmEntry;
-    use kit_swarm::{EngineService, EngineServiceError};
+    use kit_swarm::EngineService;
+    use kit_system::AnyError;
     use kit_system::event_log::{EventRecord, EventSink};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
@@ -260,27 +239,27 @@ mod tests {
 
     #[async_trait]
     impl EngineService for WrittenDown {
-        async fn stop(&self) -> Result<(), EngineServiceError> {
+        async fn stop(&self) -> Result<(), AnyError> {
             self.asked.lock().unwrap().push("stop");
             if self.cannot_stop {
-                Err(EngineServiceError::Other("a test".into()))
+                Err("a test".into())
             } else {
                 Ok(())
             }
         }
 
-        async fn start(&self) -> Result<(), EngineServiceError> {
+        async fn start(&self) -> Result<(), AnyError> {
             self.asked.lock().unwrap().push("start");
             Ok(())
-        }
-
-        async fn is_starting(&self) -> bool {
-            self.is_starting
         }
     }
 
     #[async_trait]
     impl Services for WrittenDown {
+        async fn is_engine_starting(&self) -> bool {
+            self.is_starting
+        }
+
         async fn keep_running(&self, _: &Service) -> Result<bool, ServiceError> {
             Ok(false)
         }
@@ -346,6 +325,7 @@ mod tests {
             force_new_cluster: false,
             backup: None,
             has_reported: false,
+            engine_runs: false,
         }
     }
 
@@ -450,9 +430,10 @@ mod tests {
         );
         let mut first_manager = Machine {
             force_new_cluster: true,
+            engine_runs: true,
             ..machine(&paths, &services)
         };
-        let error = first_manager.decide_join(&mut true).await.unwrap_err();
+        let error = first_manager.prepare_volume().await.unwrap_err();
         assert!(
             error.message.ends_with("so the new Swarm would be empty"),
             "{error}"
@@ -542,10 +523,7 @@ mod tests {
             symlink("/bin/sh", directory.path().join(program)).unwrap();
         }
         let mut machine = machine_with_volume(&paths, &services);
-        machine
-            .claim_volume(&BootReport::CanRejoin, None)
-            .await
-            .unwrap();
+        machine.claim_volume(None).await.unwrap();
         machine
             .set_up(&[("PATH", directory.path().display().to_string())])
             .await
@@ -553,10 +531,7 @@ mod tests {
         assert_eq!(services.asked(), ["move containerd", "setup", "stop"]);
         // A reboot mounts the directory again.
         engine_at(&paths.socket, 0, OURS);
-        machine
-            .claim_volume(&BootReport::CanRejoin, None)
-            .await
-            .unwrap();
+        machine.claim_volume(None).await.unwrap();
         machine.start_engine().await.unwrap();
         assert_eq!(services.asked(), ["move containerd", "start"]);
     }
@@ -572,10 +547,7 @@ mod tests {
         fs::write(directory.path().join(super::super::HOST_KEYS_SETTLED), "").unwrap();
         engine_at(&paths.socket, 0, OURS);
         let mut machine = machine_with_volume(&paths, &services);
-        machine
-            .claim_volume(&BootReport::CanRejoin, None)
-            .await
-            .unwrap();
+        machine.claim_volume(None).await.unwrap();
         machine.start_engine().await.unwrap();
         assert_eq!(services.asked(), ["start"]);
     }

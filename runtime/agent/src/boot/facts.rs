@@ -3,30 +3,28 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_join::{NodeAnswer, NodeRequest, PORT, ask_as_node};
+use kit_join::{NodeAnswer, NodeRequest, PORT, ask_managers};
 use kit_model::{BootDocument, DiskFacts, MachineFacts, MeshFacts, ProbeTargets, Usage};
-use kit_swarm::{Engine, data_path_on_disk};
+use kit_swarm::{Engine, data_path_on_disk, output_within};
 use kit_system::event_log::EventSink;
 use kit_system::{OperatorError, atomic_file, mounts, own_address, own_program};
-use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::disk::room_to_grow;
+use super::maintenance::requires_reboot;
 use super::new_cluster::DOCKER_STATE;
 use super::operator_keys::OperatorKeys;
-use super::{BootPaths, Machine, Steps, document_of, setup};
+use super::{BootPaths, Steps, document_of, setup};
 use crate::probe::Prober;
-use crate::services::Service;
 use crate::traffic::floating_ip::{self, Keepalived};
 use crate::traffic::{Sender, Traffic, mesh};
 
@@ -53,9 +51,6 @@ const PRUNE_EVERY: Duration = Duration::from_mins(10);
 const PACKAGES_EVERY: Duration = Duration::from_mins(30);
 const PACKAGES_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// File with which packages of Debian and Ubuntu ask for a reboot.
-const REBOOT_REQUIRED: &str = "/run/reboot-required";
-
 /// Directory of containerd. New installations of Docker 29 have their images there.
 const CONTAINERD_DATA: &str = "/var/lib/containerd";
 
@@ -67,31 +62,6 @@ impl BootPaths {
         Keepalived {
             directory: self.run.clone(),
             environment: setup::environment(),
-        }
-    }
-}
-
-impl Machine<'_> {
-    /// Starts the reports on a worker. On a manager, the process of the controller sends them, so
-    /// that they follow `kitc upgrade`. The machine also works without them.
-    pub(super) async fn start_facts(&mut self) {
-        if self.document.manager {
-            return;
-        }
-        let service = Service {
-            name: SERVICE,
-            description: "Kit reports the facts of this machine",
-            command: self.paths.boot_command(&["--facts"]),
-        };
-        match self.services.keep_running(&service).await {
-            Ok(started) => {
-                let what = format!("{SERVICE}.service reports the facts of this machine");
-                self.steps.ensured("boot-units", what, started);
-            }
-            Err(why) => {
-                let what = format!("cannot start {SERVICE}.service: {why}");
-                self.steps.warn("boot-units", what);
-            }
         }
     }
 }
@@ -266,7 +236,7 @@ async fn send_facts(
                 .iter()
                 .chain(&managers)
                 .find_map(|ip| own_address::mtu_toward(*ip)),
-            reboot_required: needs_restart || Path::new(REBOOT_REQUIRED).exists(),
+            reboot_required: needs_restart || requires_reboot(),
             unused_volume_bytes: volume_mounts.iter().copied().filter_map(room_to_grow).sum(),
             network: Some(prober.facts(data_path_ip)),
             mesh: mesh.sanitized(),
@@ -345,21 +315,16 @@ async fn send(
     group: &str,
     facts: &MachineFacts,
 ) -> Answers {
-    let reports = managers.iter().map(|&ip| {
-        let (group, facts) = (group.to_owned(), facts.clone());
-        let certificates = paths.state.join("swarm/certificates");
-        async move {
-            let request = NodeRequest::Facts { group, facts };
-            let answer = ask_as_node(SocketAddr::new(ip, PORT), None, &certificates, &request);
-            (ip, timeout(REPORT_TIMEOUT, answer).await)
-        }
-    });
+    let (group, facts) = (group.to_owned(), facts.clone());
+    let request = NodeRequest::Facts { group, facts };
+    let certificates = paths.state.join("swarm/certificates");
     let mut answers = Answers::default();
-    for (ip, answer) in JoinSet::from_iter(reports).join_all().await {
-        if let Ok(Ok(NodeAnswer::Facts {
+    for (ip, answer) in ask_managers(managers, None, &certificates, &request, REPORT_TIMEOUT).await
+    {
+        if let NodeAnswer::Facts {
             prune_images_above,
             probes,
-        })) = answer
+        } = answer
         {
             answers.limits.push(prune_images_above);
             answers.probes.extend(probes.map(|probes| (ip, probes)));
@@ -379,7 +344,7 @@ fn disks(directories: &[PathBuf]) -> Vec<DiskFacts> {
         .collect()
 }
 
-fn disk(path: &Path) -> Option<DiskFacts> {
+pub(super) fn disk(path: &Path) -> Option<DiskFacts> {
     let stat = rustix::fs::statvfs(path).ok()?;
     let used = stat.f_blocks.saturating_sub(stat.f_bfree);
     Some(DiskFacts {
@@ -398,13 +363,9 @@ fn disk(path: &Path) -> Option<DiskFacts> {
 /// True if `needs-restarting` of dnf or yum asks for a reboot. It also exits with 1 after an error,
 /// so its text decides.
 async fn rpm_needs_restart() -> bool {
-    let mut command = Command::new("needs-restarting");
-    command.arg("-r").env("LC_ALL", "C");
-    command.stdin(Stdio::null()).kill_on_drop(true);
-    let Ok(Ok(output)) = timeout(PACKAGES_TIMEOUT, command.output()).await else {
-        return false;
-    };
-    String::from_utf8_lossy(&output.stdout).contains("Reboot is required")
+    let command = ["env", "LC_ALL=C", "needs-restarting", "-r"];
+    let output = output_within(PACKAGES_TIMEOUT, &command).await;
+    output.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("Reboot is required"))
 }
 
 #[cfg(test)]

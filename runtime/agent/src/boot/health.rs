@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use kit_graph::Script;
+use kit_graph::{Script, Value};
+use kit_join::Answer;
 use kit_system::atomic_file;
 use kit_system::process::{Output, ScriptError, run_script};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Machine;
-use super::join::HealthAnswer;
 
 /// File in the directory of the boot document with the generation whose update no longer needs the
 /// script.
@@ -57,7 +57,9 @@ impl Machine<'_> {
         let (mut answered, mut pause) = (Instant::now(), Duration::ZERO);
         while answered.elapsed() < LEADER_TIMEOUT {
             match managers.report_health(failure.clone()).await {
-                Some(HealthAnswer::Run(script)) => {
+                Some(Answer::Health {
+                    script: Value::Script(script),
+                }) => {
                     answered = Instant::now();
                     sleep(pause).await;
                     if failure.is_some() {
@@ -73,7 +75,8 @@ impl Machine<'_> {
                         REPEAT_EVERY
                     };
                 }
-                Some(HealthAnswer::Done) => {
+                // Nothing waits for a result.
+                Some(_) => {
                     // Without the file, the next boot only asks again.
                     let _ = atomic_file::replace(&done, generation.to_string().as_bytes());
                     return;

@@ -8,11 +8,11 @@ use std::{fs, io};
 use kit_graph::Value;
 use kit_model::{BootDocument, HostProblem, HostWork, NodeId, Timestamp};
 use kit_planner::{FoundRecord, FoundSwarm, VolumeRecord};
-use kit_swarm::{CommandError, Engine, EngineServiceError, Identity, node_on_disk, run_command};
+use kit_swarm::{CommandError, Engine, EngineService as _, Identity, node_on_disk};
 use kit_system::event_log::EVENTS;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::REVISION;
-use kit_system::{OperatorError, PathError, atomic_file};
+use kit_system::{AnyError, OperatorError, PathError, atomic_file};
 use rustix::process::{FlockType, fcntl_getlk};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
@@ -23,8 +23,7 @@ use super::state_volume::{RECORD, StateVolume};
 use super::{
     BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, maintenance, secrets, setup,
 };
-use crate::services;
-use crate::services::{ServiceError, Storage};
+use crate::services::{SYSTEMD, ServiceError, Services as _, Storage, Systemctl};
 
 /// File with the member of a host, in the directory of the boot document. Machines that Kit created
 /// have none.
@@ -48,15 +47,12 @@ const PACKAGE_LOCKS: [&str; 4] = [
 /// Reason why the [`Installation`] cannot be read or changed.
 #[derive(Debug, Error)]
 pub enum InstallationError {
-    /// A file cannot be changed.
+    /// A file cannot be read or changed.
     #[error(transparent)]
     File(#[from] PathError),
     /// The content of a file cannot be serialized.
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    /// The certificate of the Swarm node cannot be read.
-    #[error(transparent)]
-    Node(io::Error),
     /// Docker's configuration, or the record in its data directory, cannot be used.
     #[error(transparent)]
     EngineFiles(#[from] OperatorError),
@@ -68,7 +64,7 @@ pub enum InstallationError {
     Service(#[from] ServiceError),
     /// Docker does not stop.
     #[error(transparent)]
-    EngineService(#[from] EngineServiceError),
+    EngineService(#[from] AnyError),
     /// Docker does not use the labels in this configuration file.
     #[error("Docker did not reload {}, and was left as it is; `journalctl -u docker` shows the reason", .0.display())]
     NotReloaded(PathBuf),
@@ -88,9 +84,7 @@ impl Installation<'_> {
 
     /// Returns the Swarm node whose state is on the disk.
     pub fn node(&self) -> Result<Option<NodeId>, InstallationError> {
-        Ok(node_on_disk(&self.paths.state)
-            .map_err(InstallationError::Node)?
-            .map(|found| found.node))
+        Ok(node_on_disk(&self.paths.state)?.map(|found| found.node))
     }
 
     /// Records the member that owns Docker's data directory.
@@ -180,7 +174,7 @@ impl Installation<'_> {
             None => identity.uid.is_none(),
         };
         let _labels = self.paths.engine_config().set_temporary_labels(document)?;
-        systemctl(&["reload", "docker.service"]).await?;
+        SYSTEMD.run(&["reload", "docker.service"]).await?;
         let begun = Instant::now();
         loop {
             // Without a leader, an answer is 20 s old.
@@ -197,17 +191,16 @@ impl Installation<'_> {
     }
 
     async fn engine_runs(&self) -> bool {
-        systemctl(&["is-active", "--quiet", "docker.service"])
-            .await
-            .is_ok()
+        SYSTEMD.is_active("docker.service").await
     }
 
     /// Starts the boot, now and whenever the host starts.
     pub async fn start(&self) -> Result<(), InstallationError> {
-        services::of_this_machine(&self.paths.units)
+        Systemctl::of_units(&self.paths.units)
             .install_boot_service(&boot_service(self.paths), Storage::Host)
             .await?;
-        systemctl(&["restart", "--no-block", BOOT]).await
+        SYSTEMD.run(&["restart", "--no-block", BOOT]).await?;
+        Ok(())
     }
 
     /// True if the boot runs whenever the host starts.
@@ -246,9 +239,9 @@ impl Installation<'_> {
 
     /// Stops the boot and the controller for all time. Docker keeps running.
     pub async fn stop_kit(&self) -> Result<(), InstallationError> {
-        services::remove(&self.paths.units, BOOT).await?;
-        services::remove(&self.paths.units, super::facts::SERVICE).await?;
-        services::remove(&self.paths.units, CONTROLLER).await?;
+        for name in [BOOT, super::facts::SERVICE, CONTROLLER] {
+            Systemctl::of_units(&self.paths.units).remove(name).await?;
+        }
         self.paths.keepalived().leave_unless(None).await;
         Ok(())
     }
@@ -257,8 +250,10 @@ impl Installation<'_> {
     pub async fn stop(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
         if has_engine().await? {
-            systemctl(&["disable", "docker.service", "docker.socket"]).await?;
-            services::of_this_machine(&self.paths.units).stop().await?;
+            SYSTEMD
+                .run(&["disable", "docker.service", "docker.socket"])
+                .await?;
+            Systemctl::of_units(&self.paths.units).stop().await?;
         }
         Ok(self.remove_files()?)
     }
@@ -267,7 +262,7 @@ impl Installation<'_> {
     /// Docker is not installed.
     pub async fn enable_engine(&self) -> Result<(), InstallationError> {
         if has_engine().await? {
-            systemctl(&["enable", "docker.service"]).await?;
+            SYSTEMD.run(&["enable", "docker.service"]).await?;
         }
         Ok(())
     }
@@ -277,14 +272,14 @@ impl Installation<'_> {
         if has_engine().await? {
             return Ok(true);
         }
-        systemctl(&["daemon-reload"]).await?;
+        SYSTEMD.run(&["daemon-reload"]).await?;
         has_engine().await
     }
 
     /// Starts Docker, now and with the host.
     pub async fn start_engine(&self) -> Result<(), InstallationError> {
         if has_engine().await? {
-            systemctl(&["enable", "--now", "docker.service"]).await?;
+            SYSTEMD.run(&["enable", "--now", "docker.service"]).await?;
         }
         Ok(())
     }
@@ -293,7 +288,7 @@ impl Installation<'_> {
     /// keeps running.
     pub async fn uninstall(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
-        self.paths.engine_config().remove_labels()?;
+        self.paths.engine_config().set_labels(None)?;
         if self.engine_runs().await {
             // A Docker that hangs loses the labels with its next start.
             let _ = self.reload_labels(None).await;
@@ -333,11 +328,5 @@ pub(super) fn package_manager_runs() -> bool {
 
 /// True if Docker is installed as a service.
 async fn has_engine() -> Result<bool, InstallationError> {
-    let state = run_command(&["systemctl", "show", "-p", "LoadState", "docker.service"]).await?;
-    Ok(state.trim() != "LoadState=not-found")
-}
-
-async fn systemctl(arguments: &[&str]) -> Result<(), InstallationError> {
-    run_command(&[&["systemctl"], arguments].concat()).await?;
-    Ok(())
+    Ok(SYSTEMD.show("LoadState", "docker.service").await? != "not-found")
 }

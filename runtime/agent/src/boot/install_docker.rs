@@ -59,7 +59,9 @@ impl Machine<'_> {
     pub(super) async fn prepare_for_package(&mut self) -> Result<(), OperatorError> {
         self.move_containerd().await;
         if !self.is_host() {
-            self.paths.engine_config().add_labels(&self.document)?;
+            self.paths
+                .engine_config()
+                .set_labels(Some(&self.document))?;
         }
         self.services
             .let_engine_start()

@@ -6,14 +6,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use kit_graph::{Script, Secrets};
-use kit_join::{Answer, JoinGrant, JoinRequestError, PORT, Request, ask};
+use kit_join::{Answer, JoinRequestError, PORT, Request, ask};
 use kit_model::{
     BootDocument, BootInstant, BootReport, Generation, Nonce, ServiceOrders, ServiceReport,
     SwarmPin,
 };
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::{OperatorError, ResultExt as _, atomic_file};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -39,27 +38,14 @@ pub(super) struct JoinAttempts {
     due: Instant,
     pause: Duration,
     /// The last answer or error.
-    pub(super) last_reply: String,
+    last_reply: String,
 }
 
-/// Result of asking all managers.
-pub(super) enum JoinOutcome {
-    /// A manager accepted the ticket.
-    Granted(JoinGrant),
-    /// A manager sent the secrets for `setup`.
-    Secrets(Secrets),
-    /// No manager accepted it yet.
-    NotYet,
-    /// The managers refused it permanently, for this reason.
+/// Reason why no leader has accepted a request.
+pub(super) enum NoAnswer {
+    NotYet(String),
+    /// It was refused permanently.
     Never(String),
-}
-
-/// Answer of the leader to the result of the `health` script.
-pub(super) enum HealthAnswer {
-    /// The update waits for the next result of this script.
-    Run(Box<Script>),
-    /// Nothing waits for a result.
-    Done,
 }
 
 /// The stored nonce. It belongs to one generation of the machine.
@@ -91,68 +77,38 @@ impl JoinAttempts {
             from,
             due: Instant::now(),
             pause: RETRY_INTERVAL.0,
-            last_reply: "no manager was asked yet".to_owned(),
+            last_reply: String::new(),
         }))
     }
 
-    /// Asks one manager after another. If one returns the address of the leader, that is next. Does
-    /// nothing before the next attempt is due.
-    pub(super) async fn request_join(&mut self) -> JoinOutcome {
+    /// Like [`Self::of`], for a machine that must have a join ticket.
+    pub(super) fn required(document: &BootDocument, path: &Path) -> Result<Self, OperatorError> {
+        Self::of(document, path)?
+            .ok_or("this machine has no join ticket")
+            .with_code(codes::BAD_BOOT_DOCUMENT)
+    }
+
+    /// Asks the leader to let the machine join. Does nothing before the next attempt is due.
+    pub(super) async fn request_join(&mut self) -> Result<Answer, NoAnswer> {
         self.request_from_all(&self.request.clone()).await
     }
 
     /// Requests the secrets for the machine's `setup` in the same way.
-    pub(super) async fn request_secrets(&mut self) -> JoinOutcome {
+    pub(super) async fn request_secrets(&mut self) -> Result<Answer, NoAnswer> {
         self.request_from_all(&self.request.clone().for_secrets())
             .await
     }
 
-    async fn request_from_all(&mut self, request: &Request) -> JoinOutcome {
-        if Instant::now() < self.due {
-            return JoinOutcome::NotYet;
-        }
-        let mut left = self.managers.clone();
-        left.reverse();
-        while let Some(manager) = left.pop() {
-            match ask(manager, self.from, &self.pin, request).await {
-                Ok(Answer::Granted(grant)) => return JoinOutcome::Granted(grant),
-                Ok(Answer::Secrets(secrets)) => return JoinOutcome::Secrets(secrets),
-                Ok(Answer::Refused {
-                    code,
-                    message,
-                    passes,
-                }) => {
-                    let why = format!("{}: {message} ({code})", manager.ip());
-                    if !passes {
-                        return JoinOutcome::Never(why);
-                    }
-                    // Only the leader refuses requests.
-                    self.last_reply = why;
-                    break;
-                }
-                // Answers another kind of request.
-                Ok(
-                    Answer::Stored
-                    | Answer::Orders(_)
-                    | Answer::HealthScript(_)
-                    | Answer::Events(_),
-                ) => {}
-                Ok(Answer::NotLeader { leader }) => {
-                    self.last_reply = format!("{}: not the Swarm leader", manager.ip());
-                    prefer(&mut left, leader);
-                }
-                // The answers of other managers are more useful than connection errors.
-                Err(error) => {
-                    let is_first = left.len() + 1 == self.managers.len();
-                    if is_first || matches!(error, JoinRequestError::NoManager(_)) {
-                        self.last_reply = format!("{}: {error}", manager.ip());
-                    }
-                }
+    async fn request_from_all(&mut self, request: &Request) -> Result<Answer, NoAnswer> {
+        if Instant::now() >= self.due {
+            match self.ask_leader(request, &self.pin).await {
+                Err(NoAnswer::NotYet(why)) => self.last_reply = why,
+                result => return result.map(|(answer, _)| answer),
             }
+            self.due = Instant::now() + self.pause;
+            self.pause = (self.pause * 2).min(RETRY_INTERVAL.1);
         }
-        self.due = Instant::now() + self.pause;
-        self.pause = (self.pause * 2).min(RETRY_INTERVAL.1);
-        JoinOutcome::NotYet
+        Err(NoAnswer::NotYet(self.last_reply.clone()))
     }
 
     /// Reports a boot error to the leader. Returns true if a manager accepted the report.
@@ -165,7 +121,7 @@ impl JoinAttempts {
         };
         matches!(
             self.report(found.clone(), &pin).await,
-            Some((Answer::Stored, _))
+            Some((Answer::Stored {}, _))
         )
     }
 
@@ -185,54 +141,68 @@ impl JoinAttempts {
             .report(BootReport::Service(report.clone()), &self.pin)
             .await
         {
-            Some((Answer::Orders(orders), sent_at)) => Some((*orders, sent_at)),
+            Some((Answer::Orders { orders }, sent_at)) => Some((*orders, sent_at)),
             _ => None,
         }
     }
 
     /// Reports the result of the `health` script to the leader. `None` if no leader answers.
-    pub(super) async fn report_health(&self, failure: Option<String>) -> Option<HealthAnswer> {
-        match self
-            .report(
-                BootReport::Health(self.request.generation, failure),
-                &self.pin,
-            )
-            .await?
-            .0
-        {
-            Answer::HealthScript(script) => Some(HealthAnswer::Run(script)),
-            _ => Some(HealthAnswer::Done),
-        }
+    pub(super) async fn report_health(&self, failure: Option<String>) -> Option<Answer> {
+        let report = BootReport::Health(self.request.generation, failure);
+        Some(self.report(report, &self.pin).await?.0)
     }
 
-    /// Sends a report to one manager after another, and returns the answer of the leader, with the
-    /// time of that request.
     async fn report(&self, found: BootReport, pin: &SwarmPin) -> Option<(Answer, BootInstant)> {
-        // A manager that has joined may be the leader itself.
-        let own = self
-            .from
-            .filter(|_| matches!(found, BootReport::Health(..)));
-        let request = self.request.clone().reporting(found);
+        self.ask_leader(&self.request.clone().reporting(found), pin)
+            .await
+            .ok()
+    }
+
+    /// Asks one manager after another. If one returns the address of the leader, that is next.
+    /// Returns the answer of the leader, with the time of that request.
+    async fn ask_leader(
+        &self,
+        request: &Request,
+        pin: &SwarmPin,
+    ) -> Result<(Answer, BootInstant), NoAnswer> {
         let mut left = self.managers.clone();
-        left.extend(own.map(|ip| SocketAddr::new(ip, PORT)));
+        if let (Some(own), Some(BootReport::Health(..))) = (self.from, &request.found) {
+            // A manager that has joined may be the leader itself.
+            left.push(SocketAddr::new(own, PORT));
+        }
         left.reverse();
+        let mut last_reply = String::new();
         while let Some(manager) = left.pop() {
-            let sent_at = SystemClock.now().boot;
-            match ask(manager, self.from, pin, &request).await {
-                Ok(answer @ (Answer::Stored | Answer::Orders(_) | Answer::HealthScript(_))) => {
-                    return Some((answer, sent_at));
+            let (ip, sent_at) = (manager.ip(), SystemClock.now().boot);
+            match ask(manager, self.from, pin, request).await {
+                Ok(Answer::NotLeader { leader }) => {
+                    last_reply = format!("{ip}: not the Swarm leader");
+                    prefer(&mut left, leader);
                 }
-                Ok(Answer::NotLeader { leader }) => prefer(&mut left, leader),
-                Ok(
-                    Answer::Refused { .. }
-                    | Answer::Granted(_)
-                    | Answer::Secrets(_)
-                    | Answer::Events(_),
-                )
-                | Err(_) => {}
+                // A report also goes to the others, because a busy manager refuses it.
+                Ok(Answer::Refused { .. }) if request.found.is_some() => {}
+                Ok(Answer::Refused {
+                    code,
+                    message,
+                    passes,
+                }) => {
+                    let why = format!("{ip}: {message} ({code})");
+                    return Err(if passes {
+                        NoAnswer::NotYet(why)
+                    } else {
+                        NoAnswer::Never(why)
+                    });
+                }
+                Ok(answer) => return Ok((answer, sent_at)),
+                // The answers of other managers are more useful than connection errors.
+                Err(error) => {
+                    if last_reply.is_empty() || matches!(error, JoinRequestError::NoManager(_)) {
+                        last_reply = format!("{ip}: {error}");
+                    }
+                }
             }
         }
-        None
+        Err(NoAnswer::NotYet(last_reply))
     }
 }
 

@@ -1,12 +1,10 @@
 //! Rotation of container logs on new machines. By default, Docker lets them grow without a limit.
 
-use std::path::Path;
-use std::{fs, io};
-
 use kit_system::{OperatorError, atomic_file};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::Machine;
+use super::engine_config::Settings;
 
 /// File in the directory of the boot document. It exists from the first boot of a new machine until
 /// Kit starts Docker.
@@ -29,61 +27,57 @@ impl Machine<'_> {
     /// Starts Docker, with log rotation if the machine is new. If that fails, the next boot tries
     /// without: Docker refuses a setting that its command line has too.
     pub(super) async fn start_engine_with_log_rotation(&mut self) -> Result<(), OperatorError> {
-        let (config, pending) = (&self.paths.engine_config, self.paths.file(PENDING));
-        let original = match pending.exists().then(|| add_rotation(config)) {
-            Some(Ok(original)) => original,
-            Some(Err(error)) => {
-                let what = format!("cannot turn on the rotation of container logs: {error}");
-                self.steps.warn(KIND, what);
-                None
-            }
-            None => None,
-        };
+        let (config, pending) = (self.paths.engine_config(), self.paths.file(PENDING));
+        if !pending.exists() {
+            return self.start_engine().await;
+        }
+        let added = config.edit(|settings| Ok(add_rotation(settings)));
         let _ = atomic_file::remove(&pending);
         let started = self.start_engine().await;
-        match (&started, original) {
-            (_, None) => {}
-            (Ok(()), Some(_)) => self
+        match added {
+            Ok(None) => {}
+            Ok(Some(_)) if started.is_ok() => self
                 .steps
                 .did(KIND, "Docker rotates the logs of containers"),
-            (Err(_), Some(original)) => {
-                if atomic_file::replace_config(config, &original).is_ok() {
+            Ok(Some(_)) => {
+                if config
+                    .edit(|settings| Ok(settings.remove("log-opts").is_some()))
+                    .is_ok()
+                {
                     let what = "turned off the rotation of logs, because Docker did not start";
                     self.steps.warn(KIND, what);
                 }
+            }
+            Err(error) => {
+                let what = format!("cannot turn on the rotation of container logs: {error}");
+                self.steps.warn(KIND, what);
             }
         }
         started
     }
 }
 
-/// Limits the logs of each container to 100 MB. Returns the former content of the file, or none if
-/// it has its own settings for logs.
-fn add_rotation(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let original = atomic_file::if_exists(fs::read(path))?;
-    let original = original.filter(|bytes| !bytes.trim_ascii().is_empty());
-    let original = original.unwrap_or_else(|| b"{}".to_vec());
-    let mut config: Map<String, Value> = serde_json::from_slice(&original)?;
-    let has_other_driver = config.get("log-driver").is_some_and(|it| it != "json-file");
-    if has_other_driver || config.contains_key("log-opts") {
-        return Ok(None);
+/// Limits the logs of each container to 100 MB. Returns false if there are other settings for logs.
+fn add_rotation(settings: &mut Settings) -> bool {
+    let has_other_driver = settings
+        .get("log-driver")
+        .is_some_and(|it| it != "json-file");
+    if has_other_driver || settings.contains_key("log-opts") {
+        return false;
     }
     let options = json!({ "max-size": "20m", "max-file": "5" });
-    config.insert("log-opts".to_owned(), options);
-    atomic_file::replace_config(path, &serde_json::to_vec_pretty(&config)?)?;
-    Ok(Some(original))
+    settings.insert("log-opts".to_owned(), options);
+    true
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn with_rotation(config: &str) -> Value {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("daemon.json");
-        fs::write(&path, config).unwrap();
-        add_rotation(&path).unwrap();
-        serde_json::from_slice(&fs::read(&path).unwrap()).unwrap()
+    fn with_rotation(config: &str) -> serde_json::Value {
+        let mut settings = serde_json::from_str(config).unwrap();
+        add_rotation(&mut settings);
+        settings.into()
     }
 
     #[test]

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use kit_graph::Secrets;
 use kit_model::{Generation, HostWork, Maintenance, MaintenanceReport, RebootPolicy};
-use kit_swarm::run_command;
 use kit_system::file_lock::FileLock;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory};
 use serde::{Deserialize, Serialize};
@@ -17,6 +16,7 @@ use tokio::time::sleep;
 use super::host::package_manager_runs;
 use super::setup::{self, ScriptKind};
 use super::{BootPaths, Machine};
+use crate::services::SYSTEMD;
 
 /// The `patch` script of the next boot, in the directory of the boot document.
 pub(super) const SCRIPT: &str = "patch.json";
@@ -97,13 +97,13 @@ pub fn maintenance_report(paths: &BootPaths) -> MaintenanceReport {
 }
 
 /// True if the package manager has asked for a reboot.
-fn requires_reboot() -> bool {
+pub(super) fn requires_reboot() -> bool {
     REBOOT_FLAGS.iter().any(|flag| Path::new(flag).exists())
 }
 
 impl Machine<'_> {
     /// Does the maintenance of the boot document, or continues it after the reboot.
-    pub(super) async fn maintain(&mut self, runs: &mut bool) -> Result<(), OperatorError> {
+    pub(super) async fn maintain(&mut self) -> Result<(), OperatorError> {
         let Some(maintenance) = self.document.maintenance else {
             return Ok(());
         };
@@ -120,7 +120,6 @@ impl Machine<'_> {
                 let stage = self.patch_and_reboot(maintenance, &marker).await?;
                 // A new package of Docker starts it, without Kit's labels.
                 self.stop_engine().await?;
-                *runs = false;
                 stage
             }
         };
@@ -172,7 +171,7 @@ impl Machine<'_> {
     async fn reboot(&mut self) -> Stage {
         self.wait_for_package_manager().await;
         self.steps.is("boot-patch", "rebooting the host");
-        if let Err(error) = run_command(&["systemctl", "reboot", "--no-block"]).await {
+        if let Err(error) = SYSTEMD.run(&["reboot", "--no-block"]).await {
             return Stage::Failed(format!("cannot reboot the host: {error}"));
         }
         sleep(SHUTDOWN_TIMEOUT).await;

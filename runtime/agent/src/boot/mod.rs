@@ -38,11 +38,12 @@ pub use facts::report_facts;
 pub use host::{HOST_RECORD, Installation, InstallationError};
 use host_keys::{HostKeys, HostKeysError};
 pub use host_name::keep_host_name;
-use join::{JoinAttempts, JoinOutcome};
-use kit_model::{BootDocument, BootReport, BootStage, NodeId, ServiceReport, Spec};
+use join::{JoinAttempts, NoAnswer};
+use kit_join::Answer;
+use kit_model::{BootDocument, BootReport, BootStage, ServiceReport, Spec};
 use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
 use kit_provider::Registry;
-use kit_swarm::{Backup, Engine, EngineError, SwarmMembership};
+use kit_swarm::{Backup, Engine, EngineError, SwarmMembership, run_command};
 use kit_system::event_log::EventSink;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_document_at, boot_revision};
@@ -141,8 +142,8 @@ pub struct BootPaths {
 }
 
 impl BootPaths {
-    fn engine_config(&self) -> EngineConfig {
-        EngineConfig::at(&self.engine_config)
+    fn engine_config(&self) -> EngineConfig<'_> {
+        EngineConfig(&self.engine_config)
     }
 
     /// Returns the path of a file in the directory of the boot document.
@@ -150,43 +151,21 @@ impl BootPaths {
         self.document.with_file_name(name)
     }
 
-    /// Returns the command line of `kitc boot` with these options.
-    fn boot_command(&self, options: &[&str]) -> Vec<String> {
+    /// Returns a service that runs `kitc boot` with these options.
+    fn service(&self, name: &'static str, description: &'static str, options: &[&str]) -> Service {
         let mut command = vec![self.program.display().to_string(), "boot".to_owned()];
         command.extend(options.iter().map(ToString::to_string));
         command.push(self.document.display().to_string());
-        command
-    }
-
-    /// Returns paths that are all in one directory, for tests.
-    #[must_use]
-    pub fn in_directory(directory: &Path) -> Self {
-        let at = |name: &str| directory.join(name);
-        Self {
-            document: at("boot.json"),
-            state: at("data"),
-            engine_config: at("daemon.json"),
-            ssh: at("ssh"),
-            console: at("console"),
-            units: at("units"),
-            run: at("run"),
-            socket: at("docker.sock"),
-            program: at("kitc"),
+        Service {
+            name,
+            description,
+            command,
         }
     }
 }
 
-/// Result of a boot.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Booted {
-    /// Number of steps that changed something.
-    pub changed: usize,
-    /// The machine's node, if it is in the Swarm.
-    pub node: Option<NodeId>,
-}
-
 /// Boots this machine as its boot document describes, and reports each step to `events`. Returns
-/// none if it is `interrupted`, but completes a file system before that.
+/// false if it is `interrupted`, but completes a file system before that.
 ///
 /// With `force_new_cluster`, the machine starts the Swarm again from the Raft state on its volume.
 /// Only a person may request this, for a Swarm that can no longer elect a leader.
@@ -199,7 +178,7 @@ pub async fn boot_machine(
     force_new_cluster: bool,
     events: &dyn EventSink,
     interrupted: impl Future<Output = ()>,
-) -> Result<Option<Booted>, OperatorError> {
+) -> Result<bool, OperatorError> {
     let document = document_of(paths)?;
     let state = document
         .data
@@ -220,16 +199,17 @@ pub async fn boot_machine(
         force_new_cluster,
         backup: None,
         has_reported: false,
+        engine_runs: false,
     };
     machine.write_to_console(console::BOOTING);
     let Some(booted) =
         until_interrupted(machine.boot_alone(), interrupted, disk::wait_for_mkfs()).await
     else {
-        return Ok(None);
+        return Ok(false);
     };
     match &booted {
-        Ok(booted) => {
-            machine.steps.end(booted.changed);
+        Ok(()) => {
+            machine.steps.end();
             machine.write_to_console(console::BOOTED);
         }
         Err(error) => {
@@ -244,7 +224,7 @@ pub async fn boot_machine(
             }
         }
     }
-    booted.map(Some)
+    booted.map(|()| true)
 }
 
 /// Runs `work`. Returns none if it is `interrupted`, but waits for `whole` before, at most
@@ -268,6 +248,30 @@ async fn until_interrupted<T>(
         }
     };
     timeout(FINISH_TIMEOUT, last).await.unwrap_or_default()
+}
+
+/// Repeats an attempt until it succeeds. Returns its error after `time_limit`.
+async fn retry_for<T, E, Attempt>(
+    time_limit: Duration,
+    attempt: impl Fn() -> Attempt,
+) -> Result<T, E>
+where
+    Attempt: Future<Output = Result<T, E>>,
+{
+    let begun = Instant::now();
+    loop {
+        match attempt().await {
+            Err(_) if begun.elapsed() < time_limit => sleep(POLL_INTERVAL).await,
+            result => return result,
+        }
+    }
+}
+
+/// Waits for a file. Returns false if it does not exist after `time_limit`.
+async fn wait_for(path: &Path, time_limit: Duration) -> bool {
+    retry_for(time_limit, || tokio::fs::metadata(path))
+        .await
+        .is_ok()
 }
 
 fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
@@ -294,11 +298,13 @@ struct Machine<'a> {
     backup: Option<Backup>,
     /// True once this boot has told the managers why Docker does not run.
     has_reported: bool,
+    /// True if this boot has found Docker with the labels of this member, and has not stopped it.
+    engine_runs: bool,
 }
 
 impl Machine<'_> {
     /// Boots once no other boot of this machine is running.
-    async fn boot_alone(&mut self) -> Result<Booted, OperatorError> {
+    async fn boot_alone(&mut self) -> Result<(), OperatorError> {
         let path = self.paths.file(LOCK);
 
         let _alone = match FileLock::try_take(&path).at_path(&path)? {
@@ -316,7 +322,7 @@ impl Machine<'_> {
         self.boot().await
     }
 
-    async fn boot(&mut self) -> Result<Booted, OperatorError> {
+    async fn boot(&mut self) -> Result<(), OperatorError> {
         let document = &self.document;
         let role = if document.manager {
             "a manager"
@@ -338,24 +344,26 @@ impl Machine<'_> {
             let accepted = Installation { paths: self.paths }.accept_other_node();
             accepted.with_code(codes::ENGINE_NOT_STARTED)?;
         }
-        let mut runs = self.engine_is_ours().await?;
-        self.force_new_cluster &= !runs || !self.has_leader().await;
-        let (finding, record, entry) = self.decide_join(&mut runs).await?;
-        self.set_host_name(record.as_ref());
-        self.claim_volume(&finding, record).await?;
+        self.engine_runs = self.engine_is_ours().await?;
+        self.force_new_cluster &= !self.engine_runs || !self.has_leader().await;
+        let entry = self.prepare_volume().await?;
         self.plan_log_rotation();
-        if let Err(error) = self.mount_data_volume().await {
+        if let Some(data) = &self.document.data_disk
+            && let Err(error) = Disk::of_data(&self.document, &self.paths.document, data)
+                .mount(&mut self.steps)
+                .await
+        {
             // Containers would write to the root disk.
-            return Err(self.without_engine(runs, error).await);
+            self.ensure_engine_stopped().await?;
+            return Err(error);
         }
-        runs &= !self.set_up(&[]).await?;
-        self.maintain(&mut runs).await?;
+        self.set_up(&[]).await?;
+        self.maintain().await?;
         if let SwarmEntry::ForceNewCluster(_) = entry {
             self.ensure_engine_stopped().await?;
             self.forget_docker_state()?;
-            runs = false;
         }
-        if runs {
+        if self.engine_runs {
             self.steps.is(
                 "boot-engine",
                 "Docker is running with the labels of this member",
@@ -386,18 +394,25 @@ impl Machine<'_> {
         self.resize_ingress().await?;
         self.share_secrets().await?;
         if self.document.manager {
-            self.start_controller().await?;
+            self.keep_running(controller(&self.paths.program), codes::REPLICA_NOT_STARTED)
+                .await?;
         }
-        let node = self.come_in(entry).await?;
-        if node.is_some() {
-            self.start_facts().await;
+        let is_node = entry != SwarmEntry::NoSwarm;
+        self.come_in(entry).await?;
+        // On a manager, the process of the controller reports the facts, so that they follow `kitc
+        // upgrade`.
+        if is_node && !self.document.manager {
+            let description = "Kit reports the facts of this machine";
+            self.start_reports(facts::SERVICE, description, "--facts")
+                .await;
         }
-        self.watch_rebalance().await;
+        if self.document.spot && self.document.join.is_some() {
+            let description = "Kit reports rebalance recommendations";
+            self.start_reports(rebalance::SERVICE, description, "--rebalance")
+                .await;
+        }
         self.report_health().await;
-        Ok(Booted {
-            changed: self.steps.changed(),
-            node,
-        })
+        Ok(())
     }
 
     /// Writes to the console of a machine with user data. The operators of other machines reach
@@ -414,10 +429,7 @@ impl Machine<'_> {
         let Ok(user) = fs::read_to_string(self.paths.file(DEFAULT_USER)) else {
             return;
         };
-        let mut usermod = std::process::Command::new("usermod");
-        usermod.args(["-aG", "docker", "--", user.trim()]);
-        if let Err(why) = kit_system::process::output_of(usermod, std::process::Stdio::null()).await
-        {
+        if let Err(why) = run_command(&["usermod", "-aG", "docker", "--", user.trim()]).await {
             self.steps.warn(
                 "boot-engine",
                 format!("cannot add {} to the group docker: {why}", user.trim()),
@@ -437,56 +449,33 @@ impl Machine<'_> {
 
     /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left
     /// alone.
-    async fn boot_service(&mut self) -> Result<Booted, OperatorError> {
-        let (finding, record, _) = self.decide_join(&mut false).await?;
-        self.set_host_name(record.as_ref());
-        self.claim_volume(&finding, record).await?;
+    async fn boot_service(&mut self) -> Result<(), OperatorError> {
+        self.prepare_volume().await?;
         let variables = self.prepare_service().await?;
         self.set_up(&variables).await?;
-        self.start_service().await?;
-        Ok(Booted {
-            changed: self.steps.changed(),
-            node: None,
-        })
-    }
-
-    async fn mount_data_volume(&mut self) -> Result<(), OperatorError> {
-        let Some(data) = &self.document.data_disk else {
-            return Ok(());
-        };
-        let is_mounted = is_mounted(data.mount.as_ref()).context(codes::NO_VOLUME, &data.mount)?;
-        let mounted = Disk::of_data(&self.document, &self.paths.document, data)
-            .mount(is_mounted)
-            .await?;
-        mounted.report(&data.disk.serial, &mut self.steps);
-        Ok(())
+        let description = "Kit runs the stateful service of this machine";
+        let service = self
+            .paths
+            .service(service::SERVICE, description, &["--service"]);
+        self.keep_running(service, codes::SETUP_FAILED).await
     }
 
     /// Records the member on its volume, and restores the SSH host keys from there.
-    async fn claim_volume(
-        &mut self,
-        finding: &BootReport,
-        record: Option<VolumeRecord>,
-    ) -> Result<(), OperatorError> {
+    async fn claim_volume(&mut self, record: Option<VolumeRecord>) -> Result<(), OperatorError> {
         if let Some(record) = record {
             self.state_volume.write(&record)?;
             self.steps.did(
                 "boot-identity",
                 format!("the empty volume now belongs to {}", record.address),
             );
-        } else {
-            let what = match finding {
-                BootReport::NewNode(reason) => {
-                    format!("the volume belongs to this member: {reason}")
-                }
-                _ => "the volume belongs to this member, with the state of its node".to_owned(),
-            };
-            self.steps.is("boot-identity", what);
         }
         // Before the host keys, which show that the machine has booted.
         self.plan_containerd_directory()?;
-        if self.document.has_volume {
-            self.settle_host_keys().await;
+        if self.document.has_volume
+            && let Err(why) = self.settle_host_keys().await
+        {
+            let what = "cannot keep the SSH host keys on the volume, so SSH clients may report a changed key";
+            self.steps.warn(HOST_KEYS, format!("{what}: {why}"));
         }
         Ok(())
     }
@@ -530,69 +519,47 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Mounts and checks the volume, and decides how the machine joins the Swarm. Stops Docker if
-    /// it must not run.
-    async fn decide_join(
-        &mut self,
-        runs: &mut bool,
-    ) -> Result<(BootReport, Option<VolumeRecord>, SwarmEntry), OperatorError> {
+    /// Mounts, checks and claims the volume, and decides how the machine joins the Swarm. Stops
+    /// Docker if it must not run.
+    async fn prepare_volume(&mut self) -> Result<SwarmEntry, OperatorError> {
         self.bind_provided_volume().await?;
-        let mut found = self.state_volume.observe()?;
-        if let Some(disk) = &self.document.disk.clone() {
-            let result = Disk::of(
+        if let Some(disk) = &self.document.disk
+            && let Err(error) = Disk::of(
                 &self.document,
                 &self.paths.document,
                 disk,
                 &self.paths.state,
             )
-            .mount(found.mounted)
-            .await;
-            let mounted = match result {
-                Ok(mounted) => mounted,
-                Err(error) => {
-                    // Only a wrong volume is reported. A missing one may still be attached.
-                    if error.code == codes::WRONG_VOLUME {
-                        self.send_report(BootReport::Refused(error.message.clone()))
-                            .await;
-                    }
-                    return Err(self.without_engine(*runs, error).await);
-                }
-            };
-            mounted.report(&disk.serial, &mut self.steps);
-            found = self.state_volume.observe()?;
+            .mount(&mut self.steps)
+            .await
+        {
+            return self.stay_off(error).await;
         }
         if self.document.restores {
-            self.unpack_backup(&found, runs).await?;
-            found = self.state_volume.observe()?;
+            self.unpack_backup().await?;
         }
         if self.force_new_cluster {
             self.check_raft_state()?;
         }
-        if let BootStep::DiscardSwarm(record) = boot(&self.document, &found) {
-            if std::mem::take(runs) {
+        if let BootStep::DiscardSwarm(record) = boot(&self.document, &self.state_volume.observe()?)
+        {
+            if self.engine_runs {
                 self.stop_engine().await?;
             }
             self.state_volume.discard_swarm(&record)?;
             let what = "deleted the Swarm state of the removed node from the volume; all other data is kept";
             self.steps.did("boot-discard", what);
-            found = self.state_volume.observe()?;
         }
         let decide = if self.force_new_cluster {
             boot_new_cluster
         } else {
             boot
         };
-        let why = match decide(&self.document, &found) {
-            BootStep::Start {
-                finding,
-                record,
-                entry,
-            } => {
-                self.steps.is(
-                    "boot-volume",
-                    self.state_volume.display_name(&self.document),
-                );
-                return Ok((finding, record, entry));
+        let error = match decide(&self.document, &self.state_volume.observe()?) {
+            BootStep::Start { record, entry } => {
+                self.set_host_name(record.as_ref());
+                self.claim_volume(record).await?;
+                return Ok(entry);
             }
             BootStep::DiscardSwarm(_) => OperatorError::new(
                 codes::STATE_UNREADABLE,
@@ -600,24 +567,28 @@ impl Machine<'_> {
             ),
             BootStep::StayOff(reason) => {
                 self.send_report(BootReport::NewNode(reason)).await;
-                OperatorError::new(codes::ENGINE_STAYS_OFF, format!("Docker is not started: {reason}")).with_help(
-                    format!(
-                        "to let it join as a new node with the other data on its volume, run `kitc replace {} --rejoin` on another manager; if \
-                         no manager is left, run `kitc recover`",
-                        self.document.address
-                    ),
-                )
+                let why = format!("Docker is not started: {reason}");
+                OperatorError::new(codes::ENGINE_STAYS_OFF, why).with_help(format!(
+                    "to let it join as a new node with the other data on its volume, run \
+                     `kitc replace {} --rejoin` on another manager; if no manager is left, run \
+                     `kitc recover`",
+                    self.document.address
+                ))
             }
-            BootStep::Refuse(refusal) => {
-                let error = self.refused(&refusal);
-                if error.code == codes::WRONG_VOLUME {
-                    self.send_report(BootReport::Refused(error.message.clone()))
-                        .await;
-                }
-                error
-            }
+            BootStep::Refuse(refusal) => self.refused(&refusal),
         };
-        Err(self.without_engine(*runs, why).await)
+        self.stay_off(error).await
+    }
+
+    /// Stops Docker because of an error of the volume, and returns that.
+    async fn stay_off(&mut self, error: OperatorError) -> Result<SwarmEntry, OperatorError> {
+        // Only a wrong volume is reported. A missing one may still be attached.
+        if error.code == codes::WRONG_VOLUME {
+            self.send_report(BootReport::Refused(error.message.clone()))
+                .await;
+        }
+        self.ensure_engine_stopped().await?;
+        Err(error)
     }
 
     /// Reports to the managers why Docker is not started. A machine without a join ticket cannot
@@ -696,16 +667,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Restores the SSH host keys of the member's previous machine. An error does not prevent the
-    /// boot.
-    async fn settle_host_keys(&mut self) {
-        if let Err(why) = self.try_host_keys().await {
-            let what = "cannot keep the SSH host keys on the volume, so SSH clients may report a changed key";
-            self.steps.warn(HOST_KEYS, format!("{what}: {why}"));
-        }
-    }
-
-    async fn try_host_keys(&mut self) -> Result<(), HostKeysError> {
+    /// Restores the SSH host keys of the member's previous machine, or saves those of this one.
+    async fn settle_host_keys(&mut self) -> Result<(), HostKeysError> {
         let keys = HostKeys {
             ssh: &self.paths.ssh,
             volume: &self.paths.state,
@@ -759,26 +722,37 @@ impl Machine<'_> {
         Ok(())
     }
 
-    async fn start_controller(&mut self) -> Result<(), OperatorError> {
-        let started = self
-            .services
-            .keep_running(&controller(&self.paths.program))
-            .await
-            .context(codes::REPLICA_NOT_STARTED, "cannot start the controller")?;
-        let what = "the controller is running, and starts with the machine";
-        self.steps.ensured("boot-replica", what, started);
+    /// Runs a service, now and at each start of the machine. An error has this `code`.
+    async fn keep_running(
+        &mut self,
+        service: Service,
+        code: &'static str,
+    ) -> Result<(), OperatorError> {
+        let name = service.name;
+        let started = self.services.keep_running(&service).await;
+        let started = started.context(code, format!("cannot start {name}.service"))?;
+        let what = format!("{name}.service is running, and starts with the machine");
+        self.steps.ensured("boot-units", what, started);
         Ok(())
     }
 
+    /// Runs `kitc boot OPTION` as a service. The machine also works without it.
+    async fn start_reports(&mut self, name: &'static str, description: &'static str, option: &str) {
+        let service = self.paths.service(name, description, &[option]);
+        if let Err(error) = self.keep_running(service, codes::SETUP_FAILED).await {
+            self.steps.warn("boot-units", error.message);
+        }
+    }
+
     /// Waits until the machine's node is in the Swarm, and records its ID on the volume.
-    async fn come_in(&mut self, entry: SwarmEntry) -> Result<Option<NodeId>, OperatorError> {
+    async fn come_in(&mut self, entry: SwarmEntry) -> Result<(), OperatorError> {
         let (expected, mut join_attempts, time_limit) = match entry {
             SwarmEntry::As(node) | SwarmEntry::ForceNewCluster(node) => {
                 (Some(node), None, RETURN_TIMEOUT)
             }
             SwarmEntry::Init => (None, None, RETURN_TIMEOUT),
             SwarmEntry::Join => (None, self.join_attempts()?, JOIN_TIMEOUT),
-            SwarmEntry::NoSwarm => return Ok(None),
+            SwarmEntry::NoSwarm => return Ok(()),
         };
         let begun = Instant::now();
         let mut last_message = String::new();
@@ -846,7 +820,7 @@ impl Machine<'_> {
         })?;
         let what = format!("this machine is node {node} of the Swarm");
         self.steps.ensured("boot-node", what, changed);
-        Ok(Some(node))
+        Ok(())
     }
 
     /// Sends the join ticket to the managers, and lets Docker join if one accepts it. Returns what
@@ -856,14 +830,14 @@ impl Machine<'_> {
         join_attempts: &mut JoinAttempts,
     ) -> Result<String, OperatorError> {
         let welcome = match join_attempts.request_join().await {
-            JoinOutcome::Granted(welcome) => welcome,
-            JoinOutcome::Secrets(_) | JoinOutcome::NotYet => {
+            Ok(Answer::Granted(welcome)) => welcome,
+            Ok(_) => return Ok("the leader has answered another request".to_owned()),
+            Err(NoAnswer::NotYet(why)) => {
                 return Ok(format!(
-                    "waiting for a manager to accept the join ticket; {}",
-                    join_attempts.last_reply
+                    "waiting for a manager to accept the join ticket; {why}"
                 ));
             }
-            JoinOutcome::Never(why) => {
+            Err(NoAnswer::Never(why)) => {
                 return Err(OperatorError::new(
                     codes::TICKET_REFUSED,
                     format!("the managers refused the join ticket: {why}"),
@@ -934,17 +908,12 @@ fn silent(error: &EngineError) -> OperatorError {
 
 /// Returns the service that boots a machine with systemd.
 fn boot_service(paths: &BootPaths) -> Service {
+    let mut service = paths.service(BOOT, "Kit boots this machine", &[]);
     let user_data = paths.file(USER_DATA);
-    let command = if user_data.exists() {
-        vec!["/bin/sh".to_owned(), user_data.display().to_string()]
-    } else {
-        paths.boot_command(&[])
-    };
-    Service {
-        name: BOOT,
-        description: "Kit boots this machine",
-        command,
+    if user_data.exists() {
+        service.command = vec!["/bin/sh".to_owned(), user_data.display().to_string()];
     }
+    service
 }
 
 /// Returns the service of the controller.
@@ -977,6 +946,24 @@ mod tests {
     use tokio::sync::Mutex;
 
     use super::*;
+
+    impl BootPaths {
+        /// Returns paths that are all in one directory.
+        pub(crate) fn in_directory(directory: &Path) -> Self {
+            let at = |name: &str| directory.join(name);
+            Self {
+                document: at("boot.json"),
+                state: at("data"),
+                engine_config: at("daemon.json"),
+                ssh: at("ssh"),
+                console: at("console"),
+                units: at("units"),
+                run: at("run"),
+                socket: at("docker.sock"),
+                program: at("kitc"),
+            }
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn interrupt_waits_only_for_critical_steps() {

@@ -2,6 +2,7 @@
 //! on this machine's volume.
 
 use std::fs;
+use std::path::Path;
 
 use kit_model::ManagerState;
 use kit_swarm::{Engine, committed_on_disk, node_on_disk};
@@ -36,6 +37,11 @@ pub async fn manager_state(paths: &BootPaths) -> Result<Option<ManagerState>, Op
     }))
 }
 
+/// True if Docker's data directory has a Raft log with committed entries.
+pub(super) fn has_raft_log(state: &Path) -> Result<bool, OperatorError> {
+    Ok(committed_on_disk(state).with_code(codes::STATE_UNREADABLE)? > Some(0))
+}
+
 impl Machine<'_> {
     /// True if the Swarm of this machine has a leader. Then it needs no restart.
     pub(super) async fn has_leader(&self) -> bool {
@@ -46,14 +52,8 @@ impl Machine<'_> {
     /// too, and creates an empty Swarm.
     pub(super) fn check_raft_state(&self) -> Result<(), OperatorError> {
         let state = &self.paths.state;
-        let is_manager = node_on_disk(state)
-            .with_code(codes::STATE_UNREADABLE)?
-            .is_some_and(|node| node.is_manager);
-        if is_manager
-            && committed_on_disk(state)
-                .with_code(codes::STATE_UNREADABLE)?
-                .is_some_and(|index| index > 0)
-        {
+        let node = node_on_disk(state).with_code(codes::STATE_UNREADABLE)?;
+        if node.is_some_and(|node| node.is_manager) && has_raft_log(state)? {
             return Ok(());
         }
         let why = format!(

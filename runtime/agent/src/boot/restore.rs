@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 
 use kit_graph::ClusterKey;
 use kit_model::{BootDocument, CommitResult, NodeRole, StateStore as _, StoreError};
-use kit_planner::{BootRefusal, BootStep, Found, VolumeRecord, begin_restore, boot};
-use kit_swarm::{Backup, BackupError, Engine, ManagerEngine, committed_on_disk};
+use kit_planner::{BootRefusal, BootStep, VolumeRecord, begin_restore, boot};
+use kit_swarm::{Backup, BackupError, Engine, ManagerEngine};
 use kit_system::atomic_file::if_exists;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::machine::{RESTORED_BACKUP, controller_file_path};
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
-use tokio::time::{Instant, sleep};
 
-use super::{BootPaths, JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT, document_of};
+use super::new_cluster::has_raft_log;
+use super::{BootPaths, JOIN_TIMEOUT, Machine, RETURN_TIMEOUT, document_of, retry_for, wait_for};
 
 /// The archive that the operator has sent, in the directory of the boot document.
 pub(super) const ARCHIVE: &str = "backup.tar";
@@ -77,14 +77,11 @@ fn read_backup(archive: &[u8], document: &BootDocument) -> Result<Backup, Operat
     Ok(backup)
 }
 
-fn manager_of(engine: Engine, document: &BootDocument) -> Result<ManagerEngine, OperatorError> {
+pub(super) fn manager_of(
+    engine: Engine,
+    document: &BootDocument,
+) -> Result<ManagerEngine, OperatorError> {
     ManagerEngine::without_service(engine, document.uid.clone()).with_code(codes::NOT_A_MANAGER)
-}
-
-/// True if Docker's data directory has a Raft log that is not that of an unfinished restore.
-fn has_own_state(state: &Path) -> Result<bool, OperatorError> {
-    let committed = committed_on_disk(state).with_code(codes::STATE_UNREADABLE)?;
-    Ok(committed.is_some_and(|index| index > 0) && !state.join(RESTORING).exists())
 }
 
 /// Makes room for a backup. The remains of a former node are renamed, and those of an unfinished
@@ -103,23 +100,19 @@ fn clear_swarm_directory(state: &Path) -> Result<(), OperatorError> {
 
 impl Machine<'_> {
     /// Waits for the operator's backup, and unpacks it on the volume. Does nothing if the volume
-    /// has a Raft log, or belongs to another machine.
-    pub(super) async fn unpack_backup(
-        &mut self,
-        found: &Found,
-        runs: &mut bool,
-    ) -> Result<(), OperatorError> {
+    /// has a Raft log other than that of an unfinished restore, or belongs to another machine.
+    pub(super) async fn unpack_backup(&mut self) -> Result<(), OperatorError> {
         let (state, path) = (&self.paths.state, self.paths.file(ARCHIVE));
         let is_foreign = matches!(
-            boot(&self.document, found),
+            boot(&self.document, &self.state_volume.observe()?),
             BootStep::Refuse(
                 BootRefusal::NoVolume | BootRefusal::Another(_) | BootRefusal::Unclaimed(_)
             )
         );
-        if is_foreign || has_own_state(state)? {
+        if is_foreign || (has_raft_log(state)? && !state.join(RESTORING).exists()) {
             return atomic_file::remove(&path).with_code(codes::STATE_UNREADABLE);
         }
-        if std::mem::take(runs) {
+        if self.engine_runs {
             self.stop_engine().await?;
         }
         clear_swarm_directory(state)?;
@@ -130,18 +123,13 @@ impl Machine<'_> {
             discarded_by: None,
         })?;
         self.steps.is("boot-restore", "waiting for the backup");
-        let begun = Instant::now();
-        let archive = loop {
-            match if_exists(fs::read(&path)).at_path(&path)? {
-                Some(archive) => break archive,
-                None if begun.elapsed() < JOIN_TIMEOUT => sleep(POLL_INTERVAL).await,
-                None => {
-                    let why = "this machine waits for a backup";
-                    return Err(OperatorError::new(codes::NOT_IN_SWARM, why)
-                        .with_help("run `kitc restore` again"));
-                }
-            }
-        };
+        if !wait_for(&path, JOIN_TIMEOUT).await {
+            let why = "this machine waits for a backup";
+            return Err(
+                OperatorError::new(codes::NOT_IN_SWARM, why).with_help("run `kitc restore` again")
+            );
+        }
+        let archive = fs::read(&path).at_path(&path)?;
         let backup = read_backup(&archive, &self.document)?;
         backup.unpack(state).with_code(codes::STATE_UNREADABLE)?;
         // The controller's copy of the cluster state may be newer than the backup.
@@ -168,13 +156,9 @@ impl Machine<'_> {
             return Ok(());
         };
         let manager = manager_of(self.engine.clone(), &self.document)?;
-        let begun = Instant::now();
-        while let Err(error) = self.prepare_swarm(&manager, &backup).await {
-            if begun.elapsed() > RETURN_TIMEOUT {
-                return Err(error).context(codes::NOT_IN_SWARM, "cannot use the restored Swarm");
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        retry_for(RETURN_TIMEOUT, || self.prepare_swarm(&manager, &backup))
+            .await
+            .context(codes::NOT_IN_SWARM, "cannot use the restored Swarm")?;
         for path in [self.paths.state.join(RESTORING), self.paths.file(ARCHIVE)] {
             atomic_file::remove(&path).with_code(codes::STATE_UNREADABLE)?;
         }

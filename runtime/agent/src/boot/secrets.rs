@@ -6,19 +6,20 @@ use std::fs;
 use std::time::Duration;
 
 use kit_graph::{Graph, Script, Secrets};
+use kit_join::Answer;
 use kit_model::Spec;
 use kit_model::StateStore as _;
 use kit_provider::Credentials;
-use kit_swarm::{ManagerEngine, SwarmMembership};
+use kit_swarm::SwarmMembership;
 use kit_system::atomic_file::if_exists;
 use kit_system::machine::boot_revision;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::join::JoinOutcome;
-use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT, USER_DATA};
-use crate::services;
+use super::join::NoAnswer;
+use super::restore::manager_of;
+use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT, USER_DATA, retry_for, wait_for};
 
 /// All secrets of the cluster by fingerprint, in the directory of the boot document of its first
 /// machine.
@@ -72,7 +73,11 @@ impl Machine<'_> {
 
     /// Asks the managers. Without a leader, returns the copy on the volume.
     async fn request_secrets(&mut self) -> Result<Secrets, OperatorError> {
-        let copy = self.copy()?;
+        let copy = if self.document.has_volume {
+            read(&self.paths.state.join(COPY))?
+        } else {
+            None
+        };
         let mut join_attempts = self.join_attempts()?;
         let begun = Instant::now();
         let time_limit = if copy.is_some() {
@@ -83,25 +88,23 @@ impl Machine<'_> {
         let mut last_reply = "this machine has no join ticket".to_owned();
         while let Some(join_attempts) = &mut join_attempts {
             match join_attempts.request_secrets().await {
-                JoinOutcome::Secrets(secrets) => {
+                Ok(Answer::Secrets { secrets }) => {
                     self.steps.is(
                         "boot-secrets",
                         "got the secrets of the setup script from a manager",
                     );
                     return Ok(secrets);
                 }
-                JoinOutcome::Never(why) => {
+                Err(NoAnswer::Never(why)) => {
                     last_reply = why;
                     break;
                 }
-                JoinOutcome::Granted(_) | JoinOutcome::NotYet => {}
-            }
-            if last_reply != join_attempts.last_reply {
-                last_reply.clone_from(&join_attempts.last_reply);
-                self.steps.is(
-                    "boot-secrets",
-                    format!("waiting for the secrets of the setup script; {last_reply}"),
-                );
+                Err(NoAnswer::NotYet(why)) if why != last_reply => {
+                    let what = format!("waiting for the secrets of the setup script; {why}");
+                    self.steps.is("boot-secrets", what);
+                    last_reply = why;
+                }
+                Ok(_) | Err(NoAnswer::NotYet(_)) => {}
             }
             if begun.elapsed() > time_limit {
                 break;
@@ -132,13 +135,7 @@ impl Machine<'_> {
         };
         let what = "cannot write the cluster's secrets into the Swarm";
         self.until_manager().await?;
-        let uid = self.document.uid.clone();
-        let manager = ManagerEngine::new(
-            self.engine.clone(),
-            uid.clone(),
-            services::engine_of_this_machine(),
-        )
-        .context(codes::NOT_IN_SWARM, what)?;
+        let manager = manager_of(self.engine.clone(), &self.document)?;
         // Without the seal, the leader's controller tries again and logs the reason.
         if matches!(manager.cluster_state().await, Ok(None)) {
             let _ = manager.seal_configs().await;
@@ -153,7 +150,7 @@ impl Machine<'_> {
             .secret_store()
         {
             store
-                .forget_secrets(&uid)
+                .forget_secrets(&self.document.uid)
                 .await
                 .context(codes::NOT_IN_SWARM, what)?;
         }
@@ -189,18 +186,14 @@ impl Machine<'_> {
                 .await?
                 .map(|secrets| (graph, secrets)));
         };
-        let begun = Instant::now();
-        loop {
-            match store.secrets(&self.document.uid).await {
-                Ok(secrets) => return Ok(secrets.map(|secrets| (graph, secrets))),
-                // The machine may not have the rights of its role yet.
-                Err(error) if begun.elapsed() > RETURN_TIMEOUT => {
-                    let why = format!("cannot read the secrets of the cluster: {error}");
-                    return Err(OperatorError::new(codes::PROVIDER_SILENT, why));
-                }
-                Err(_) => sleep(POLL_INTERVAL).await,
-            }
-        }
+        // The machine may not have the rights of its role yet.
+        let secrets = retry_for(RETURN_TIMEOUT, || store.secrets(&self.document.uid))
+            .await
+            .context(
+                codes::PROVIDER_SILENT,
+                "cannot read the secrets of the cluster",
+            )?;
+        Ok(secrets.map(|secrets| (graph, secrets)))
     }
 
     /// Waits for the secrets that the operator sends to a machine with user data. None if the
@@ -210,12 +203,9 @@ impl Machine<'_> {
         if needs_none || !self.paths.file(USER_DATA).exists() {
             return Ok(None);
         }
-        let begun = Instant::now();
-        while begun.elapsed() < RETURN_TIMEOUT {
-            if let Some(secrets) = read(&self.paths.file(OF_CLUSTER))? {
-                return Ok(Some(secrets));
-            }
-            sleep(POLL_INTERVAL).await;
+        let path = self.paths.file(OF_CLUSTER);
+        if wait_for(&path, RETURN_TIMEOUT).await {
+            return read(&path);
         }
         let why = "the operator has not sent the secrets of the cluster";
         Err(OperatorError::new(codes::SETUP_FAILED, why).with_help("run `kitc apply` again"))
@@ -241,14 +231,6 @@ impl Machine<'_> {
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
-    }
-
-    fn copy(&self) -> Result<Option<Secrets>, OperatorError> {
-        if self.document.has_volume {
-            read(&self.paths.state.join(COPY))
-        } else {
-            Ok(None)
-        }
     }
 
     fn save_copy(&self, secrets: &Secrets) -> Result<(), OperatorError> {

@@ -17,11 +17,10 @@ use kit_model::{
     ServiceScripts,
 };
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::event_log::{EventRecord, EventSink};
+use kit_system::event_log::EventSink;
 use kit_system::mounts::is_mounted;
 use kit_system::process::{ErrorOutput, LastLine, ProcessGroup};
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::process::Command;
@@ -30,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::join::JoinAttempts;
 use super::state_volume::StateVolume;
 use super::{BootPaths, JOIN_TIMEOUT, Machine, document_of};
-use crate::services::{RestartUntil, Service, ServiceEvents, SupervisedService};
+use crate::services::{RestartUntil, ServiceEvents, SupervisedService};
 
 /// Name of the service with `kitc boot --service`.
 pub(super) const SERVICE: &str = "kit-service";
@@ -189,7 +188,7 @@ impl Member<'_> {
             .process_group(0);
         let mut child = command
             .spawn()
-            .map_err(|error| StepError::Spawn(name, error))?;
+            .map_err(|error| StepError::Io(name, error))?;
         let group = ProcessGroup::of(&child);
         let errors = child.stderr.take().map(ErrorOutput::copy);
         let limit = if name == "health" {
@@ -204,7 +203,7 @@ impl Member<'_> {
         match result {
             Ok(Ok(status)) if status.success() => Ok(()),
             Ok(Ok(status)) => Err(StepError::Failed(name, status, last_line.await)),
-            Ok(Err(error)) => Err(StepError::Wait(name, error, last_line.await)),
+            Ok(Err(error)) => Err(StepError::Io(name, error)),
             Err(_) => Err(StepError::Timeout(name, limit, last_line.await)),
         }
     }
@@ -214,9 +213,7 @@ impl Member<'_> {
 #[derive(Debug, Error)]
 enum StepError {
     #[error("cannot run the script `{0}`: {1}")]
-    Spawn(&'static str, #[source] io::Error),
-    #[error("cannot wait for the script `{0}`: {1}{2}")]
-    Wait(&'static str, #[source] io::Error, LastLine),
+    Io(&'static str, #[source] io::Error),
     #[error("the script `{0}` failed: {1}{2}")]
     Failed(&'static str, ExitStatus, LastLine),
     #[error("the script `{}` did not end within {} s{}", .0, .1.as_secs(), .2)]
@@ -251,38 +248,6 @@ fn command_line(environment: &Path, shell: &str, script: &Path) -> Vec<String> {
     .into()
 }
 
-/// Forwards events, and keeps the last one about an end of the service.
-struct LastServiceExit {
-    events: Arc<dyn EventSink>,
-    last: Mutex<Option<(Instant, String)>>,
-}
-
-impl LastServiceExit {
-    fn reporter(self: &Arc<Self>, document: &BootDocument) -> ServiceEvents {
-        ServiceEvents {
-            events: Arc::clone(self) as _,
-            address: Some(document.address.clone()),
-        }
-    }
-
-    /// Returns why the service ended in the last minute. It is the better reason for a failed
-    /// health check.
-    fn recent(&self) -> Option<String> {
-        let last = self.last.lock();
-        last.as_ref()
-            .filter(|(at, _)| at.elapsed() < ENDED_RECENTLY)
-            .map(|(_, what)| what.clone())
-    }
-}
-
-impl EventSink for LastServiceExit {
-    fn event(&self, event: &EventRecord) {
-        let last = Some((Instant::now(), event.report.message.clone()));
-        *self.last.lock() = last;
-        self.events.event(event);
-    }
-}
-
 impl Machine<'_> {
     fn member(&self) -> Member<'_> {
         Member {
@@ -303,10 +268,7 @@ impl Machine<'_> {
             .progress()
             .context(codes::SETUP_FAILED, what)?;
         let generation = self.document.generation;
-        let join_attempts = self
-            .join_attempts()?
-            .ok_or("this machine has no join ticket")
-            .with_code(codes::SETUP_FAILED)?;
+        let join_attempts = JoinAttempts::required(&self.document, &self.paths.document)?;
         let report = ServiceReport {
             generation,
             failure: Some("the machine is booting".to_owned()),
@@ -359,23 +321,6 @@ impl Machine<'_> {
         member.save(&progress).context(codes::SETUP_FAILED, what)?;
         Ok(member.variables(&progress).into())
     }
-
-    /// Starts the service, now and at each start of the machine.
-    pub(super) async fn start_service(&mut self) -> Result<(), OperatorError> {
-        let description = "Kit runs the stateful service of this machine";
-        let service = Service {
-            name: SERVICE,
-            description,
-            command: self.paths.boot_command(&["--service"]),
-        };
-        let started = self.services.keep_running(&service).await.context(
-            codes::SETUP_FAILED,
-            format!("cannot start {SERVICE}.service"),
-        )?;
-        let what = "the service is running, and starts with the machine";
-        self.steps.ensured("boot-service", what, started);
-        Ok(())
-    }
 }
 
 /// Runs the stateful service of this machine, and reports its health, until it is `interrupted`.
@@ -402,9 +347,11 @@ pub async fn run_service(
         events,
         address: Some(document.address.clone()),
     };
+    let join_attempts = JoinAttempts::required(&document, &paths.document)?;
     let mut running = None;
+    let keep = member.keep(join_attempts, &reporter, &mut running);
     let result = tokio::select! {
-        result = member.keep(&reporter, &mut running) => result.with_code(codes::STATE_UNREADABLE),
+        result = keep => result.with_code(codes::STATE_UNREADABLE),
         () = interrupted => Ok(()),
     };
     if let Some(running) = running.take() {
@@ -416,6 +363,7 @@ pub async fn run_service(
 impl Member<'_> {
     async fn keep(
         &self,
+        mut join_attempts: JoinAttempts,
         reporter: &ServiceEvents,
         running: &mut Option<SupervisedService>,
     ) -> io::Result<()> {
@@ -430,17 +378,9 @@ impl Member<'_> {
             }
             sleep(STARTING_REPORT_EVERY).await;
         };
-        let join_attempts = JoinAttempts::of(self.document, &self.paths.document)
-            .map_err(|error| io::Error::other(error.message))?;
-        let mut join_attempts =
-            join_attempts.ok_or_else(|| io::Error::other("this machine has no join ticket"))?;
         if progress.generation == self.document.generation {
             join_attempts.follow(&progress.orders);
         }
-        let ends = Arc::new(LastServiceExit {
-            events: Arc::clone(&reporter.events),
-            last: Mutex::default(),
-        });
         let mut removed = None;
         let mut received_at = None;
         let keys = super::operator_keys::OperatorKeys::default();
@@ -455,7 +395,7 @@ impl Member<'_> {
                 );
             }
             let failure = self
-                .next_step(&mut progress, received_at, running, &ends)
+                .next_step(&mut progress, received_at, running, reporter)
                 .await
                 .err()
                 .map(|error| error.to_string());
@@ -512,7 +452,7 @@ impl Member<'_> {
         progress: &mut Progress,
         received_at: Option<BootInstant>,
         running: &mut Option<SupervisedService>,
-        ends: &Arc<LastServiceExit>,
+        reporter: &ServiceEvents,
     ) -> Result<(), StepError> {
         // A step counts only once it is saved.
         let record = |progress: &mut Progress, step: &dyn Fn(&mut Progress)| {
@@ -532,15 +472,10 @@ impl Member<'_> {
             }
             record(progress, &|next| (next.may_run, next.joins) = (true, joins))?;
         }
-        if running.is_none() {
+        let service = running.get_or_insert_with(|| {
             let line = self.command(&progress.orders, "run").unwrap_or_default();
-            *running = Some(SupervisedService::start(
-                "service",
-                line,
-                RestartUntil::Stopped,
-                ends.reporter(self.document),
-            ));
-        }
+            SupervisedService::start("service", line, RestartUntil::Stopped, reporter.clone())
+        });
         if progress.joins && !progress.promoted {
             self.run(&progress.orders, "promote", &[])
                 .await
@@ -548,7 +483,10 @@ impl Member<'_> {
             record(progress, &|next| next.promoted = true)?;
         }
         if let Err(why) = self.run(&progress.orders, "health", &[]).await {
-            return Err(ends.recent().map_or(why, StepError::Ended));
+            // An end of the service is the better reason.
+            return Err(service
+                .exit_within(ENDED_RECENTLY)
+                .map_or(why, StepError::Ended));
         }
         if progress.healthy_on != Some(self.document.generation) {
             record(progress, &|next| {
@@ -586,6 +524,8 @@ mod tests {
         BootReport, JoinCredentials, Membership, ServiceMember, ServiceStage, SwarmPin, Ticket,
         TicketKey,
     };
+    use kit_system::event_log::EventRecord;
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::boot::join::tests::{ip, listen};
@@ -609,7 +549,9 @@ mod tests {
             if let Some(BootReport::Service(report)) = request.found {
                 *self.last.lock() = Some(report);
             }
-            Answer::Orders(Box::new(self.orders.clone()))
+            Answer::Orders {
+                orders: Box::new(self.orders.clone()),
+            }
         }
 
         fn rejected(&self, _: IpAddr, _: Rejected) {}
@@ -738,12 +680,12 @@ mod tests {
         member.save(&progress).unwrap();
 
         // Saved orders start no join: another member may have removed this one since.
-        let ends = Arc::new(LastServiceExit {
+        let reporter = ServiceEvents {
             events: Arc::new(NoEvents),
-            last: Mutex::default(),
-        });
+            address: None,
+        };
         let step = member
-            .next_step(&mut progress.clone(), None, &mut None, &ends)
+            .next_step(&mut progress.clone(), None, &mut None, &reporter)
             .await;
         assert!(matches!(step, Err(StepError::NoOrders)));
 

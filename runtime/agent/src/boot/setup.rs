@@ -73,18 +73,18 @@ const USUAL_UMASK: &str = "umask 022; exec \"$@\"";
 const PRIVATE_UMASK: &str = "umask 077; exec \"$@\"";
 
 impl Machine<'_> {
-    /// Runs the script with these environment variables, unless it succeeded before. Returns true
-    /// if it ran: Docker must then be restarted to read its configuration again.
+    /// Runs the script with these environment variables, unless it succeeded before. Then stops
+    /// Docker, which must read its configuration again.
     pub(super) async fn set_up(
         &mut self,
         variables: &[(&str, String)],
-    ) -> Result<bool, OperatorError> {
+    ) -> Result<(), OperatorError> {
         let paths = self.paths;
         if paths.file(DONE).exists() {
-            return Ok(false);
+            return Ok(());
         }
         let Some(script) = script_at(&paths.file(SCRIPT))? else {
-            return Ok(false);
+            return Ok(());
         };
         let secrets = self.secrets_of(&script).await?;
         let has_engine = self.document.data.is_none();
@@ -110,11 +110,10 @@ impl Machine<'_> {
             self.report_stage(BootStage::SetupDone).await;
         }
         self.steps.did("boot-setup", "the setup script succeeded");
-        if !has_engine {
-            return Ok(true);
+        if has_engine {
+            self.ensure_engine_stopped().await?;
         }
-        self.ensure_engine_stopped().await?;
-        Ok(true)
+        Ok(())
     }
 
     /// Tells the managers again and again that the script is running.

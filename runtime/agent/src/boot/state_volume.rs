@@ -91,15 +91,6 @@ impl StateVolume {
         self.write(record).map(drop)
     }
 
-    pub(super) fn display_name(&self, document: &BootDocument) -> String {
-        let state = self.state.display();
-        if document.has_volume {
-            format!("the volume is mounted at {state}")
-        } else {
-            format!("this member has no volume; {state} is on the root disk")
-        }
-    }
-
     fn record(&self) -> io::Result<Option<VolumeRecord>> {
         atomic_file::read_json(&self.state.join(RECORD), MAX_RECORD_BYTES)
     }

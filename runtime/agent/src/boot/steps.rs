@@ -10,7 +10,7 @@ use kit_system::event_log::{EventRecord, EventSink, report};
 pub(super) struct Steps<'a> {
     address: Address,
     events: &'a dyn EventSink,
-    changed: usize,
+    has_changed: bool,
     first_warning: OnceLock<String>,
 }
 
@@ -19,7 +19,7 @@ impl<'a> Steps<'a> {
         Self {
             address: address.clone(),
             events,
-            changed: 0,
+            has_changed: false,
             first_warning: OnceLock::new(),
         }
     }
@@ -36,7 +36,7 @@ impl<'a> Steps<'a> {
 
     /// Reports a step that may have changed something.
     pub(super) fn ensured(&mut self, kind: &str, what: impl Into<String>, has_changed: bool) {
-        self.changed += usize::from(has_changed);
+        self.has_changed |= has_changed;
         self.is(kind, what);
     }
 
@@ -47,16 +47,12 @@ impl<'a> Steps<'a> {
         self.emit(report(Level::Warn, kind, what), None);
     }
 
-    pub(super) const fn changed(&self) -> usize {
-        self.changed
-    }
-
     /// Reports the end of the boot. It repeats the first warning, which the other steps would hide.
-    pub(super) fn end(&self, changed: usize) {
-        let what = if changed == 0 {
-            "booted; nothing to change"
-        } else {
+    pub(super) fn end(&self) {
+        let what = if self.has_changed {
             "booted"
+        } else {
+            "booted; nothing to change"
         };
         match self.first_warning.get() {
             Some(warning) => self.is("booted", format!("{what}. Warning: {warning}")),

@@ -2,9 +2,8 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use kit_swarm::{CommandError, EngineServiceError};
+use kit_swarm::CommandError;
 use kit_system::PathError;
 use thiserror::Error;
 
@@ -14,6 +13,9 @@ pub enum ServiceError {
     /// `systemctl` failed.
     #[error(transparent)]
     Command(#[from] CommandError),
+    /// Docker did not start, and has logged these lines.
+    #[error("{0}; Docker's log ends with: {1}")]
+    EngineStart(#[source] CommandError, String),
     /// A unit file or a rule cannot be changed.
     #[error(transparent)]
     File(#[from] PathError),
@@ -31,19 +33,10 @@ pub enum ServiceError {
         /// Its `LoadState`.
         state: String,
     },
-    /// The supervisor does not listen at this socket, or its answer is invalid.
+    /// The supervisor does not listen at this socket, or its answer is late or invalid.
     #[error("cannot reach the service supervisor at {}: {}", .0.display(), .1)]
     SupervisorUnreachable(PathBuf, #[source] io::Error),
-    /// The supervisor does not answer in time.
-    #[error("the service supervisor did not answer within {} s", .0.as_secs())]
-    SupervisorTimeout(Duration),
     /// The supervisor answered with this error.
     #[error("{0}")]
     SupervisorRefused(String),
-}
-
-impl From<ServiceError> for EngineServiceError {
-    fn from(error: ServiceError) -> Self {
-        Self::Other(Box::new(error))
-    }
 }

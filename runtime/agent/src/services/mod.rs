@@ -9,6 +9,7 @@ mod restarting;
 mod supervised;
 mod supervisor;
 mod systemctl;
+mod systemd;
 #[cfg(test)]
 mod tests;
 
@@ -21,7 +22,8 @@ use kit_swarm::EngineService;
 pub(crate) use restarting::{RestartUntil, ServiceEvents, SupervisedService};
 use supervised::Supervised;
 pub use supervisor::{Supervision, supervise};
-use systemctl::Systemctl;
+pub(crate) use systemctl::Systemctl;
+pub(crate) use systemd::SYSTEMD;
 
 /// Name of Docker's service.
 const ENGINE: &str = "docker";
@@ -29,13 +31,6 @@ const ENGINE: &str = "docker";
 /// Socket of the service supervisor. If it exists, the machine does not use systemd. Each boot
 /// deletes it.
 pub const SERVICES_SOCKET: &str = "/run/kit/services.sock";
-
-/// File without which systemd does not start Docker. Each reboot deletes it, and `kitc boot`
-/// creates it once the volume is mounted.
-const MAY_START: &str = "/run/kit/engine-may-start";
-
-/// Directory of udev's rules.
-const RULES: &str = "/etc/udev/rules.d";
 
 /// A service that runs whenever the machine does.
 #[derive(Debug, Clone)]
@@ -94,6 +89,16 @@ pub(crate) trait Services: EngineService {
         false
     }
 
+    /// Returns the end of the log of a Docker that has failed so often that it stays off.
+    async fn engine_failure(&self) -> Option<String> {
+        None
+    }
+
+    /// True while the service manager waits for a Docker process to finish its start.
+    async fn is_engine_starting(&self) -> bool {
+        false
+    }
+
     /// Returns the command that shows Docker's log.
     fn engine_log(&self) -> &'static str;
 }
@@ -103,19 +108,8 @@ pub(crate) fn of_this_machine(units: &Path) -> Box<dyn Services> {
     if Path::new(SERVICES_SOCKET).exists() {
         Box::new(Supervised::at(SERVICES_SOCKET))
     } else {
-        Box::new(Systemctl::of_units(
-            units,
-            Path::new(RULES),
-            Path::new(MAY_START),
-        ))
+        Box::new(Systemctl::of_units(units))
     }
-}
-
-/// Stops a service of systemd, and removes its unit from `units`. No error if there is none.
-pub(crate) async fn remove(units: &Path, name: &str) -> Result<(), ServiceError> {
-    Systemctl::of_units(units, Path::new(RULES), Path::new(MAY_START))
-        .remove(name)
-        .await
 }
 
 /// Returns Docker's service on this machine.
@@ -124,6 +118,6 @@ pub fn engine_of_this_machine() -> Arc<dyn EngineService> {
     if Path::new(SERVICES_SOCKET).exists() {
         Arc::new(Supervised::at(SERVICES_SOCKET))
     } else {
-        Arc::new(kit_swarm::ServiceCommands::of_systemd())
+        Arc::new(SYSTEMD)
     }
 }

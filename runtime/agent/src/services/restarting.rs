@@ -12,7 +12,7 @@ use kit_system::process::{ErrorOutput, LastLine};
 use rustix::process::{Pid, Signal, kill_process};
 use thiserror::Error;
 use tokio::process::{Child, Command};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -56,10 +56,14 @@ pub(crate) enum RestartUntil {
     Succeeded,
 }
 
+/// Time and event of an end of a service.
+type Exit = (Instant, String);
+
 /// A service that is supervised until it is stopped.
 pub(crate) struct SupervisedService {
     command: Vec<String>,
     stop: oneshot::Sender<()>,
+    last_exit: watch::Receiver<Option<Exit>>,
     restart_task: JoinHandle<()>,
 }
 
@@ -71,16 +75,19 @@ impl SupervisedService {
         reporter: ServiceEvents,
     ) -> Self {
         let (stop, stopped) = oneshot::channel();
+        let (exits, last_exit) = watch::channel(None);
         let restart_task = tokio::spawn(keep(
             name.to_owned(),
             command.clone(),
             until,
             reporter,
+            exits,
             stopped,
         ));
         Self {
             command,
             stop,
+            last_exit,
             restart_task,
         }
     }
@@ -88,6 +95,12 @@ impl SupervisedService {
     /// True if it is supervised with this command.
     pub(crate) fn is(&self, command: &[String]) -> bool {
         self.command == command && !self.restart_task.is_finished()
+    }
+
+    /// Returns why it last ended, if that was within `time`.
+    pub(crate) fn exit_within(&self, time: Duration) -> Option<String> {
+        let (at, why) = self.last_exit.borrow().clone()?;
+        (at.elapsed() < time).then_some(why)
     }
 
     /// Stops it, and waits until all its processes have ended.
@@ -103,6 +116,7 @@ async fn keep(
     command: Vec<String>,
     until: RestartUntil,
     reporter: ServiceEvents,
+    exits: watch::Sender<Option<Exit>>,
     mut stopped: oneshot::Receiver<()>,
 ) {
     let mut pause = FIRST_PAUSE;
@@ -131,6 +145,7 @@ async fn keep(
             pause = FIRST_PAUSE;
         }
         ended = format!("{name} ended: {ended}; restarting in {} s", pause.as_secs());
+        exits.send_replace(Some((Instant::now(), ended.clone())));
         reporter.warn("service-ended", ended);
         tokio::select! {
             () = sleep(pause) => {}

@@ -2,11 +2,12 @@
 //! and answers are lines of JSON.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kit_swarm::{EngineService, EngineServiceError};
+use kit_swarm::EngineService;
+use kit_system::AnyError;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -55,21 +56,17 @@ impl Supervised {
     }
 
     async fn send_request(&self, request: &Request) -> Result<bool, ServiceError> {
-        let answer = timeout(TIME_LIMIT, exchange(&self.socket, request)).await;
-        let answer = answer.map_err(|_| ServiceError::SupervisorTimeout(TIME_LIMIT))?;
-        match answer
-            .map_err(|error| ServiceError::SupervisorUnreachable(self.socket.clone(), error))?
-        {
+        let exchange = async {
+            let mut stream = UnixStream::connect(&self.socket).await?;
+            write_line(&mut stream, request).await?;
+            timeout(TIME_LIMIT, read_line(&mut stream)).await?
+        };
+        let unreachable = |error| ServiceError::SupervisorUnreachable(self.socket.clone(), error);
+        match exchange.await.map_err(unreachable)? {
             Answer::Done { changed } => Ok(changed),
             Answer::Failed { why } => Err(ServiceError::SupervisorRefused(why)),
         }
     }
-}
-
-async fn exchange(socket: &Path, request: &Request) -> io::Result<Answer> {
-    let mut stream = UnixStream::connect(socket).await?;
-    write_line(&mut stream, request).await?;
-    read_line(&mut stream).await
 }
 
 pub(super) async fn read_line<T: for<'a> Deserialize<'a>>(
@@ -90,7 +87,7 @@ pub(super) async fn write_line(stream: &mut UnixStream, what: &impl Serialize) -
 
 #[async_trait]
 impl EngineService for Supervised {
-    async fn stop(&self) -> Result<(), EngineServiceError> {
+    async fn stop(&self) -> Result<(), AnyError> {
         self.send_request(&Request::Stop {
             service: ENGINE.to_owned(),
         })
@@ -98,7 +95,7 @@ impl EngineService for Supervised {
         Ok(())
     }
 
-    async fn start(&self) -> Result<(), EngineServiceError> {
+    async fn start(&self) -> Result<(), AnyError> {
         self.send_request(&Request::Start {
             service: ENGINE.to_owned(),
         })

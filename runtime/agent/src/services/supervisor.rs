@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,6 @@ use kit_system::atomic_file::if_exists;
 use kit_system::event_log::EventSink;
 use kit_system::{OperatorError, PathError, ResultExt as _, codes, private_directory};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::ENGINE;
@@ -64,25 +64,23 @@ pub async fn supervise(
         codes::ENGINE_NOT_STARTED,
         "cannot create the socket of the service supervisor",
     )?;
-    let table = Table {
-        commands: BTreeMap::from([(ENGINE.to_owned(), engine)]),
+    let booting = SupervisedService::start(BOOT, boot, RestartUntil::Succeeded, reporter.clone());
+    let mut table = Table {
+        engine,
         services: BTreeMap::new(),
-        reporter: reporter.clone(),
+        reporter,
     };
-    let table = Arc::new(Mutex::new(table));
-    let booting = SupervisedService::start(BOOT, boot, RestartUntil::Succeeded, reporter);
-    let request_text = {
-        let table = Arc::clone(&table);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(answer(stream, Arc::clone(&table)));
-            }
-        })
-    };
-    end.await;
+    let mut end = pin!(end);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut end => break,
+            Ok((stream, _)) = listener.accept() => table.answer(stream).await,
+        }
+    }
+    drop(listener);
     booting.stop().await;
-    request_text.abort();
-    table.lock().await.stop_all().await;
+    table.stop_all().await;
     // The next boot creates it again.
     let _ = fs::remove_file(&socket);
     Ok(())
@@ -97,75 +95,64 @@ fn listen(socket: &Path) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn answer(mut stream: UnixStream, table: Arc<Mutex<Table>>) {
-    let Ok(Ok(request)) = timeout(REQUEST_TIMEOUT, read_line::<Request>(&mut stream)).await else {
-        return;
-    };
-    let answer = table.lock().await.execute(request).await;
-    // The client may be gone.
-    let _ = write_line(&mut stream, &answer).await;
-}
-
-/// The services of the machine: their commands, and those that run.
+/// The running services of the machine.
 struct Table {
-    commands: BTreeMap<String, Vec<String>>,
+    /// Docker's command.
+    engine: Vec<String>,
     services: BTreeMap<String, SupervisedService>,
     reporter: ServiceEvents,
 }
 
 impl Table {
-    async fn execute(&mut self, request: Request) -> Answer {
-        match request {
-            Request::Start { service } => match self.commands.get(&service).cloned() {
-                Some(command) => Answer::Done {
-                    changed: self.keep(service, command).await,
-                },
-                None => Answer::Failed {
-                    why: format!("no service {service} on this machine"),
-                },
-            },
-            Request::Stop { service } => {
-                let services = self.services.remove(&service);
-                let changed = services.is_some();
-                if let Some(services) = services {
-                    services.stop().await;
-                }
-                Answer::Done { changed }
+    async fn answer(&mut self, mut stream: UnixStream) {
+        let Ok(Ok(request)) = timeout(REQUEST_TIMEOUT, read_line(&mut stream)).await else {
+            return;
+        };
+        let done = |changed| Answer::Done { changed };
+        let answer = match request {
+            Request::Start { service } if service == ENGINE => {
+                done(self.keep(service, self.engine.clone()).await)
             }
-            Request::Keep { service, command } => Answer::Done {
-                changed: self.keep(service, command).await,
+            Request::Start { service } => Answer::Failed {
+                why: format!("no service {service} on this machine"),
             },
-        }
+            Request::Stop { service } => done(self.stop(&service).await),
+            Request::Keep { service, command } => done(self.keep(service, command).await),
+        };
+        // The client may be gone.
+        let _ = write_line(&mut stream, &answer).await;
     }
 
-    async fn keep(&mut self, service: String, command: Vec<String>) -> bool {
-        match self.services.remove(&service) {
-            Some(services) if services.is(&command) => {
-                self.services.insert(service, services);
-                return false;
-            }
-            Some(other) => other.stop().await,
-            None => {}
+    /// Returns false if the service runs with this command already.
+    async fn keep(&mut self, name: String, command: Vec<String>) -> bool {
+        if self
+            .services
+            .get(&name)
+            .is_some_and(|service| service.is(&command))
+        {
+            return false;
         }
-        let services = SupervisedService::start(
-            &service,
-            command.clone(),
-            RestartUntil::Stopped,
-            self.reporter.clone(),
-        );
-        self.commands.insert(service.clone(), command);
-        self.services.insert(service, services);
+        self.stop(&name).await;
+        let service =
+            SupervisedService::start(&name, command, RestartUntil::Stopped, self.reporter.clone());
+        self.services.insert(name, service);
+        true
+    }
+
+    /// Returns false if the service does not run.
+    async fn stop(&mut self, name: &str) -> bool {
+        let Some(service) = self.services.remove(name) else {
+            return false;
+        };
+        service.stop().await;
         true
     }
 
     /// Stops all services, Docker last, because the others use it.
-    async fn stop_all(&mut self) {
+    async fn stop_all(mut self) {
         let engine = self.services.remove(ENGINE);
-        for services in std::mem::take(&mut self.services)
-            .into_values()
-            .chain(engine)
-        {
-            services.stop().await;
+        for service in self.services.into_values().chain(engine) {
+            service.stop().await;
         }
     }
 }

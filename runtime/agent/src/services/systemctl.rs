@@ -4,14 +4,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
-use kit_swarm::{EngineService, EngineServiceError, ServiceCommands, run_command};
-use kit_system::atomic_file::if_exists;
+use kit_swarm::EngineService;
 use kit_system::mounts::{bind, is_mounted};
-use kit_system::{PathError, atomic_file};
+use kit_system::{AnyError, PathError, atomic_file};
 
+use super::systemd::{SYSTEMD, Systemd};
 use super::{Service, ServiceError, Services, Storage};
 
-const SYSTEMCTL: &str = "systemctl";
+/// File without which systemd does not start Docker. Each reboot deletes it, and `kitc boot`
+/// creates it once the volume is mounted.
+const MAY_START: &str = "/run/kit/engine-may-start";
 
 /// Maximum size of a unit file, in bytes.
 const MAX_UNIT_BYTES: usize = 64 << 10;
@@ -19,7 +21,7 @@ const MAX_UNIT_BYTES: usize = 64 << 10;
 /// Directory with a link to each enabled unit.
 const WANTS: &str = "multi-user.target.wants";
 
-/// Docker's units, with the setting that requires the file [`super::MAY_START`]. A connection to
+/// Docker's units, with the setting that requires the file [`MAY_START`]. A connection to
 /// the socket starts Docker, so both have one. If Docker is started too early, an assertion fails
 /// with an error that shows the file. The socket is skipped silently, because its error would hide
 /// that one.
@@ -38,8 +40,8 @@ const CONTAINERD_DATA: &str = "/var/lib/containerd";
 const RULE: &str = "# Written by Kit. Grows the file system of a volume that grew.\n\
     ACTION==\"change\", SUBSYSTEM==\"block\", ENV{RESIZE}==\"1\", RUN+=\"/bin/systemctl --no-block restart kit-boot.service\"\n";
 
-/// Name of the file with this rule.
-const RULE_FILE: &str = "90-kit.rules";
+/// File with this rule.
+const RULE_FILE: &str = "/etc/udev/rules.d/90-kit.rules";
 
 /// Names of sshd's unit: in Debian, and in other distributions.
 const SSH: [&str; 2] = ["ssh.service", "sshd.service"];
@@ -48,36 +50,22 @@ const SSH: [&str; 2] = ["ssh.service", "sshd.service"];
 const ADDED: &str = "kit.conf";
 
 #[derive(Debug)]
-pub(super) struct Systemctl {
+pub(crate) struct Systemctl {
     units: PathBuf,
-    /// Directory of udev's rules.
-    rules: PathBuf,
+    rule: PathBuf,
     may_start: PathBuf,
-    engine: ServiceCommands,
-    program: &'static str,
+    systemd: Systemd,
 }
 
 impl Systemctl {
-    /// Returns systemd with its unit files in `units`. It starts Docker only if the file
-    /// `may_start` exists.
-    pub(super) fn of_units(units: &Path, rules: &Path, may_start: &Path) -> Self {
-        let engine = ServiceCommands::of_systemd();
+    /// Returns systemd with its unit files in `units`.
+    pub(crate) fn of_units(units: &Path) -> Self {
         Self {
             units: units.to_owned(),
-            rules: rules.to_owned(),
-            may_start: may_start.to_owned(),
-            engine,
-            program: SYSTEMCTL,
+            rule: RULE_FILE.into(),
+            may_start: MAY_START.into(),
+            systemd: SYSTEMD,
         }
-    }
-
-    async fn run(&self, verb: &str, words: &[&str]) -> Result<(), ServiceError> {
-        self.output_of(verb, words).await.map(|_| ())
-    }
-
-    /// Runs `systemctl VERB WORDS...` and returns its output.
-    async fn output_of(&self, verb: &str, words: &[&str]) -> Result<String, ServiceError> {
-        Ok(run_command(&[&[self.program, verb], words].concat()).await?)
     }
 
     /// Enables a service, and reloads systemd if unit files `changed`. Returns false if it was
@@ -90,27 +78,24 @@ impl Systemctl {
             .join(format!("{name}.service"))
             .exists();
         if is_new {
-            self.run("enable", &[name]).await?;
+            self.systemd.run(&["enable", name]).await?;
         } else if changed {
-            self.run("daemon-reload", &[]).await?;
+            self.systemd.run(&["daemon-reload"]).await?;
         }
         Ok(is_new)
     }
 
     /// Stops a service and removes its unit, with the rule of udev if that starts it.
-    pub(super) async fn remove(&self, name: &str) -> Result<(), ServiceError> {
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), ServiceError> {
         let unit = format!("{name}.service");
         if !self.units.join(&unit).exists() {
             return Ok(());
         }
-        self.run("disable", &["--now", &unit]).await?;
-        let rule = RULE
-            .contains(&format!(" {unit}"))
-            .then(|| self.rules.join(RULE_FILE));
-        rule.into_iter()
-            .chain([self.units.join(unit)])
-            .try_for_each(|path| atomic_file::remove(&path))?;
-        Ok(())
+        self.systemd.run(&["disable", "--now", &unit]).await?;
+        if RULE.contains(&format!(" {unit}")) {
+            atomic_file::remove(&self.rule)?;
+        }
+        Ok(atomic_file::remove(&self.units.join(unit))?)
     }
 
     /// Writes a unit file. Returns false if it has this text already.
@@ -132,25 +117,15 @@ fn write_config(path: &Path, text: &str) -> Result<bool, PathError> {
 
 #[async_trait]
 impl EngineService for Systemctl {
-    async fn stop(&self) -> Result<(), EngineServiceError> {
+    async fn stop(&self) -> Result<(), AnyError> {
         // First, so that nothing starts Docker again.
-        if_exists(fs::remove_file(&self.may_start))
-            .map_err(PathError::at(&self.may_start))
-            .map_err(ServiceError::File)?;
-        self.engine.stop().await
+        atomic_file::remove(&self.may_start)?;
+        self.systemd.stop().await
     }
 
-    async fn start(&self) -> Result<(), EngineServiceError> {
+    async fn start(&self) -> Result<(), AnyError> {
         self.let_engine_start()?;
-        self.engine.start().await
-    }
-
-    async fn failure(&self) -> Option<String> {
-        self.engine.failure().await
-    }
-
-    async fn is_starting(&self) -> bool {
-        self.engine.is_starting().await
+        self.systemd.start().await
     }
 }
 
@@ -159,11 +134,12 @@ impl Services for Systemctl {
     async fn keep_running(&self, service: &Service) -> Result<bool, ServiceError> {
         let name = service.name;
         let same = !self.write(&format!("{name}.service"), &unit_of(service))?;
-        if same && self.run("is-active", &[name]).await.is_ok() {
+        if same && self.systemd.is_active(name).await {
             return Ok(false);
         }
         self.enable(name, !same).await?;
-        self.run(if same { "start" } else { "restart" }, &[name])
+        self.systemd
+            .run(&[if same { "start" } else { "restart" }, name])
             .await?;
         Ok(true)
     }
@@ -178,9 +154,9 @@ impl Services for Systemctl {
         // Udev reads new rules by itself. On a host, the rule would kill a `setup` that grows a
         // disk.
         if storage == Storage::Host {
-            atomic_file::remove(&self.rules.join(RULE_FILE))?;
+            atomic_file::remove(&self.rule)?;
         } else {
-            write_config(&self.rules.join(RULE_FILE), RULE)?;
+            write_config(&self.rule, RULE)?;
         }
         for (engine, needs) in ENGINE_UNITS
             .into_iter()
@@ -193,14 +169,11 @@ impl Services for Systemctl {
         }
         changed |= self.enable(boot.name, changed).await?;
         // Systemd skips a unit that it cannot load, and Docker would never start again.
-        let state = self.output_of("show", &["-p", "LoadState", &unit]).await?;
-        match state.trim().strip_prefix("LoadState=").unwrap_or_default() {
-            "loaded" => Ok(Some(changed)),
-            other => Err(ServiceError::NotLoaded {
-                unit,
-                state: other.to_owned(),
-            }),
+        let state = self.systemd.show("LoadState", &unit).await?;
+        if state != "loaded" {
+            return Err(ServiceError::NotLoaded { unit, state });
         }
+        Ok(Some(changed))
     }
 
     fn let_engine_start(&self) -> Result<(), ServiceError> {
@@ -210,25 +183,22 @@ impl Services for Systemctl {
     }
 
     async fn move_containerd(&self, on_volume: &Path) -> Result<bool, ServiceError> {
-        let state = self
-            .output_of("show", &["-p", "LoadState", CONTAINERD])
-            .await?;
         let data = Path::new(CONTAINERD_DATA);
         let is_moved = is_mounted(data).map_err(ServiceError::Mounts)?;
         // Without the unit, `setup` may still install containerd. Data in the directory then
         // belongs to another program.
-        let has_unit = state.trim() == "LoadState=loaded";
+        let has_unit = self.systemd.show("LoadState", CONTAINERD).await? == "loaded";
         let has_data = fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some());
         if is_moved || (has_data && !has_unit) {
             return Ok(false);
         }
         if has_unit {
-            self.run("stop", &[CONTAINERD]).await?;
+            self.systemd.run(&["stop", CONTAINERD]).await?;
         }
         let moved = fs::create_dir_all(on_volume).and_then(|()| bind(on_volume, data));
         // Containerd is started even after an error, because other programs may need it.
         if has_unit {
-            self.run("start", &[CONTAINERD]).await?;
+            self.systemd.run(&["start", CONTAINERD]).await?;
         }
         moved.map_err(|error| ServiceError::Mount(on_volume.to_owned(), CONTAINERD_DATA, error))?;
         Ok(true)
@@ -237,11 +207,26 @@ impl Services for Systemctl {
     async fn renew_ssh(&self) -> Result<(), ServiceError> {
         // A reload keeps open sessions.
         for name in SSH {
-            if self.run("is-active", &[name]).await.is_ok() {
-                return self.run("reload", &[name]).await;
+            if self.systemd.is_active(name).await {
+                self.systemd.run(&["reload", name]).await?;
+                break;
             }
         }
         Ok(())
+    }
+
+    async fn engine_failure(&self) -> Option<String> {
+        self.systemd
+            .run(&["is-failed", "--quiet", "docker.service"])
+            .await
+            .ok()?;
+        let log = self.systemd.last_words().await;
+        Some(log.unwrap_or_else(|| "its log is empty".to_owned()))
+    }
+
+    async fn is_engine_starting(&self) -> bool {
+        let state = self.systemd.show("SubState", "docker.service").await;
+        state.is_ok_and(|state| state.starts_with("start"))
     }
 
     fn is_systemd(&self) -> bool {
@@ -297,7 +282,6 @@ mod tests {
 
     /// Returns a `systemctl` that records its calls.
     fn machine(directory: &Path) -> Systemctl {
-        let path = directory.join("systemctl");
         let asked = directory.join("asked");
         let wants = directory.join("units").join(WANTS);
         let text = format!(
@@ -307,22 +291,47 @@ mod tests {
             state = directory.join("load-state").display(),
             wants = wants.display()
         );
-        fs::write(&path, text).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-        let line = |verb: &str| {
-            vec![
-                path.display().to_string(),
-                verb.to_owned(),
-                "docker".to_owned(),
-            ]
-        };
         Systemctl {
             units: directory.join("units"),
-            rules: directory.join("rules"),
+            rule: directory.join("rules/90-kit.rules"),
             may_start: directory.join("run/engine-may-start"),
-            engine: ServiceCommands::of_commands(line("stop"), line("start")),
-            program: Box::leak(path.display().to_string().into_boxed_str()),
+            systemd: Systemd {
+                systemctl: program(&directory.join("systemctl"), &text),
+                journalctl: "false",
+            },
         }
+    }
+
+    /// Writes a script, and returns its path.
+    fn program(path: &Path, text: &str) -> &'static str {
+        fs::write(path, text).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+        path.display().to_string().leak()
+    }
+
+    #[tokio::test]
+    async fn failed_start_shows_reason_and_log() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut machine = machine(directory.path());
+        // What systemctl 257 and Docker 28 wrote when Docker could not create its network rules.
+        let fails = "#!/bin/sh
+            [ $1 = start ] || exit 0
+            echo 'Job for docker.service failed because the control process exited with error code.' >&2
+            echo 'See \"systemctl status docker.service\" for details.' >&2; exit 1";
+        let log = "#!/bin/sh\nprintf 'level=info msg=x\nfailed to start daemon: no NAT\nlevel=info msg=y\n'";
+        machine.systemd = Systemd {
+            systemctl: program(&directory.path().join("fails"), fails),
+            journalctl: program(&directory.path().join("log"), log),
+        };
+        let why = machine.start().await.unwrap_err().to_string();
+        let end = "exited with error code.; Docker's log ends with: failed to start daemon: no NAT";
+        assert!(why.ends_with(end), "{why}");
+        assert_eq!(
+            machine.engine_failure().await.unwrap(),
+            "failed to start daemon: no NAT"
+        );
+        machine.systemd.systemctl = "false";
+        assert_eq!(machine.engine_failure().await, None);
     }
 
     const SHOW: &str = "show -p LoadState kit-boot.service";
@@ -437,6 +446,11 @@ mod tests {
         systemd.stop().await.unwrap();
         assert!(!may_start.exists());
         systemd.stop().await.unwrap();
-        assert_eq!(asked(), ["start docker", "stop docker", "stop docker"]);
+        let stop = "stop docker.socket docker.service";
+        let reset = "reset-failed docker.service docker.socket";
+        assert_eq!(
+            asked(),
+            [reset, "start --job-mode=fail docker.service", stop, stop]
+        );
     }
 }

@@ -219,7 +219,7 @@ fn call(number: u64) -> Call {
 }
 
 fn open() -> LeaseGuard {
-    LeaseGuard::lease(Lease {
+    LeaseGuard::Lease(Lease {
         epoch: Epoch(1),
         not_after: BootInstant::from_millis(10_000),
     })
@@ -262,7 +262,7 @@ async fn lease_is_checked_right_before_sending() {
         async move { executor.send(call(1)).await }
     });
     tokio::time::sleep(Duration::from_secs(1)).await;
-    executor.publish(LeaseGuard::closed());
+    executor.publish(LeaseGuard::Closed);
     assert!(
         matches!(outcome(sending.await.unwrap()), Outcome::NotSent(_)),
         "the lease was valid when the request began"
@@ -439,7 +439,9 @@ async fn new_machine_gets_ticket_except_during_recovery() {
         ..request.boot.clone()
     };
     assert_eq!(world.told.lock().take(), Some(expected));
-    executor.publish(LeaseGuard::recovery(BootInstant::from_millis(10_000)));
+    executor.publish(LeaseGuard::Recovery {
+        not_after: BootInstant::from_millis(10_000),
+    });
     assert_eq!(
         outcome(executor.send(create_machine(Authority::Recovery)).await),
         Outcome::Done

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use kit_graph::GraphError;
-use kit_model::{EffectError, ProviderError, SpecError, StoreError};
+use kit_model::{EffectError, ProviderError, StoreError};
 use kit_swarm::EngineError;
 use thiserror::Error;
+
+use crate::RevisionError;
 
 /// Reason why the join service cannot decide now. The machine asks again.
 #[derive(Debug, Error)]
@@ -17,9 +18,7 @@ pub(crate) enum JoinServiceError {
     #[error(transparent)]
     Provider(#[from] ProviderError),
     #[error(transparent)]
-    Graph(#[from] GraphError),
-    #[error(transparent)]
-    Spec(#[from] SpecError),
+    Revision(#[from] RevisionError),
     /// Error of an observation that the reports of a batch share.
     #[error(transparent)]
     Shared(#[from] Arc<Self>),
@@ -30,8 +29,6 @@ pub(crate) enum JoinServiceError {
     ProviderTimeout,
     #[error("the cluster state does not exist yet")]
     NoState,
-    #[error("cannot read the cluster state")]
-    StateNotRead,
     #[error("the cluster state does not have it as a member of its service")]
     NoMembers,
     #[error("cannot tell if the cluster state was written: {0}")]

@@ -9,7 +9,7 @@ mod peer_events;
 mod refusals;
 mod worker;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,23 +22,25 @@ use kit_join::{
     Answer, JoinHandler, NodeAnswer, NodeIdentity, NodeRequest, PORT, Rejected, Request,
 };
 use kit_model::{
-    Address, BootDocument, Level, NodeRole, Policy, Role, Spec, StoreError, SwarmPin, TicketKey,
+    Address, BootDocument, Generation, Level, NodeRole, Policy, Role, Spec, StoreError, SwarmPin,
+    TicketKey,
 };
 use kit_swarm::{EngineError, ManagerEngine};
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
 use kit_system::machine::{ENGINE_STATE, MONITOR_FILE};
 use kit_system::own_program::{OWN_PROGRAM, own_sha256};
-use kit_system::{OperatorError, own_address};
-use peer_events::PeerEvents;
-use refusals::Refusals;
+use kit_system::{OperatorError, codes, own_address};
+use parking_lot::Mutex;
+use refusals::{REFUSED, Refusals};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OnceCell, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use worker::{JoinWorker, QueuedRequest};
+use worker::QueuedRequest;
 
 use crate::controller::Context;
-use crate::monitor::Monitor;
+use crate::monitor::{Monitor, PublishedMonitor};
+use crate::paced_listing::PacedListing;
 use crate::this_machine::ThisMachine;
 
 /// Interval between attempts to listen, if the machine does not have its IP address yet.
@@ -95,19 +97,26 @@ impl Tokens for ManagerEngine {
 
 pub struct JoinService {
     /// The boot document of this machine, with the managers' IP addresses.
-    pub(crate) document: BootDocument,
-    /// Directory with the certificate of its node.
-    pub(crate) certificates: PathBuf,
-    pub(crate) context: Context,
-    pub(crate) tokens: Arc<dyn Tokens>,
-    /// The specification when the service started, with the managers.
-    pub(crate) spec: Arc<Spec>,
-    pub(crate) policy: Policy,
-    pub(crate) reporter: Arc<EventReporter>,
+    document: BootDocument,
+    context: Context,
+    tokens: Arc<dyn Tokens>,
+    policy: Policy,
+    /// The controller's log.
+    log: EventLog,
+    events: Arc<dyn EventSink>,
     /// Reports of machines that did not start Docker.
-    pub(crate) findings: BootReports,
+    boot_reports: BootReports,
     /// Receiver of the requests of nodes.
     pub monitor: Arc<Monitor>,
+    /// The last known revision, with the managers.
+    spec: Mutex<Arc<Spec>>,
+    /// The revisions that were read last.
+    specs: Mutex<Vec<Arc<Spec>>>,
+    key: OnceCell<TicketKey>,
+    refusals: Mutex<Refusals>,
+    /// The last sender of a report for each slot that a listing has confirmed.
+    listed_senders: Mutex<BTreeMap<Address, (Generation, IpAddr)>>,
+    listing: PacedListing,
 }
 
 impl JoinService {
@@ -124,28 +133,47 @@ impl JoinService {
         directory: &Path,
         events: Arc<dyn EventSink>,
     ) -> Result<Self, OperatorError> {
-        let document = machine.read_boot_document()?;
-        let (member, clock) = (document.address.clone(), Arc::clone(&context.clock));
-        let certificates = Path::new(ENGINE_STATE).join("swarm/certificates");
-        let mut monitor = Monitor::new(certificates.clone());
-        monitor.traffic = machine.traffic.clone();
-        monitor.restore(MONITOR_FILE.as_ref());
+        let former = PublishedMonitor::read(MONITOR_FILE.as_ref());
         Ok(Self {
-            monitor: Arc::new(monitor),
-            document,
-            findings: machine.findings.clone(),
-            certificates,
-            tokens: manager,
-            spec,
-            policy: Policy::default(),
-            reporter: Arc::new(EventReporter {
-                member,
-                clock,
-                log: EventLog::in_directory(directory),
-                events,
-            }),
+            document: machine.read_boot_document()?,
             context,
+            tokens: manager,
+            policy: Policy::default(),
+            log: EventLog::in_directory(directory),
+            events,
+            boot_reports: machine.findings.clone(),
+            monitor: Arc::new(Monitor::new(
+                certificates(),
+                former,
+                machine.traffic.clone(),
+            )),
+            spec: Mutex::new(spec),
+            specs: Mutex::default(),
+            key: OnceCell::new(),
+            refusals: Mutex::default(),
+            listed_senders: Mutex::default(),
+            listing: PacedListing::default(),
         })
+    }
+
+    fn spec(&self) -> Arc<Spec> {
+        Arc::clone(&self.spec.lock())
+    }
+
+    /// Returns the key of the join tickets.
+    async fn key(&self) -> Result<&TicketKey, StoreError> {
+        self.key.get_or_try_init(|| self.tokens.ticket_key()).await
+    }
+
+    /// Reports an event to the controller's log and to `events`.
+    fn emit(&self, level: Level, kind: &str, address: Option<&Address>, what: String) {
+        let mut report = report(level, kind, what);
+        report.address = address.cloned();
+        let member = Some(self.document.address.clone());
+        let mut record = EventRecord::new(self.context.clock.now().wall, member, report);
+        record.code = (kind == REFUSED).then(|| codes::TICKET_REFUSED.to_owned());
+        self.log.event(&record);
+        self.events.event(&record);
     }
 
     /// Runs until it is dropped. Continues after errors.
@@ -159,9 +187,7 @@ impl JoinService {
                 let what = format!(
                     "the join service crashed because of a bug in kitc; restarting it: {error}"
                 );
-                join_service
-                    .reporter
-                    .emit(Level::Error, "restart", None, what);
+                join_service.emit(Level::Error, "restart", None, what);
             }
             sleep(RESTART_AFTER).await;
         }
@@ -169,23 +195,17 @@ impl JoinService {
 
     async fn work(self: Arc<Self>) {
         let (own, listener) = self.listen().await;
-        let (request_sender, asking) = mpsc::channel(MAX_WAITING);
-        let refusals = Arc::new(Refusals::of(Arc::clone(&self.reporter)));
-        let join_worker = JoinWorker::new(own, &self, Arc::clone(&refusals));
-        let peers = Arc::new(PeerEvents::new(Arc::clone(&self)));
-        let spec = join_worker.watch_spec();
-        let queue = Arc::new(JoinQueue {
-            requests: request_sender,
-            refusals,
-            spec: spec.clone(),
-            peers: Some(Arc::clone(&peers)),
-            monitor: Arc::clone(&self.monitor),
-        });
+        let (requests, asking) = mpsc::channel(MAX_WAITING);
+        let service = Arc::clone(&self);
         // All end together.
         tokio::join!(
-            join_worker.work(asking),
-            kit_join::serve(listener, self.certificates.clone(), queue),
-            peers.copy(own, spec),
+            self.answer_queue(own, asking),
+            kit_join::serve(
+                listener,
+                certificates(),
+                Arc::new(JoinQueue { requests, service })
+            ),
+            self.copy_events(own),
             self.monitor.publish(MONITOR_FILE.as_ref())
         );
     }
@@ -205,7 +225,7 @@ impl JoinService {
             };
             if !reported {
                 let what = format!("new machines cannot join through this manager: {failed}");
-                self.reporter.emit(Level::Warn, "tickets", None, what);
+                self.emit(Level::Warn, "tickets", None, what);
                 reported = true;
             }
             sleep(LISTEN_EVERY).await;
@@ -213,55 +233,53 @@ impl JoinService {
     }
 }
 
+/// Returns the directory with the certificate of this node.
+fn certificates() -> PathBuf {
+    Path::new(ENGINE_STATE).join("swarm/certificates")
+}
+
 /// Queue for requests, which are answered one after another.
-pub(crate) struct JoinQueue {
-    pub(crate) requests: mpsc::Sender<QueuedRequest>,
-    pub(crate) refusals: Arc<Refusals>,
-    /// The last known revision.
-    pub(crate) spec: watch::Receiver<Arc<Spec>>,
-    /// Answers requests for events, which need no leader.
-    pub(crate) peers: Option<Arc<PeerEvents>>,
-    pub(crate) monitor: Arc<Monitor>,
+struct JoinQueue {
+    requests: mpsc::Sender<QueuedRequest>,
+    service: Arc<JoinService>,
 }
 
 #[async_trait]
 impl JoinHandler for JoinQueue {
     async fn answer(&self, request: Request, from: IpAddr) -> Answer {
-        if let Some((peers, after)) = self.peers.as_ref().zip(request.events_after) {
-            let spec = Arc::clone(&self.spec.borrow());
-            return peers.answer(&request, after, from, &spec).await;
+        // Requests for events need no leader.
+        if let Some(after) = request.events_after {
+            return self.service.answer_peer(&request, after, from).await;
         }
         let (answer, answered) = oneshot::channel();
-        let busy = || Answer::try_again("busy", "the manager is busy");
-        if self
-            .requests
-            .try_send(QueuedRequest {
-                request,
-                from,
-                answer,
-            })
-            .is_err()
-        {
-            return busy();
-        }
-        answered.await.unwrap_or_else(|_| busy())
+        // A full queue drops the request, with the sender of its answer.
+        let _ = self.requests.try_send(QueuedRequest {
+            request,
+            from,
+            answer,
+        });
+        answered
+            .await
+            .unwrap_or_else(|_| Answer::try_again("busy", "the manager is busy"))
     }
 
     fn answer_node(&self, request: NodeRequest, sender: NodeIdentity, from: IpAddr) -> NodeAnswer {
-        let spec = Arc::clone(&self.spec.borrow());
+        let spec = self.service.spec();
         let managers = spec.manager_ips();
-        self.monitor
+        self.service
+            .monitor
             .answer(request, (sender, from), (&spec.monitoring, &managers))
     }
 
     fn rejected(&self, from: IpAddr, why: Rejected) {
-        self.refusals.emit(None, from, why.code(), &why.to_string());
+        self.service
+            .log_refusal(None, from, why.code(), &why.to_string());
     }
 
     /// Kit repairs a stateful member that stops reporting, and needs its managers most. Workers are
     /// left out, because any task can use their address.
     fn is_reserved(&self, from: IpAddr) -> bool {
-        let spec = self.spec.borrow();
+        let spec = self.service.spec();
         let groups = spec
             .groups
             .values()
@@ -276,36 +294,6 @@ impl JoinHandler for JoinQueue {
         own_sha256()
             .is_ok_and(|own| own == sha256)
             .then(|| OWN_PROGRAM.into())
-    }
-}
-
-/// Reporter of events, to the controller's log and to `events`.
-pub(crate) struct EventReporter {
-    pub(crate) member: Address,
-    pub(crate) clock: Arc<dyn kit_system::clock::Clock>,
-    pub(crate) log: EventLog,
-    pub(crate) events: Arc<dyn EventSink>,
-}
-
-impl EventReporter {
-    fn emit(&self, level: Level, kind: &str, address: Option<&Address>, what: String) {
-        self.report_with_code(level, kind, address, what, None);
-    }
-
-    fn report_with_code(
-        &self,
-        level: Level,
-        kind: &str,
-        address: Option<&Address>,
-        what: String,
-        code: Option<&str>,
-    ) {
-        let mut report = report(level, kind, what);
-        report.address = address.cloned();
-        let mut record = EventRecord::new(self.clock.now().wall, Some(self.member.clone()), report);
-        record.code = code.map(str::to_owned);
-        self.log.event(&record);
-        self.events.event(&record);
     }
 }
 

@@ -1,15 +1,14 @@
 //! Copies of the events of the other managers, so that each manager can show those of the whole
-//! cluster, also of a manager that is gone.
+//! cluster, also of a manager that is gone. A manager proves who it is with the join ticket of its
+//! member, and with its IP address.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use kit_join::{Answer, PORT, Request, ask};
-use kit_model::{BootDocument, MemberSpec, Nonce, Spec, SwarmPin, Ticket, TicketKey, Timestamp};
+use kit_model::{BootDocument, MemberSpec, Nonce, Spec, SwarmPin, Ticket, Timestamp};
 use kit_system::event_log::{EventLog, EventSink as _};
-use tokio::sync::{OnceCell, watch};
 use tokio::time::sleep;
 
 use super::JoinService;
@@ -21,13 +20,6 @@ const COPY_EVERY: Duration = Duration::from_secs(5);
 /// all events of that time must be written.
 const COMPLETE_AFTER: Duration = Duration::from_secs(1);
 
-/// Both sides of the exchange. A manager proves who it is with the join ticket of its member, and
-/// with its IP address.
-pub(crate) struct PeerEvents {
-    service: Arc<JoinService>,
-    key: OnceCell<TicketKey>,
-}
-
 /// Returns the managers of a revision.
 fn managers(spec: &Spec) -> impl Iterator<Item = &MemberSpec> {
     spec.managers()
@@ -35,63 +27,48 @@ fn managers(spec: &Spec) -> impl Iterator<Item = &MemberSpec> {
         .filter_map(|address| spec.members.get(address))
 }
 
-impl PeerEvents {
-    pub(super) fn new(service: Arc<JoinService>) -> Self {
-        Self {
-            service,
-            key: OnceCell::new(),
-        }
-    }
-
-    async fn key(&self) -> Option<&TicketKey> {
-        self.key
-            .get_or_try_init(|| self.service.tokens.ticket_key())
-            .await
-            .ok()
-    }
-
-    /// Answers the request of another manager of `spec` for the events after a time.
-    pub(super) async fn answer(
+impl JoinService {
+    /// Answers the request of another manager for the events after a time.
+    pub(super) async fn answer_peer(
         &self,
         request: &Request,
         after: Timestamp,
         from: IpAddr,
-        spec: &Spec,
     ) -> Answer {
-        let is_manager = managers(spec)
+        let is_manager = managers(&self.spec())
             .any(|member| member.address == request.address && member.ip == Some(from));
         let has_ticket = |key| {
             request.ticket.is_of(
                 key,
-                &self.service.document.uid,
+                &self.document.uid,
                 &request.address,
                 request.generation,
             )
         };
-        if !is_manager || !self.key().await.is_some_and(has_ticket) {
+        if !is_manager || !self.key().await.is_ok_and(has_ticket) {
             return Answer::try_again("wrong-ticket", "only managers may read events");
         }
-        let until = self.service.reporter.clock.now().wall - COMPLETE_AFTER;
-        let mut events = self.service.reporter.log.newest();
+        let until = self.context.clock.now().wall - COMPLETE_AFTER;
+        let mut events = self.log.newest();
         events.retain(|event| after < event.at && event.at <= until);
-        Answer::Events(events)
+        Answer::Events { events }
     }
 
     /// Copies the new events of all other managers, until it is dropped. One that does not answer
     /// is asked again in the next round.
-    pub(super) async fn copy(&self, own: IpAddr, spec: watch::Receiver<Arc<Spec>>) {
+    pub(super) async fn copy_events(&self, own: IpAddr) {
         let mut copies: BTreeMap<IpAddr, (EventLog, Timestamp)> = BTreeMap::new();
         let mut pin: Option<SwarmPin> = None;
         loop {
             sleep(COPY_EVERY).await;
             if pin.is_none() {
                 // Managers come and go, so any certificate of a manager of this Swarm is good.
-                pin = self.service.tokens.pin().await.ok().map(|pin| SwarmPin {
+                pin = self.tokens.pin().await.ok().map(|pin| SwarmPin {
                     managers: Vec::new(),
                     ..pin
                 });
             }
-            let (Some(key), Some(trusted)) = (self.key().await, pin.clone()) else {
+            let (Ok(key), Some(trusted)) = (self.key().await, pin.clone()) else {
                 continue;
             };
             let BootDocument {
@@ -99,7 +76,7 @@ impl PeerEvents {
                 address,
                 generation,
                 ..
-            } = &self.service.document;
+            } = &self.document;
             let ticket = Ticket::of(key, uid, address, *generation);
             let request = Request::new(
                 uid.clone(),
@@ -108,13 +85,13 @@ impl PeerEvents {
                 ticket,
                 Nonce::new([0; 16]),
             );
-            let spec = Arc::clone(&spec.borrow());
+            let spec = self.spec();
             for peer in managers(&spec) {
                 let Some(ip) = peer.ip.filter(|ip| *ip != own) else {
                     continue;
                 };
                 let (copy, last) = copies.entry(ip).or_insert_with(|| {
-                    let copy = self.service.reporter.log.copy_of(&peer.address);
+                    let copy = self.log.copy_of(&peer.address);
                     let last = copy
                         .newest()
                         .last()
@@ -123,7 +100,7 @@ impl PeerEvents {
                 });
                 let request = request.clone().for_events(*last);
                 match ask(SocketAddr::new(ip, PORT), Some(own), &trusted, &request).await {
-                    Ok(Answer::Events(events)) => {
+                    Ok(Answer::Events { events }) => {
                         *last = events
                             .iter()
                             .map(|event| event.at)

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{Address, BootInstant, Level};
-use kit_system::codes;
-use parking_lot::Mutex;
 
-use super::EventReporter;
+use super::JoinService;
+
+/// Kind of their events.
+pub(super) const REFUSED: &str = "ticket-refused";
 
 /// Interval after which the same refusal is logged again.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
@@ -17,29 +17,22 @@ const LOG_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum number of different refusals during this interval. More are not logged.
 const MAX_LOGGED: usize = 256;
 
-/// IP address, member and reason.
-type Refusal = (IpAddr, Option<Address>, String);
+/// Recently logged refusals, by IP address, member and reason.
+pub(super) type Refusals = BTreeMap<(IpAddr, Option<Address>, String), BootInstant>;
 
-/// Recently logged refusals.
-pub(crate) struct Refusals {
-    reporter: Arc<EventReporter>,
-    reported: Mutex<BTreeMap<Refusal, BootInstant>>,
-}
-
-impl Refusals {
-    pub(crate) fn of(reporter: Arc<EventReporter>) -> Self {
-        Self {
-            reporter,
-            reported: Mutex::default(),
-        }
-    }
-
+impl JoinService {
     /// Logs the refusal of a request from `from`. `address` is the member if the request had a
     /// valid ticket.
-    pub(crate) fn emit(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
-        let now = self.reporter.clock.now().boot;
+    pub(super) fn log_refusal(
+        &self,
+        address: Option<&Address>,
+        from: IpAddr,
+        code: &str,
+        why: &str,
+    ) {
+        let now = self.context.clock.now().boot;
         {
-            let mut reported = self.reported.lock();
+            let mut reported = self.refusals.lock();
             reported.retain(|_, reported_at| now - *reported_at < LOG_INTERVAL);
             let key = (from, address.cloned(), code.to_owned());
             if reported.contains_key(&key) || reported.len() >= MAX_LOGGED {
@@ -49,12 +42,6 @@ impl Refusals {
         }
         // Nodes also send their facts to the join service.
         let what = format!("the join service refused a request from {from}: {why} ({code})");
-        self.reporter.report_with_code(
-            Level::Warn,
-            "ticket-refused",
-            address,
-            what,
-            Some(codes::TICKET_REFUSED),
-        );
+        self.emit(Level::Warn, REFUSED, address, what);
     }
 }

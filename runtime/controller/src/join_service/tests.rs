@@ -381,14 +381,7 @@ impl TestService {
             host: Arc::clone(&world) as _,
             clock: Arc::clone(&world) as _,
         };
-        let reporter = Arc::new(EventReporter {
-            member: "managers.m1".into(),
-            clock: Arc::clone(&world) as _,
-            log: EventLog::in_directory(directory.path()),
-            events: Arc::clone(&world) as _,
-        });
         let spec = Arc::new(kit_model::Spec::from_graph(&graph).unwrap());
-        let refusals = Arc::new(Refusals::of(Arc::clone(&reporter)));
         let findings = BootReports::default();
         let document = BootDocument {
             uid: UID.into(),
@@ -410,18 +403,22 @@ impl TestService {
             health: false,
             join: None,
         };
-        let service = JoinService {
-            monitor: Arc::new(crate::Monitor::new(PathBuf::new())),
+        let service = Arc::new(JoinService {
             document,
-            certificates: directory.path().to_owned(),
             context,
             tokens: Arc::clone(&world) as _,
-            spec,
             policy: Policy::default(),
-            reporter,
-            findings: findings.clone(),
-        };
-        let join_worker = JoinWorker::new(ip(101), &service, Arc::clone(&refusals));
+            log: EventLog::in_directory(directory.path()),
+            events: Arc::clone(&world) as _,
+            boot_reports: findings.clone(),
+            monitor: Arc::default(),
+            spec: spec.into(),
+            specs: Default::default(),
+            key: OnceCell::new(),
+            refusals: Default::default(),
+            listed_senders: Default::default(),
+            listing: PacedListing::default(),
+        });
         let (asked, asking) = mpsc::channel(MAX_WAITING);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let at = listener.local_addr().unwrap();
@@ -429,15 +426,12 @@ impl TestService {
             listener,
             directory.path().to_owned(),
             Arc::new(JoinQueue {
-                monitor: Arc::clone(&service.monitor),
                 requests: asked,
-                refusals,
-                spec: join_worker.watch_spec(),
-                peers: None,
+                service: Arc::clone(&service),
             }) as _,
         );
         let running = vec![
-            tokio::spawn(join_worker.work(asking)),
+            tokio::spawn(async move { service.answer_queue(ip(101), asking).await }),
             tokio::spawn(serving),
         ];
         Self {
@@ -799,7 +793,7 @@ async fn used_token_is_rotated_after_the_machine_joined() {
 async fn machine_gets_only_the_secrets_of_its_setup() {
     let service = TestService::begin().await;
     let worker = |nonce: u8| request("workers.1", ("workers.1", 4), nonce);
-    let Answer::Secrets(secrets) = service.ask(7, &worker(1).for_secrets()).await else {
+    let Answer::Secrets { secrets } = service.ask(7, &worker(1).for_secrets()).await else {
         panic!("refused")
     };
     let names: Vec<(&str, &str)> = secrets
@@ -807,7 +801,7 @@ async fn machine_gets_only_the_secrets_of_its_setup() {
         .map(|(name, text)| (name, text.expose()))
         .collect();
     assert_eq!(names, [("token", SECRET)]);
-    let Answer::Secrets(none) = service
+    let Answer::Secrets { secrets: none } = service
         .ask(102, &request("managers.m2", M2, 1).for_secrets())
         .await
     else {
@@ -873,13 +867,13 @@ async fn boot_report_is_stored_and_changes_nothing() {
         Ordering::SeqCst,
     );
     let report = |found: &BootReport| request("managers.m2", M2, 1).reporting(found.clone());
-    assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored);
+    assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored {});
     assert_eq!(
         service.findings.all(),
         [("managers.m2".into(), lost.clone())]
     );
-    assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored);
-    assert_eq!(service.ask(102, &report(&refused)).await, Answer::Stored);
+    assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored {});
+    assert_eq!(service.ask(102, &report(&refused)).await, Answer::Stored {});
     let [(_, BootReport::Refused(why))] = &service.findings.all()[..] else {
         panic!("{:?}", service.findings)
     };
@@ -980,12 +974,12 @@ async fn only_the_current_machine_may_report() {
     }
     assert_eq!((service.findings.all(), listed()), (vec![], at_once + 2));
     // A machine with an open operation need not be listed, and a listed one needs no operation.
-    assert_eq!(service.ask(102, &report(4)).await, Answer::Stored);
+    assert_eq!(service.ask(102, &report(4)).await, Answer::Stored {});
     assert_eq!(listed(), at_once + 2);
     service
         .journal(|cluster_state| cluster_state.operations.clear())
         .await;
-    assert_eq!(service.ask(102, &report(4)).await, Answer::Stored);
+    assert_eq!(service.ask(102, &report(4)).await, Answer::Stored {});
     assert_eq!((service.findings.all().len(), listed()), (1, at_once + 3));
     // Reports of one batch share a listing. The report of a replaced machine is refused, and its
     // earlier one is deleted.
@@ -996,7 +990,7 @@ async fn only_the_current_machine_may_report() {
     let answers = tokio::join!(service.refused(102, &former), service.refused(102, &other));
     assert_eq!(answers, (no_machine.clone(), no_machine));
     assert_eq!(service.findings.all(), []);
-    assert_eq!(service.ask(102, &report(5)).await, Answer::Stored);
+    assert_eq!(service.ask(102, &report(5)).await, Answer::Stored {});
     // A machine that is missing in an incomplete listing may exist.
     service.world.inventory.lock().unwrap().complete = false;
     assert_eq!(service.refused(102, &report(4)).await.0, "partial-listing");
@@ -1015,7 +1009,7 @@ async fn rebalance_report_needs_the_listed_address() {
             ("other-address".to_owned(), false)
         );
     }
-    assert_eq!(service.ask(7, &report(4)).await, Answer::Stored);
+    assert_eq!(service.ask(7, &report(4)).await, Answer::Stored {});
 }
 
 #[tokio::test]
@@ -1027,7 +1021,7 @@ async fn counted_machine_reports_its_setup_from_the_listed_address() {
         service.refused(8, &report).await,
         ("other-address".to_owned(), false)
     );
-    assert_eq!(service.ask(7, &report).await, Answer::Stored);
+    assert_eq!(service.ask(7, &report).await, Answer::Stored {});
     assert_eq!(service.findings.all(), [("workers.1".into(), setup)]);
 }
 
@@ -1061,9 +1055,9 @@ async fn health_report_needs_the_listed_address_and_one_listing() {
         service.refused(8, &report).await,
         ("other-address".to_owned(), false)
     );
-    assert_eq!(service.ask(7, &report).await, Answer::Stored);
+    assert_eq!(service.ask(7, &report).await, Answer::Stored {});
     let listings = service.world.listed.load(Ordering::SeqCst);
-    assert_eq!(service.ask(7, &report).await, Answer::Stored);
+    assert_eq!(service.ask(7, &report).await, Answer::Stored {});
     assert_eq!(service.world.listed.load(Ordering::SeqCst), listings);
     assert_eq!(service.findings.all(), [], "no update waits for it");
 }

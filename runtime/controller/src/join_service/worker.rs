@@ -2,33 +2,29 @@
 //! of the cluster state, and then the answers. Between these batches, it rotates join tokens that
 //! were used.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kit_graph::{Graph, Script, Secrets};
+use kit_graph::{Secrets, Value};
 use kit_join::{Answer, JoinGrant, Request};
 use kit_model::{
-    Address, BootReport, BootStage, ClusterState, ClusterUid, CommitResult, Generation, Inventory,
-    Leadership, Level, Machine, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders,
-    ServiceReport, Spec, StateVersion, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
+    Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership,
+    Level, Machine, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport,
+    Spec, StateVersion, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
     JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
     service_reports, tokens_rotated, tokens_to_rotate,
 };
 use kit_swarm::failpoints::{Point, fail_point};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OnceCell, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::boot_reports::BootReports;
+use super::JoinService;
 use super::error::JoinServiceError;
-use super::refusals::Refusals;
-use super::{EventReporter, JoinService, Tokens};
-use crate::controller::Context;
-use crate::paced_listing::{PacedListing, SwarmFingerprint};
+use crate::paced_listing::SwarmFingerprint;
 
 /// Pause between batches, so that more requests share one write, and the controller can write the
 /// cluster state in between.
@@ -59,70 +55,29 @@ pub(crate) struct QueuedRequest {
 enum RequestResult {
     /// The machine may join, once the cluster state is written.
     Redeemed(NodeRole),
-    /// The machine gets the secrets that its `setup` reads: their names and known fingerprints.
-    Secrets(BTreeMap<String, Option<String>>),
+    /// The machine gets the secrets that its `setup` reads in this revision.
+    Secrets(Arc<Spec>),
     Refused(TicketRejected),
     /// Temporary error.
     Failed(String),
 }
 
+/// Machines, and the nodes that they identify.
+type Seen = (Arc<Inventory>, SwarmView);
+
 /// Observations that the reports of one batch share. Each is made once, when it is needed.
 #[derive(Default)]
 struct BatchContext {
-    cluster_state: Option<Result<Versioned<ClusterState>, Arc<JoinServiceError>>>,
-    seen: Option<Result<(Inventory, SwarmView), Arc<JoinServiceError>>>,
-    pin: Option<SwarmPin>,
+    cluster_state: OnceCell<Result<Versioned<ClusterState>, Arc<JoinServiceError>>>,
+    seen: OnceCell<Result<Seen, Arc<JoinServiceError>>>,
+    pin: OnceCell<SwarmPin>,
 }
 
-pub(crate) struct JoinWorker {
-    own: IpAddr,
-    context: Context,
-    tokens: Arc<dyn Tokens>,
-    /// The specification, with the managers.
-    spec: Arc<Spec>,
-    spec_read: Instant,
-    /// The same, for the server.
-    shared_spec: watch::Sender<Arc<Spec>>,
-    specs: Vec<(RevisionId, Arc<Spec>)>,
-    policy: Policy,
-    reporter: Arc<EventReporter>,
-    refusals: Arc<Refusals>,
-    boot_reports: BootReports,
-    key: Option<TicketKey>,
-    /// The last sender of a report for each slot that a listing has confirmed.
-    listed_senders: BTreeMap<Address, (Generation, IpAddr)>,
-    listing: PacedListing,
-}
-
-impl JoinWorker {
-    pub(crate) fn new(own: IpAddr, service: &JoinService, refusals: Arc<Refusals>) -> Self {
-        Self {
-            own,
-            context: service.context.clone(),
-            tokens: Arc::clone(&service.tokens),
-            shared_spec: watch::Sender::new(Arc::clone(&service.spec)),
-            spec: Arc::clone(&service.spec),
-            specs: Vec::new(),
-            policy: service.policy.clone(),
-            reporter: Arc::clone(&service.reporter),
-            refusals,
-            boot_reports: service.findings.clone(),
-            key: None,
-            listed_senders: BTreeMap::new(),
-            listing: PacedListing::default(),
-            spec_read: Instant::now(),
-        }
-    }
-
-    /// Returns the last revision that this worker has read, now and later.
-    pub(crate) fn watch_spec(&self) -> watch::Receiver<Arc<Spec>> {
-        self.shared_spec.subscribe()
-    }
-
-    /// Runs until the queue is closed.
-    pub(crate) async fn work(mut self, mut queue: mpsc::Receiver<QueuedRequest>) {
+impl JoinService {
+    /// Answers requests until the queue is closed. `own` is the IP address of this manager.
+    pub(super) async fn answer_queue(&self, own: IpAddr, mut queue: mpsc::Receiver<QueuedRequest>) {
         let mut tokens_at = Instant::now() + TOKENS_EVERY;
-        let mut trouble = None;
+        let (mut trouble, mut spec_read) = (None, Instant::now());
         loop {
             // Before the requests, so that constant requests do not prevent the rotation.
             if Instant::now() >= tokens_at {
@@ -134,10 +89,16 @@ impl JoinWorker {
                     .map(|error| error.to_string());
                 if let Some(why) = failed.as_ref().filter(|why| trouble.as_ref() != Some(*why)) {
                     let what = format!("cannot rotate the Swarm's join tokens yet: {why}");
-                    self.reporter.emit(Level::Warn, "tokens", None, what);
+                    self.emit(Level::Warn, "tokens", None, what);
                 }
                 trouble = failed;
-                self.refresh_spec().await;
+                // So a manager that does not lead learns of new managers, too.
+                if spec_read.elapsed() >= SPEC_EVERY {
+                    spec_read = Instant::now();
+                    if let Ok(Ok(state)) = timeout(TOKENS_EVERY, self.existing_state()).await {
+                        self.follow_revision(&state.value).await;
+                    }
+                }
                 tokens_at = Instant::now() + TOKENS_EVERY;
             }
             match timeout_at(tokens_at, queue.recv()).await {
@@ -146,8 +107,7 @@ impl JoinWorker {
                     while let Ok(next) = queue.try_recv() {
                         waiting.push(next);
                     }
-                    self.answer_batch(waiting).await;
-                    self.shared_spec.send_replace(Arc::clone(&self.spec));
+                    self.answer_batch(own, waiting).await;
                     sleep(ROUND_EVERY).await;
                 }
                 Ok(None) => return,
@@ -157,11 +117,11 @@ impl JoinWorker {
     }
 
     /// Answers a batch of requests.
-    async fn answer_batch(&mut self, waiting: Vec<QueuedRequest>) {
+    async fn answer_batch(&self, own: IpAddr, waiting: Vec<QueuedRequest>) {
         let not_here = match self.context.detector.observe().await {
             Leadership::Leader => None,
             Leadership::Follower(leader) => {
-                Some(leader.and_then(|leader| self.spec.members.get(&leader)?.ip))
+                Some(leader.and_then(|leader| self.spec().members.get(&leader)?.ip))
             }
             Leadership::NoLeader(_) | Leadership::NotManager | Leadership::Unknown(_) => Some(None),
         };
@@ -171,15 +131,19 @@ impl JoinWorker {
             }
             return;
         }
-        let (reports, waiting) = waiting
+        let (reports, waiting): (Vec<_>, _) = waiting
             .into_iter()
             .partition(|queued| queued.request.found.is_some());
         // Join requests first.
-        self.let_in(waiting).await;
-        self.handle_reports(reports).await;
+        self.let_in(own, waiting).await;
+        let context = BatchContext::default();
+        for queued in reports {
+            let answer = self.handle_report(&queued, &context).await;
+            let _ = queued.answer.send(answer.unwrap_or_else(not_known));
+        }
     }
 
-    async fn let_in(&mut self, waiting: Vec<QueuedRequest>) {
+    async fn let_in(&self, own: IpAddr, waiting: Vec<QueuedRequest>) {
         if waiting.is_empty() {
             return;
         }
@@ -191,7 +155,10 @@ impl JoinWorker {
                 .collect(),
         };
         for (queued, found) in waiting.into_iter().zip(found) {
-            let answer = self.answer(&queued, found).await;
+            let answer = self
+                .answer(own, &queued, found)
+                .await
+                .unwrap_or_else(not_known);
             // If the machine is gone, it asks again and gets the same answer.
             let _ = queued.answer.send(answer);
         }
@@ -200,190 +167,127 @@ impl JoinWorker {
     /// Returns the policy with the lifetime of tickets that the committed revision needs.
     fn ticket_policy(&self) -> Policy {
         Policy {
-            ticket_lifetime: self.spec.ticket_lifetime(self.policy.ticket_lifetime),
+            ticket_lifetime: self.spec().ticket_lifetime(self.policy.ticket_lifetime),
             ..self.policy.clone()
-        }
-    }
-
-    /// Returns the key of the join tickets.
-    async fn key(&mut self) -> Result<TicketKey, JoinServiceError> {
-        Ok(match &self.key {
-            Some(key) => key.clone(),
-            None => self.key.insert(self.tokens.ticket_key().await?).clone(),
-        })
-    }
-
-    /// Handles the reports of machines that did not start Docker.
-    async fn handle_reports(&mut self, reports: Vec<QueuedRequest>) {
-        let mut context = BatchContext::default();
-        for queued in reports {
-            let answer = self.handle_report(&queued, &mut context).await;
-            let _ = queued.answer.send(answer.unwrap_or_else(not_known));
         }
     }
 
     /// Handles the report of one machine. Its ticket proves its identity, even if it is old. The
     /// report is only stored: a person must approve what follows from it.
     async fn handle_report(
-        &mut self,
+        &self,
         queued: &QueuedRequest,
-        context: &mut BatchContext,
+        context: &BatchContext,
     ) -> Result<Answer, JoinServiceError> {
-        let key = self.key().await?;
-        let join_request = join_request_of(queued, &key);
-        if let Some(why) = self.report_refusal(&join_request, queued, context).await? {
+        let join_request = join_request_of(queued, self.key().await?);
+        // Before any observation.
+        if !join_request.has_valid_ticket {
+            return Ok(self.refuse(queued, &TicketRejected::WrongTicket, false));
+        }
+        let read = || async { self.existing_state().await.map_err(Arc::new) };
+        let cluster_state = context.cluster_state.get_or_init(read).await;
+        let cluster_state = &cluster_state.as_ref().map_err(Arc::clone)?.value;
+        if let Some(why) = self
+            .report_refusal(&join_request, queued, cluster_state, context)
+            .await?
+        {
             return Ok(self.refuse(queued, &why, false));
         }
         let Some(found) = queued.request.found.clone().map(presentable) else {
-            return Ok(Answer::Stored);
+            return Ok(Answer::Stored {});
         };
         let mut script = None;
         if let BootReport::Health(..) = found {
-            script = self.awaited_health_script(&join_request, context);
+            script = self.awaited_health_script(&join_request, cluster_state);
             if script.is_none() {
-                return Ok(Answer::Stored);
+                return Ok(Answer::Stored {});
             }
         }
-        let what = match &found {
-            BootReport::Health(_, Some(why)) => why.clone(),
-            BootReport::Health(_, None) => "the script `health` has passed".to_owned(),
-            BootReport::CanRejoin => "machine boots normally".to_owned(),
-            BootReport::NewNode(reason) => format!("machine does not start Docker: {reason}"),
-            BootReport::Refused(why) => format!("machine does not start Docker: {why}"),
-            BootReport::DockerFails(why) => format!("Docker fails at every start: {why}"),
-            BootReport::Service(ServiceReport {
-                failure: Some(why), ..
-            }) => format!("service is not healthy: {why}"),
-            BootReport::Service(_) => "service is healthy".to_owned(),
-            BootReport::Rebalance(_) => {
-                "the provider recommends replacing this spot instance".to_owned()
-            }
-            BootReport::Stage(_, BootStage::Setup) => "the setup script is running".to_owned(),
-            BootReport::Stage(_, BootStage::SetupDone) => "the setup script succeeded".to_owned(),
-            BootReport::Stage(_, BootStage::Warning(why)) => why.clone(),
-            BootReport::Stage(_, BootStage::Failed(why)) => {
-                format!("boot failed, and is repeated: {why}")
-            }
-        };
+        let (level, kind, what) = describe(&found);
         let is_service = matches!(found, BootReport::Service(_));
-        let (level, kind) = match found {
-            BootReport::Service(_) => (Level::Info, "service"),
-            BootReport::Health(..) => (Level::Info, "health"),
-            BootReport::Stage(_, BootStage::Setup | BootStage::SetupDone) => {
-                (Level::Info, "boot-setup")
-            }
-            _ => (Level::Warn, "boot-finding"),
-        };
         if self
             .boot_reports
             .record(&join_request.address, join_request.generation, found)
         {
-            self.reporter
-                .emit(level, kind, Some(&join_request.address), what);
+            self.emit(level, kind, Some(&join_request.address), what);
         }
         if is_service {
-            return self.service_orders(&join_request.address, context).await;
+            let pin = context.pin.get_or_try_init(|| self.tokens.pin()).await?;
+            return self
+                .service_orders(&join_request.address, cluster_state, pin.clone())
+                .await;
         }
-        Ok(script.map_or(Answer::Stored, Answer::HealthScript))
+        Ok(script.map_or(Answer::Stored {}, |script| Answer::Health { script }))
     }
 
     /// Returns the `health` script of the committed revision, if an update waits for this machine.
     fn awaited_health_script(
         &self,
         machine: &JoinRequest,
-        context: &BatchContext,
-    ) -> Option<Box<Script>> {
-        let intent = context
-            .cluster_state
-            .as_ref()?
-            .as_ref()
-            .ok()?
-            .value
-            .intent(&machine.address)?;
+        cluster_state: &ClusterState,
+    ) -> Option<Value> {
+        let intent = cluster_state.intent(&machine.address)?;
         let is_awaited =
             intent.kind == OperationKind::Update && intent.generation == machine.generation;
         let script = self
-            .spec
+            .spec()
             .group_of(&machine.address)?
             .health
-            .as_deref()
-            .filter(|_| is_awaited)?;
-        Some(Box::new(script.clone()))
+            .as_deref()?
+            .clone();
+        is_awaited.then(|| Value::Script(Box::new(script)))
     }
 
     /// Returns the orders for the machine of a stateful service.
     async fn service_orders(
-        &mut self,
+        &self,
         address: &Address,
-        context: &mut BatchContext,
+        cluster_state: &ClusterState,
+        pin: SwarmPin,
     ) -> Result<Answer, JoinServiceError> {
-        if context.pin.is_none() {
-            context.pin = Some(self.tokens.pin().await?);
-        }
-        let (Some(Ok(cluster_state)), Some(pin)) = (&context.cluster_state, context.pin.clone())
-        else {
-            return Err(JoinServiceError::StateNotRead);
-        };
+        let committed = self.spec();
         let services = service_reports(&self.boot_reports.all());
-        let membership = membership(&cluster_state.value, &self.spec, &services, address);
+        let membership = membership(cluster_state, &committed, &services, address);
         // While an update is stopped, machines are created from the last good revision.
-        let is_stopped = |stopped: &StoppedUpdate| stopped.revision == cluster_state.value.revision;
-        let last_good = cluster_state.value.last_good.get(address.group());
+        let is_stopped = |stopped: &StoppedUpdate| stopped.revision == cluster_state.revision;
+        let last_good = cluster_state.last_good.get(address.group());
         let revision = last_good.filter(|_| {
             cluster_state
-                .value
                 .stopped_updates
                 .get(address.group())
                 .is_some_and(is_stopped)
         });
-        let authorized_keys = self.spec.monitoring.authorized_keys.clone();
-        let (managers, revision) = (
-            self.spec.manager_ips(),
-            revision.unwrap_or(&cluster_state.value.revision).clone(),
-        );
-        let spec = self.spec_of(&revision).await?;
+        let spec = self
+            .spec_of(revision.unwrap_or(&cluster_state.revision))
+            .await?;
         let service = spec
             .group_of(address)
             .and_then(|group| group.service.as_ref());
-        let (Some(membership), Some(service)) = (membership, service) else {
-            return Err(JoinServiceError::NoMembers);
-        };
-        let scripts = service.scripts.clone();
-        Ok(Answer::Orders(Box::new(ServiceOrders {
-            authorized_keys,
+        let (membership, service) = membership.zip(service).ok_or(JoinServiceError::NoMembers)?;
+        let orders = Box::new(ServiceOrders {
+            authorized_keys: committed.monitoring.authorized_keys.clone(),
             membership,
-            scripts,
-            managers,
+            scripts: service.scripts.clone(),
+            managers: committed.manager_ips(),
             pin,
-        })))
+        });
+        Ok(Answer::Orders { orders })
     }
 
-    /// Returns the reason if a report is refused. A request without a valid ticket is refused
-    /// before any observation.
+    /// Returns the reason if a report with a valid ticket is refused.
     async fn report_refusal(
-        &mut self,
+        &self,
         join_request: &JoinRequest,
         queued: &QueuedRequest,
-        context: &mut BatchContext,
+        cluster_state: &ClusterState,
+        context: &BatchContext,
     ) -> Result<Option<TicketRejected>, JoinServiceError> {
-        if !join_request.has_valid_ticket {
-            return Ok(Some(TicketRejected::WrongTicket));
-        }
-        let cluster_state = match &context.cluster_state {
-            Some(result) => result,
-            None => context
-                .cluster_state
-                .insert(self.existing_state().await.map_err(Arc::new)),
-        };
-        let cluster_state = &cluster_state.as_ref().map_err(Arc::clone)?.value;
         if join_request.uid != cluster_state.uid {
             return Ok(Some(TicketRejected::WrongTicket));
         }
-        if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
-            self.spec = spec;
-        }
+        self.follow_revision(cluster_state).await;
         let member = self
-            .spec
+            .spec()
             .members
             .get(&join_request.address)
             .and_then(|member| member.ip);
@@ -399,7 +303,7 @@ impl JoinWorker {
             }
             // These reports are frequent, so only the first one needs a listing.
             if member == Some(queued.from)
-                || self.listed_senders.get(&join_request.address) == Some(&sender)
+                || self.listed_senders.lock().get(&join_request.address) == Some(&sender)
             {
                 return Ok(None);
             }
@@ -421,7 +325,7 @@ impl JoinWorker {
             // of the machine.
             let is_own = report.generation == join_request.generation;
             let has_service = self
-                .spec
+                .spec()
                 .group_of(&join_request.address)
                 .is_some_and(|group| group.service.is_some());
             return Ok((!is_own || !has_service).then_some(TicketRejected::NotIntended));
@@ -434,12 +338,8 @@ impl JoinWorker {
         {
             return Ok(None);
         }
-        let seen = match &context.seen {
-            Some(result) => result,
-            None => context
-                .seen
-                .insert(self.observe(cluster_state).await.map_err(Arc::new)),
-        };
+        let observe = || async { self.observe(cluster_state, None).await.map_err(Arc::new) };
+        let seen = context.seen.get_or_init(observe).await;
         let (inventory, _) = seen.as_ref().map_err(Arc::clone)?;
         if needs_listing {
             let is_sender = |machine: &Machine| {
@@ -451,6 +351,7 @@ impl JoinWorker {
                 return Ok(Some(TicketRejected::OtherAddress));
             }
             self.listed_senders
+                .lock()
                 .insert(join_request.address.clone(), sender);
         }
         Ok(unlisted_refusal(inventory, join_request))
@@ -458,13 +359,13 @@ impl JoinWorker {
 
     /// Decides about join requests, and writes the cluster state before it returns.
     async fn found(
-        &mut self,
+        &self,
         waiting: &[QueuedRequest],
     ) -> Result<Vec<RequestResult>, JoinServiceError> {
         let key = self.key().await?;
         let requests: Vec<JoinRequest> = waiting
             .iter()
-            .map(|queued| join_request_of(queued, &key))
+            .map(|queued| join_request_of(queued, key))
             .collect();
         for _ in 0..MAX_WRITES {
             let Versioned {
@@ -492,35 +393,27 @@ impl JoinWorker {
 
     /// Decides about join requests. Returns the results and the new cluster state.
     async fn judged(
-        &mut self,
+        &self,
         cluster_state: &ClusterState,
         requests: &[JoinRequest],
     ) -> Result<(Vec<RequestResult>, ClusterState), JoinServiceError> {
-        // The committed revision has the managers. If it cannot be read, the last known one is
-        // used.
-        if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
-            self.spec = spec;
-        }
+        self.follow_revision(cluster_state).await;
         let policy = self.ticket_policy();
         let mut after = cluster_state.clone();
         let mut found = Vec::with_capacity(requests.len());
-        let mut seen: Option<(Inventory, SwarmView)> = None;
+        let mut seen: Option<Seen> = None;
         for one in requests {
             let now = self.context.clock.now();
-            let intent = match precheck(&after, one, &policy, now) {
+            let revision = match precheck(&after, one, &policy, now) {
                 Ok(()) => after
                     .intent(&one.address)
-                    .map(|intent| intent.revision.clone()),
+                    .ok_or(JoinServiceError::Conflict)?
+                    .revision
+                    .clone(),
                 Err(why) => {
                     found.push(RequestResult::Refused(why));
                     continue;
                 }
-            };
-            let Some(revision) = intent else {
-                found.push(RequestResult::Failed(
-                    "the cluster state changed".to_owned(),
-                ));
-                continue;
             };
             let spec = match self.spec_of(&revision).await {
                 Ok(spec) => spec,
@@ -531,7 +424,7 @@ impl JoinWorker {
             };
             let (inventory, nodes) = match &seen {
                 Some(seen) => seen,
-                None => seen.insert(self.observe(cluster_state).await?),
+                None => seen.insert(self.observe(cluster_state, None).await?),
             };
             match redeem(&after, &spec, inventory, nodes, one, &policy, now) {
                 Ok(redeemed) => {
@@ -540,9 +433,7 @@ impl JoinWorker {
                     }
                     found.push(match one.purpose {
                         JoinPurpose::ToJoin => RequestResult::Redeemed(redeemed.role),
-                        JoinPurpose::Secrets => {
-                            RequestResult::Secrets(fingerprints_of(&spec, &one.address))
-                        }
+                        JoinPurpose::Secrets => RequestResult::Secrets(Arc::clone(&spec)),
                     });
                 }
                 Err(why) => found.push(RequestResult::Refused(why)),
@@ -551,57 +442,41 @@ impl JoinWorker {
         Ok((found, after))
     }
 
-    async fn answer(&self, queued: &QueuedRequest, found: RequestResult) -> Answer {
-        let address = &queued.request.address;
-        let role = match found {
-            RequestResult::Redeemed(role) => role,
-            RequestResult::Secrets(fingerprints) => {
-                return match self.secrets(&fingerprints).await {
-                    Ok(secrets) => {
-                        let names = fingerprints.keys().join(", ");
-                        let event_text = format!(
-                            "machine at {} got the secrets of its setup script: {names}",
-                            queued.from
-                        );
-                        self.reporter
-                            .emit(Level::Info, "secrets", Some(address), event_text);
-                        Answer::Secrets(secrets)
-                    }
-                    Err(error) => not_known(error),
-                };
+    async fn answer(
+        &self,
+        own: IpAddr,
+        queued: &QueuedRequest,
+        found: RequestResult,
+    ) -> Result<Answer, JoinServiceError> {
+        let (address, ip) = (&queued.request.address, queued.from);
+        Ok(match found {
+            RequestResult::Refused(why) => self.refuse(queued, &why, why.passes()),
+            RequestResult::Failed(why) => not_known(why),
+            RequestResult::Secrets(spec) => {
+                let secrets = self.secrets(&spec, address).await?;
+                let names = spec.secrets_of(address).iter().join(", ");
+                let what = format!("machine at {ip} got the secrets of its setup script: {names}");
+                self.emit(Level::Info, "secrets", Some(address), what);
+                Answer::Secrets { secrets }
             }
-            RequestResult::Refused(why) => return self.refuse(queued, &why, why.passes()),
-            RequestResult::Failed(why) => return not_known(why),
-        };
-        match self.tokens.token(role).await {
-            Ok(token) => {
-                let what = match role {
-                    NodeRole::Manager => "a manager",
-                    NodeRole::Worker => "a worker",
-                };
-                let event_text = format!(
-                    "machine at {} used its join ticket, and joins the Swarm as {what}",
-                    queued.from
+            RequestResult::Redeemed(role) => {
+                let token = self.tokens.token(role).await?;
+                let role = name_of(&role);
+                let what = format!(
+                    "machine at {ip} used its join ticket, and joins the Swarm as a {role}"
                 );
-                self.reporter
-                    .emit(Level::Info, "let-in", Some(address), event_text);
+                self.emit(Level::Info, "let-in", Some(address), what);
                 self.boot_reports.forget(address);
                 // Docker only tries the first address, so it must be that of the leader.
-                let others = self
-                    .spec
-                    .manager_ips()
-                    .into_iter()
-                    .filter(|ip| *ip != self.own);
-                let managers = std::iter::once(self.own).chain(others).collect();
+                let managers = std::iter::once(own).chain(self.spec().manager_ips());
                 Answer::Granted(JoinGrant {
                     token,
-                    managers,
-                    ip: queued.from,
-                    data_path_ip: self.spec.data_path_ip(address),
+                    managers: managers.unique().collect(),
+                    ip,
+                    data_path_ip: self.spec().data_path_ip(address),
                 })
             }
-            Err(error) => not_known(error),
-        }
+        })
     }
 
     /// Logs the refusal of a request, and returns its answer.
@@ -609,7 +484,7 @@ impl JoinWorker {
         // Without a valid ticket, the member in the request is not logged.
         let proven = Some(&queued.request.address).filter(|_| *why != TicketRejected::WrongTicket);
         let (code, message) = (why.code().to_owned(), why.to_string());
-        self.refusals.emit(proven, queued.from, &code, &message);
+        self.log_refusal(proven, queued.from, &code, &message);
         Answer::Refused {
             code,
             message,
@@ -617,19 +492,16 @@ impl JoinWorker {
         }
     }
 
-    /// Returns the secrets with these names and fingerprints.
-    async fn secrets(
-        &self,
-        fingerprints: &BTreeMap<String, Option<String>>,
-    ) -> Result<Secrets, JoinServiceError> {
+    /// Returns the secrets that the `setup` of the machine of `address` reads.
+    async fn secrets(&self, spec: &Spec, address: &Address) -> Result<Secrets, JoinServiceError> {
         let mut secrets = Vec::new();
-        for (name, fingerprint) in fingerprints {
-            let secret = match fingerprint {
+        for name in spec.secrets_of(address) {
+            let secret = match spec.fingerprints.get(name) {
                 Some(fingerprint) => self.tokens.secret(fingerprint).await?,
                 None => None,
             };
-            let missing = || JoinServiceError::MissingSecret(name.clone());
-            secrets.push((name.clone(), secret.ok_or_else(missing)?));
+            let missing = || JoinServiceError::MissingSecret(name.to_owned());
+            secrets.push((name.to_owned(), secret.ok_or_else(missing)?));
         }
         Ok(secrets.into_iter().collect())
     }
@@ -654,7 +526,7 @@ impl JoinWorker {
         {
             return Ok(());
         }
-        let nodes = self.poll_nodes(&cluster_state.uid, version).await?;
+        let (_, nodes) = self.observe(&cluster_state, Some(version)).await?;
         let roles = tokens_to_rotate(
             &cluster_state,
             &nodes,
@@ -665,35 +537,25 @@ impl JoinWorker {
             return Ok(());
         }
         self.tokens.change(&roles).await?;
-        fail_point(Point::TokensChanged, &names_of(&roles));
-        match self
-            .context
-            .store
-            .update_state(version, &tokens_rotated(&cluster_state, &roles))
-            .await
+        let names = roles
+            .iter()
+            .map(|role| format!("{}s", name_of(role)))
+            .join(" and ");
+        fail_point(Point::TokensChanged, &names);
+        let rotated = tokens_rotated(&cluster_state, &roles);
+        // Without the commit they are rotated again, which does no harm.
+        if let CommitResult::Committed(_) = self.context.store.update_state(version, &rotated).await
         {
-            CommitResult::Committed(_) => {
-                let what = format!("rotated the Swarm's join tokens for {}", names_of(&roles));
-                self.reporter.emit(Level::Info, "tokens", None, what);
-            }
-            // They are rotated again, which does no harm.
-            CommitResult::Stale | CommitResult::Unknown(_) => {}
+            let what = format!("rotated the Swarm's join tokens for {names}");
+            self.emit(Level::Info, "tokens", None, what);
         }
         Ok(())
     }
 
-    /// Reads the committed revision every [`SPEC_EVERY`], so that a manager that does not lead
-    /// learns of new managers, too.
-    async fn refresh_spec(&mut self) {
-        if self.spec_read.elapsed() < SPEC_EVERY {
-            return;
-        }
-        self.spec_read = Instant::now();
-        if let Ok(Ok(state)) = timeout(TOKENS_EVERY, self.existing_state()).await
-            && let Ok(spec) = self.spec_of(&state.value.revision).await
-        {
-            self.shared_spec.send_replace(Arc::clone(&spec));
-            self.spec = spec;
+    /// Reads the committed revision, which has the managers. After an error, the last one stays.
+    async fn follow_revision(&self, cluster_state: &ClusterState) {
+        if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
+            *self.spec.lock() = spec;
         }
     }
 
@@ -705,22 +567,36 @@ impl JoinWorker {
             .ok_or(JoinServiceError::NoState)
     }
 
+    /// Returns the machines and the identified nodes. A check that is repeated passes the `version`
+    /// of the cluster state, and may then get an earlier listing.
     async fn observe(
         &self,
         cluster_state: &ClusterState,
-    ) -> Result<(Inventory, SwarmView), JoinServiceError> {
-        let time_limit = self.policy.call_timeout;
-        let listed = timeout(time_limit, async {
-            tokio::join!(
-                self.context.provider.list(&cluster_state.uid, &[]),
-                self.context.swarm.nodes()
-            )
-        });
-        let (inventory, nodes) = listed
-            .await
-            .map_err(|_| JoinServiceError::ProviderTimeout)?;
-        let inventory = inventory?;
-        if inventory.complete {
+        version: Option<StateVersion>,
+    ) -> Result<Seen, JoinServiceError> {
+        let (provider, uid) = (&self.context.provider, &cluster_state.uid);
+        let observation = async {
+            let nodes = async {
+                self.context
+                    .swarm
+                    .nodes()
+                    .await
+                    .map_err(JoinServiceError::Nodes)
+            };
+            let listing = provider.list(uid, &[]);
+            let Some(version) = version else {
+                let (inventory, nodes) = tokio::join!(listing, nodes);
+                return Ok((Arc::new(inventory?), nodes?));
+            };
+            let nodes = nodes.await?;
+            let pace = (provider.listing_pace(), self.context.clock.now());
+            let swarm = SwarmFingerprint::new(uid, version, &nodes);
+            let inventory = self.listing.list(pace, Some(swarm), listing).await?;
+            Ok::<_, JoinServiceError>((inventory, nodes))
+        };
+        let observed = timeout(self.policy.call_timeout, observation).await;
+        let (inventory, nodes) = observed.map_err(|_| JoinServiceError::ProviderTimeout)??;
+        if inventory.complete && version.is_none() {
             // Reports of machines that were replaced are deleted.
             self.boot_reports.retain(|address, generation| {
                 let intended = cluster_state
@@ -729,49 +605,50 @@ impl JoinWorker {
                 intended || is_listed(&inventory, address, generation)
             });
         }
-        let nodes = identify_nodes(&nodes.map_err(JoinServiceError::Nodes)?, &inventory);
+        let nodes = identify_nodes(&nodes, &inventory);
         Ok((inventory, nodes))
     }
 
-    /// Returns the identified nodes, for a check that is repeated until machines have joined.
-    async fn poll_nodes(
-        &self,
-        uid: &ClusterUid,
-        version: StateVersion,
-    ) -> Result<SwarmView, JoinServiceError> {
-        let Context {
-            provider,
-            swarm,
-            clock,
-            ..
-        } = &self.context;
-        let poll = async {
-            let nodes = swarm.nodes().await.map_err(JoinServiceError::Nodes)?;
-            let fingerprint = SwarmFingerprint::new(uid, version, &nodes);
-            let pace = (provider.listing_pace(), clock.now());
-            let inventory = self
-                .listing
-                .list(pace, Some(fingerprint), provider.list(uid, &[]))
-                .await?;
-            Ok(identify_nodes(&nodes, &inventory))
-        };
-        timeout(self.policy.call_timeout, poll)
-            .await
-            .map_err(|_| JoinServiceError::ProviderTimeout)?
-    }
-
-    async fn spec_of(&mut self, revision: &RevisionId) -> Result<Arc<Spec>, JoinServiceError> {
-        if let Some((_, spec)) = self.specs.iter().find(|(cached, _)| cached == revision) {
+    async fn spec_of(&self, revision: &RevisionId) -> Result<Arc<Spec>, JoinServiceError> {
+        if let Some(spec) = self
+            .specs
+            .lock()
+            .iter()
+            .find(|spec| spec.revision == *revision)
+        {
             return Ok(Arc::clone(spec));
         }
         let bytes = self.context.store.revision(revision).await?;
-        let graph = Graph::from_bytes(&bytes)?;
-        let spec = Arc::new(Spec::from_graph(&graph)?);
-        if self.specs.len() >= MAX_SPECS {
-            self.specs.remove(0);
-        }
-        self.specs.push((revision.clone(), Arc::clone(&spec)));
+        let spec = Arc::new(crate::spec_of(&bytes, revision)?);
+        let mut specs = self.specs.lock();
+        specs.insert(0, Arc::clone(&spec));
+        specs.truncate(MAX_SPECS);
         Ok(spec)
+    }
+}
+
+/// Returns the level, the kind and the message of the event for a report.
+fn describe(report: &BootReport) -> (Level, &'static str, String) {
+    let info = |kind, what: &str| (Level::Info, kind, what.to_owned());
+    let warn = |what: &str| (Level::Warn, "boot-finding", what.to_owned());
+    match report {
+        BootReport::Health(_, Some(why)) => info("health", why),
+        BootReport::Health(_, None) => info("health", "the script `health` has passed"),
+        BootReport::CanRejoin => warn("machine boots normally"),
+        BootReport::NewNode(why) => warn(&format!("machine does not start Docker: {why}")),
+        BootReport::Refused(why) => warn(&format!("machine does not start Docker: {why}")),
+        BootReport::DockerFails(why) => warn(&format!("Docker fails at every start: {why}")),
+        BootReport::Service(service) => match &service.failure {
+            Some(why) => info("service", &format!("service is not healthy: {why}")),
+            None => info("service", "service is healthy"),
+        },
+        BootReport::Rebalance(_) => warn("the provider recommends replacing this spot instance"),
+        BootReport::Stage(_, stage) => match stage {
+            BootStage::Setup => info("boot-setup", "the setup script is running"),
+            BootStage::SetupDone => info("boot-setup", "the setup script succeeded"),
+            BootStage::Warning(why) => warn(why),
+            BootStage::Failed(why) => warn(&format!("boot failed, and is repeated: {why}")),
+        },
     }
 }
 
@@ -813,14 +690,6 @@ fn join_request_of(queued: &QueuedRequest, key: &TicketKey) -> JoinRequest {
     }
 }
 
-/// Returns the secrets that the `setup` of the machine of `address` reads, with their fingerprints.
-fn fingerprints_of(spec: &Spec, address: &Address) -> BTreeMap<String, Option<String>> {
-    let names = spec.secrets_of(address).into_iter();
-    names
-        .map(|name| (name.to_owned(), spec.fingerprints.get(name).cloned()))
-        .collect()
-}
-
 /// True if the machine of this generation exists.
 fn is_listed(inventory: &Inventory, address: &Address, generation: Generation) -> bool {
     inventory
@@ -850,10 +719,9 @@ fn presentable(mut found: BootReport) -> BootReport {
     found
 }
 
-fn names_of(roles: &BTreeSet<NodeRole>) -> String {
-    let name = |role: &NodeRole| match role {
-        NodeRole::Manager => "managers",
-        NodeRole::Worker => "workers",
-    };
-    roles.iter().map(name).join(" and ")
+fn name_of(role: &NodeRole) -> &'static str {
+    match role {
+        NodeRole::Manager => "manager",
+        NodeRole::Worker => "worker",
+    }
 }

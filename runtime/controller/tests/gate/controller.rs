@@ -10,7 +10,7 @@ use kit_graph::Graph;
 use kit_model::{
     Address, BootDocument, BootId, BootReport, ClusterUid, Host, HostState, Policy, Spec,
 };
-use kit_swarm::{Engine, ManagerEngine, ServiceCommands};
+use kit_swarm::{Engine, ManagerEngine};
 use kit_system::clock::SystemClock;
 use kit_system::event_log::{EventRecord, EventSink};
 use tokio::sync::watch;
@@ -94,12 +94,7 @@ async fn runs_a_controller_as_child_process() {
     let graph = std::fs::read(directory.join(GRAPH)).expect("a graph");
     let graph = Graph::from_bytes(&graph).expect("a graph");
     let spec = Spec::from_graph(&graph).expect("a spec");
-    let beside = ManagerEngine::new(
-        Engine::at(socket),
-        uid.clone(),
-        Arc::new(ServiceCommands::of_systemd()),
-    )
-    .expect("it fits");
+    let beside = ManagerEngine::without_service(Engine::at(socket), uid.clone()).expect("it fits");
     let beside = Arc::new(beside);
     let controller = Controller {
         context: Context {

@@ -9,8 +9,8 @@ use kit_graph::{Graph, Group, Instance, Population, Properties, Value};
 use super::content::{content_of, with_software};
 use super::{DRAIN_TIMEOUT, ServiceScripts, secrets_of_setup};
 use crate::fields::{
-    InvalidField, Parsed, duration, from_text, number, optional, percent, public_script, record,
-    required, resolved_script,
+    InvalidField, Parsed, duration, from_text, list, number, optional, percent, public_script,
+    record, required, resolved_script,
 };
 use crate::{
     Address, Amount, Autoscale, BackupSchedule, GroupSpec, MaintenanceWindow, MemberSpec,
@@ -55,12 +55,7 @@ impl Spec {
             resources: resources.collect(),
             fingerprints: graph.fingerprints.clone(),
             moves: Arc::new(graph.moves()),
-            groups: BTreeMap::new(),
-            members: BTreeMap::new(),
-            monitoring: Default::default(),
-            swarm: Default::default(),
-            overlay_pool: None,
-            backup: None,
+            ..Self::default()
         };
         for group in &graph.groups {
             spec.add_group(group).map_err(|source| {
@@ -247,10 +242,7 @@ fn check_secrets(group: &Group, role: Role, provider: &Instance) -> Parsed<()> {
 
 /// Reads a list of lines, without the white space around each.
 fn lines(value: &Value) -> Parsed<Vec<String>> {
-    let Value::List(items) = value else {
-        return Err("expected a list".into());
-    };
-    items
+    list(value)?
         .iter()
         .map(|item| Ok(from_text::<String>(item)?.trim().to_owned()))
         .collect()

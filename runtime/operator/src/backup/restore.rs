@@ -6,7 +6,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kit_model::{Action, Address, Generation, Inventory, Spec, Step, Timestamp};
 use kit_planner::{RESTORE_PAUSE, identify_nodes, machines_outside};
-use kit_provider::Revision;
+use kit_provider::{Revision, Transport as _};
 use kit_swarm::{Backup, BackupOrigin};
 use kit_system::machine::RESTORED_BACKUP;
 use kit_system::process::RootCommand;
@@ -189,7 +189,7 @@ impl Operator {
                     .claim_cluster(self.cluster(), origin.uid.clone()),
             )
             .await?;
-            if let Some(bootstrap) = self.connection.bootstrap() {
+            if let Some(bootstrap) = self.creation() {
                 bootstrap.finish_claim(&revision).await?;
             }
         }
@@ -325,7 +325,7 @@ impl RestoreRun<'_> {
         let managers = Managers::new(operator, self.driver.spec, None);
         if let Some(archive) = &self.archive {
             let restore = RootCommand::boot("--restore").with_input(archive);
-            let sent = operator.connection.run(member, restore);
+            let sent = operator.run(member, restore);
             if let Err(error) = within(TRANSFER_TIMEOUT, sent).await {
                 if let Ok(Some(state)) = managers.read_state(member).await
                     && state.committed > Some(0)

@@ -7,7 +7,7 @@ use kit_model::{Address, BackupSchedule, Level, RevisionId, Spec, StateStore as 
 use kit_planner::RESTORE_PAUSE;
 use kit_system::process::run_script_with_secrets;
 use kit_system::{ResultExt as _, atomic_file, codes, private_directory};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::TRANSFER_TIMEOUT;
 use crate::{Operator, Result, ThisManager, backup_file_name};
@@ -91,11 +91,15 @@ impl ThisManager {
             // Upload tools read their settings there, and systemd does not set it.
             ("HOME", "/root".to_owned()),
         ];
-        let upload = run_script_with_secrets(&schedule.upload, "`upload`", &variables, &secrets);
-        timeout(TRANSFER_TIMEOUT, upload)
-            .await
-            .context(code, "`upload` did not end in 15 minutes")?
-            .with_code(code)?;
+        run_script_with_secrets(
+            &schedule.upload,
+            "`upload`",
+            &variables,
+            &secrets,
+            TRANSFER_TIMEOUT,
+        )
+        .await
+        .with_code(code)?;
         let recorded = engine.record_upload(backup.origin.taken_at).await;
         recorded.context(
             code,
@@ -108,6 +112,6 @@ impl ThisManager {
 impl Operator {
     /// Returns the error of the last scheduled backup on `leader`, if it failed.
     pub(crate) async fn backup_failure(&self, leader: &Address) -> Option<String> {
-        String::from_utf8(self.controller_file(leader, FAILURE).await?).ok()
+        String::from_utf8(self.read_file(leader, FAILURE).await.ok()??).ok()
     }
 }

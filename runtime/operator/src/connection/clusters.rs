@@ -13,9 +13,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::Endpoints;
-use super::logins::Logins;
 use super::simulated::CLOUD_FILE;
-use crate::{Connection, Result, SimulatedCloud, is_simulated};
+use crate::{Operator, Result, SimulatedCloud, is_simulated};
 
 /// Maximum size of a provider's settings, in bytes. A host has about 150.
 const MAX_SETTINGS_BYTES: usize = 16 << 20;
@@ -53,25 +52,25 @@ impl Clusters<'_> {
     ///
     /// # Errors
     /// If the provider is not supported or has a wrong field, or the directory cannot be written.
-    pub fn create(&self, graph: &Graph) -> Result<Connection> {
+    pub fn create(&self, graph: &Graph) -> Result<Operator> {
         if is_simulated(&graph.cluster.provider.kind) {
-            return Ok(SimulatedCloud::create(graph, self.directory)?.connection());
+            return Ok(SimulatedCloud::create(graph, self.directory)?.operator());
         }
         let definition = self.providers.definition(&graph.cluster.provider.kind)?;
         let settings = settings_of(definition, graph)?;
-        let connection = self.connect(definition, &graph.cluster.name, &settings)?;
+        let operator = self.connect(definition, &graph.cluster.name, &settings)?;
         let path = self.settings_file(&graph.cluster.name, definition);
-        private_directory::create(connection.directory())
+        private_directory::create(operator.directory())
             .and_then(|()| atomic_file::replace(&path, format!("{settings:#}").as_bytes()))
             .at_path(&path)?;
-        Ok(connection)
+        Ok(operator)
     }
 
     /// Like [`Self::create`], but writes nothing. None for a simulated cluster that does not exist.
     ///
     /// # Errors
     /// If the provider is not supported, or has a wrong field.
-    pub fn of_graph(&self, graph: &Graph) -> Result<Option<Connection>> {
+    pub fn of_graph(&self, graph: &Graph) -> Result<Option<Operator>> {
         match self.providers.definition(&graph.cluster.provider.kind) {
             Ok(definition) => self
                 .connect(
@@ -89,12 +88,12 @@ impl Clusters<'_> {
     ///
     /// # Errors
     /// If the provider is not supported or has a wrong field, or stored settings cannot be read.
-    pub fn of_cluster(&self, cluster: &Cluster) -> Result<Option<Connection>> {
+    pub fn of_cluster(&self, cluster: &Cluster) -> Result<Option<Operator>> {
         let name = &cluster.name;
         if is_simulated(&cluster.provider.kind) {
             return self
                 .has_cloud(name)
-                .then(|| Ok(SimulatedCloud::load(name, self.directory)?.connection()))
+                .then(|| Ok(SimulatedCloud::load(name, self.directory)?.operator()))
                 .transpose();
         }
         let definition = self.providers.definition(&cluster.provider.kind)?;
@@ -131,11 +130,11 @@ impl Clusters<'_> {
     ///
     /// # Errors
     /// If there is none, there are several, or its files cannot be read.
-    pub fn find(&self, cluster: Option<&str>) -> Result<Connection> {
+    pub fn find(&self, cluster: Option<&str>) -> Result<Operator> {
         let name = self.choose(cluster, |name| self.has(name))?;
         match self.stored_provider(&name) {
             Some(definition) if !self.has_cloud(&name) => self.load(&name, definition),
-            _ => Ok(SimulatedCloud::load(&name, self.directory)?.connection()),
+            _ => Ok(SimulatedCloud::load(&name, self.directory)?.operator()),
         }
     }
 
@@ -152,22 +151,22 @@ impl Clusters<'_> {
 
     /// Connects to a cluster through a provider that is open already. Writes nothing.
     #[must_use]
-    pub fn of_provider(&self, cluster: &str, provider: OperatorProvider) -> Connection {
-        let directory = self.directory_of(cluster);
+    pub fn of_provider(&self, cluster: &str, provider: OperatorProvider) -> Operator {
         let endpoints = match provider.machines {
             Some(machines) => Endpoints::Direct(machines),
             None => Endpoints::ProviderOnly {
                 providers: self.providers,
-                logins: Logins::new(cluster, &provider.provider, &directory),
                 errors: Mutex::default(),
             },
         };
-        Connection {
-            cluster: cluster.to_owned(),
-            directory,
-            provider: provider.provider,
+        Operator {
             bootstrap: Some(provider.bootstrap),
-            endpoints,
+            ..Operator::new(
+                cluster,
+                self.directory_of(cluster),
+                provider.provider,
+                endpoints,
+            )
         }
     }
 
@@ -236,7 +235,7 @@ impl Clusters<'_> {
             .join(format!("{}.json", definition.name))
     }
 
-    fn load(&self, cluster: &str, definition: &ProviderDefinition) -> Result<Connection> {
+    fn load(&self, cluster: &str, definition: &ProviderDefinition) -> Result<Operator> {
         let path = self.settings_file(cluster, definition);
         self.connect(definition, cluster, &read_settings(&path)?)
             .map_err(|error| match error.code {
@@ -250,7 +249,7 @@ impl Clusters<'_> {
         definition: &ProviderDefinition,
         cluster: &str,
         settings: &Value,
-    ) -> Result<Connection> {
+    ) -> Result<Operator> {
         let opened = (definition.for_operator)(cluster, settings)?;
         Ok(self.of_provider(cluster, opened))
     }

@@ -8,7 +8,7 @@ use kit_model::{StoreError, credentials_of};
 use kit_swarm::ManagerEngine;
 use kit_system::{AnyError, atomic_file};
 
-use crate::{Connection, Result};
+use crate::{Operator, Result};
 
 /// Name of the copy, in the manager's directory. Only root can read it.
 const COPY: &str = "credentials.json";
@@ -31,7 +31,7 @@ pub(super) async fn from_swarm(
     engine.secrets_by_name(&graph.fingerprints, names).await
 }
 
-impl Connection {
+impl Operator {
     /// Gives the provider of this manager the credentials and the plugin of `graph`, if it has any.
     pub(crate) async fn update_credentials(&self, graph: &Graph) -> Result<(), AnyError> {
         let (manager, provider) = (self.this_manager()?, &graph.cluster.provider);

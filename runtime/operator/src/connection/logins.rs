@@ -7,12 +7,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use futures_util::future::join_all;
 use itertools::Itertools as _;
-use kit_model::{Address, Inventory, Machine, MachineLogin, MachineState, Provider, ProviderError};
+use kit_model::{Address, Inventory, Machine, MachineLogin, MachineState, ProviderError};
 use kit_provider::AccessError;
 use kit_system::console::ConsoleLog;
 use kit_system::process::ProcessError;
@@ -21,7 +19,7 @@ use kit_system::{PathError, atomic_file, file_name, private_directory};
 use thiserror::Error;
 
 use super::search::NOT_CONNECTED;
-use crate::{Connection, Operator, Result};
+use crate::{Operator, Result};
 
 /// Directory of a cluster with a `known_hosts` file for each machine. It outlasts the console
 /// output, of which EC2 keeps 64 KiB.
@@ -32,7 +30,7 @@ const UNCONFIGURED_HOST: &str = "unconfigured.invalid";
 
 /// Reason why a machine has no login.
 #[derive(Debug, Error)]
-pub(crate) enum LoginError {
+enum LoginError {
     #[error("cannot read its console output: {0}")]
     Console(#[from] ProviderError),
     #[error("its console output has no host key; add `--via ssh://USER@MANAGER`")]
@@ -49,57 +47,34 @@ pub(crate) enum LoginError {
 }
 
 /// One way to a manager.
-pub(crate) struct ManagerLogin {
-    pub(crate) address: Address,
-    pub(crate) ip: IpAddr,
-    pub(crate) login: SshLogin,
+pub(super) struct ManagerLogin {
+    pub(super) address: Address,
+    pub(super) ip: IpAddr,
+    pub(super) login: SshLogin,
 }
 
-/// Finds the logins to the machines of one cluster.
-pub(crate) struct Logins {
-    cluster: String,
-    provider: Arc<dyn Provider>,
-    directory: PathBuf,
-}
-
-impl Logins {
-    pub(super) fn new(cluster: &str, provider: &Arc<dyn Provider>, directory: &Path) -> Self {
-        Self {
-            cluster: cluster.to_owned(),
-            provider: Arc::clone(provider),
-            directory: directory.join(HOST_KEYS),
-        }
-    }
-
-    /// Lists the cluster. The listing is empty if the cluster does not exist.
-    pub(super) async fn inventory(&self) -> Result<Inventory, ProviderError> {
-        match self.provider.cluster_claim(&self.cluster).await? {
-            Some(claim) => self.provider.list(&claim.uid, &[]).await,
-            None => Ok(Inventory::default()),
-        }
-    }
-
+impl Operator {
     /// Returns the first login to a machine that works.
-    pub(crate) async fn working(
+    pub(crate) async fn working_login(
         &self,
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<SshLogin, AccessError> {
-        let logins = self.all(inventory, machine).await;
+        let logins = self.logins(inventory, machine).await;
         Ok(working_login(logins.map_err(AccessError::other)?).await?)
     }
 
     /// The same for the running machine of `member`, which need not be in the Swarm.
-    pub(super) async fn of_member(&self, member: &Address) -> Result<SshLogin, AccessError> {
-        let inventory = self.inventory().await?;
+    pub(super) async fn member_login(&self, member: &Address) -> Result<SshLogin, AccessError> {
+        let inventory = self.inventory().await.map_err(AccessError::other)?;
         let machine = inventory.running_machine_of(member).ok_or(NOT_CONNECTED)?;
-        self.working(&inventory, machine).await
+        self.working_login(&inventory, machine).await
     }
 
     /// Returns the logins to a machine, the best first: its instance ID or private address if the
     /// user's configuration of ssh has a proxy for that, such as Session Manager or a jump host;
     /// its public address; its private address, as through a VPN.
-    pub(crate) async fn all(
+    async fn logins(
         &self,
         inventory: &Inventory,
         machine: &Machine,
@@ -134,10 +109,10 @@ impl Logins {
 
     /// Returns the logins to all running managers, with the best login of each before the others,
     /// and the errors of managers without one.
-    pub(crate) async fn of_managers(
+    pub(super) async fn manager_logins(
         &self,
-        inventory: Inventory,
-    ) -> (Vec<ManagerLogin>, BTreeMap<Address, String>) {
+    ) -> Result<(Vec<ManagerLogin>, BTreeMap<Address, String>)> {
+        let inventory = self.inventory().await?;
         // The oldest first: a new one may still boot.
         let machines = inventory
             .machines
@@ -147,33 +122,27 @@ impl Logins {
                     && inventory.has_joined(&machine.ownership.address)
             })
             .sorted_by_key(|machine| inventory.details.get(machine.id.as_str())?.created_at);
-        let logins = join_all(
-            machines
-                .clone()
-                .map(|machine| self.all(&inventory, machine)),
-        )
-        .await;
+        let logins = machines
+            .clone()
+            .map(|machine| self.logins(&inventory, machine));
         let (mut ranked, mut errors) = (Vec::new(), BTreeMap::new());
-        for (machine, logins) in machines.zip(logins) {
+        for (machine, logins) in machines.zip(join_all(logins).await) {
             let address = &machine.ownership.address;
-            match logins {
-                Ok(logins) => ranked.extend(
-                    logins
-                        .into_iter()
-                        .filter_map(|login| {
-                            Some(ManagerLogin {
-                                address: address.clone(),
-                                ip: machine.ip?,
-                                login,
-                            })
-                        })
-                        .enumerate(),
-                ),
-                Err(error) => drop(errors.insert(address.clone(), error.to_string())),
+            match (logins, machine.ip) {
+                (Ok(logins), Some(ip)) => {
+                    let way = |login| ManagerLogin {
+                        address: address.clone(),
+                        ip,
+                        login,
+                    };
+                    ranked.extend(logins.into_iter().map(way).enumerate());
+                }
+                (Ok(_), None) => {}
+                (Err(error), _) => drop(errors.insert(address.clone(), error.to_string())),
             }
         }
         ranked.sort_by_key(|(rank, _)| *rank);
-        (ranked.into_iter().map(|(_, login)| login).collect(), errors)
+        Ok((ranked.into_iter().map(|(_, login)| login).collect(), errors))
     }
 
     /// Stores the `listed` host key of a machine, or that from its console output, with the default
@@ -184,7 +153,8 @@ impl Logins {
         listed: Option<&MachineLogin>,
     ) -> Result<(PinnedKey, Option<String>), LoginError> {
         let alias = machine.id.to_string();
-        let path = self.directory.join(file_name::of(&alias));
+        let directory = self.directory.join(HOST_KEYS);
+        let path = directory.join(file_name::of(&alias));
         let not_stored = PathError::at(&path);
         let entry = fs::read_to_string(&path).ok();
         let stored_user = entry
@@ -203,7 +173,7 @@ impl Logins {
         if let Some(key) = console.host_key {
             let current = format!("{alias} {key} {}\n", user.as_deref().unwrap_or_default());
             if entry.as_ref() != Some(&current) {
-                private_directory::create(&self.directory).map_err(not_stored)?;
+                private_directory::create(&directory).map_err(not_stored)?;
                 atomic_file::replace(&path, current.as_bytes()).map_err(not_stored)?;
             }
         } else if entry.is_none() {
@@ -217,25 +187,12 @@ impl Logins {
             user,
         ))
     }
-}
 
-impl Connection {
-    pub(crate) fn logins(&self) -> Logins {
-        Logins::new(&self.cluster, &self.provider, &self.directory)
-    }
-}
-
-impl Operator {
     /// Returns the login to a machine of a cloud, by the same kind of address as that of the
     /// manager in use. None if the provider does not show its host key.
     pub async fn login_to(&self, inventory: &Inventory, machine: &Machine) -> Option<SshLogin> {
-        let logins = self
-            .connection
-            .logins()
-            .all(inventory, machine)
-            .await
-            .ok()?;
-        let Some(manager) = self.connection.found_login() else {
+        let logins = self.logins(inventory, machine).await.ok()?;
+        let Some(manager) = self.found_login() else {
             // If none works, ssh shows the error of the best one, or asks for a passphrase.
             return working_login(logins.clone())
                 .await

@@ -2,7 +2,6 @@
 //! and the nodes. The engine runs on this machine, or is reached over SSH.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use kit_model::{Address, BootDocument, Condition, Spec, StateStore as _, StoreEr
 use kit_provider::{Credentials, Registry, Revision, damaged};
 use kit_swarm::{Engine, EngineService, ManagerEngine};
 use kit_system::event_log::EventSink;
-use kit_system::machine::BOOT_DOCUMENT;
+use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
 use kit_system::ssh::SshTunnel;
 use kit_system::{AnyError, OperatorError, ResultExt as _, codes, file_name};
 use parking_lot::Mutex;
@@ -21,110 +20,98 @@ use parking_lot::Mutex;
 use super::Endpoints;
 use super::clusters::operator_provider;
 use super::credentials::{from_copy, from_swarm};
-use super::logins::Logins;
 use super::transport::RemoteManager;
 use super::unavailable::unavailable;
 use crate::state::cache::{latest_state, open_cache};
 use crate::state::revisions::unreadable;
-use crate::{Connection, Result};
+use crate::{Operator, Result};
 
 /// Timeout of the first request to Docker.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The manager that a connection was opened to.
+/// This machine, which is a manager.
 pub(crate) struct Manager {
     pub(crate) member: Address,
     pub(crate) engine: Arc<ManagerEngine>,
-    /// This machine, which counts only if it is the manager.
     pub(super) machine: ThisMachine,
-    /// Those of the provider, if this machine is the manager.
+    /// Those of the provider.
     pub(super) credentials: Credentials,
-    /// All managers of the cluster by IP address.
-    pub(super) peers: BTreeMap<IpAddr, Address>,
 }
 
-impl Manager {
-    pub(super) fn ip_of(&self, member: &Address) -> Option<IpAddr> {
-        self.peers
-            .iter()
-            .find(|(_, address)| *address == member)
-            .map(|(ip, _)| *ip)
-    }
-}
-
-/// The Docker Engine of a manager.
-pub enum EngineLocation {
-    /// The one on this machine.
-    Local(Engine),
-    /// The one on another machine, over SSH.
-    Remote(Box<SshTunnel>),
-}
-
-impl Connection {
-    /// Opens the cluster of the manager `through`. If `wanted` is set, the cluster must have that
-    /// name. Its files on this machine are in `directory`, or in a subdirectory with its name if
-    /// the manager is another machine.
+impl Operator {
+    /// Opens the cluster of the manager at the end of `tunnel`. If `wanted` is set, the cluster must
+    /// have that name. Its files on this machine are in a subdirectory of `clusters`.
     ///
     /// # Errors
     /// If the manager does not answer, or is not a manager of the cluster.
-    pub async fn to_manager(
-        through: EngineLocation,
+    pub async fn through(
+        tunnel: SshTunnel,
         wanted: Option<&str>,
-        directory: &Path,
+        clusters: &Path,
         providers: &'static Registry,
     ) -> Result<Self> {
-        let (engine, tunnel) = match through {
-            EngineLocation::Local(engine) => (engine, None),
-            EngineLocation::Remote(tunnel) => {
-                let engine = Engine::at(tunnel.socket()).with_place(tunnel.to().to_owned());
-                (engine, Some(tunnel))
-            }
+        let engine = Engine::at(tunnel.socket()).with_place(tunnel.to().to_owned());
+        let (member, engine, graph) = open_manager(engine, Some(&tunnel)).await?;
+        let mut managers = BTreeMap::new();
+        if let Ok(spec) = Spec::from_graph(&graph) {
+            let with_ip = |manager: &Address| Some((manager.clone(), spec.ip_of(manager)?));
+            managers.extend(spec.managers().iter().filter_map(with_ip));
+        }
+        let others = managers.iter().filter(|(other, _)| **other != member);
+        tunnel.add_managers(others.map(|(_, ip)| *ip).collect());
+        let (provider, bootstrap) = match operator_provider(providers, &graph) {
+            Ok(opened) => (opened.provider, Some(opened.bootstrap)),
+            Err(error) => (unavailable(error), None),
         };
-        let (manager, graph) = open_manager(engine.with_patience(), tunnel.as_deref()).await?;
-        let mut bootstrap = None;
-        let (provider, directory, endpoints) = match tunnel {
-            None => {
-                // Without them, the provider's error says so.
-                let secrets = from_swarm(&manager.engine, &graph).await;
-                manager.credentials.set(secrets.unwrap_or_default());
-                (
-                    providers
-                        .for_manager(&graph.cluster, manager.credentials.clone())
-                        .unwrap_or_else(unavailable),
-                    directory.to_owned(),
-                    Endpoints::OnManager(manager),
-                )
-            }
-            Some(tunnel) => {
-                let others = manager
-                    .peers
-                    .iter()
-                    .filter(|(_, other)| **other != manager.member);
-                tunnel.add_managers(others.map(|(ip, _)| *ip).collect());
-                let provider =
-                    operator_provider(providers, &graph).map_or_else(unavailable, |opened| {
-                        bootstrap = Some(opened.bootstrap);
-                        opened.provider
-                    });
-                let directory = directory.join(file_name::of(&graph.cluster.name));
-                let remote = Box::new(RemoteManager {
-                    manager,
-                    tunnel: *tunnel,
-                    logins: Logins::new(&graph.cluster.name, &provider, &directory),
-                    working: Mutex::default(),
-                });
-                (provider, directory, Endpoints::ThroughManager(remote))
-            }
+        let remote = RemoteManager {
+            member,
+            engine,
+            tunnel,
+            managers,
+            working: Mutex::default(),
         };
-        let connection = Self {
-            cluster: graph.cluster.name,
-            directory,
-            provider,
+        let name = &graph.cluster.name;
+        let directory = clusters.join(file_name::of(name));
+        let operator = Self::new(name, directory, provider, Endpoints::ThroughManager(remote));
+        operator.must_be(wanted)?;
+        Ok(Self {
             bootstrap,
+            ..operator
+        })
+    }
+
+    /// Opens the cluster of the Docker Engine on this machine, for a user who cannot read the boot
+    /// document.
+    ///
+    /// # Errors
+    /// If it does not answer, or is not a manager of the cluster `wanted`.
+    pub async fn of_engine(
+        engine: Engine,
+        wanted: Option<&str>,
+        providers: &'static Registry,
+    ) -> Result<Self> {
+        let (member, engine, graph) = open_manager(engine, None).await?;
+        let credentials = Credentials::default();
+        // Without them, the provider's error says so.
+        credentials.set(from_swarm(&engine, &graph).await.unwrap_or_default());
+        let provider = providers
+            .for_manager(&graph.cluster, credentials.clone())
+            .unwrap_or_else(unavailable);
+        let machine = ThisMachine::new(BOOT_DOCUMENT);
+        let endpoints = Endpoints::OnManager(Manager {
+            member,
+            engine,
+            machine,
+            credentials,
+        });
+        let operator = Self::new(
+            &graph.cluster.name,
+            MANAGER_DIRECTORY.into(),
+            provider,
             endpoints,
-        };
-        connection.must_be(wanted)?;
-        Ok(connection)
+        );
+        operator.must_be(wanted)?;
+        Ok(operator)
     }
 
     /// Opens the cluster of this machine, which must be one of its managers. Also returns the
@@ -162,21 +149,17 @@ impl Connection {
         };
         let credentials = Credentials::default();
         credentials.set(from_copy(&directory).unwrap_or_default());
-        let manager = Manager {
+        let provider = providers.for_manager(&graph.cluster, credentials.clone())?;
+        let endpoints = Endpoints::OnManager(Manager {
             member: boot.address,
-            credentials: credentials.clone(),
             engine: Arc::new(manager),
             machine: machine.clone(),
-            peers: BTreeMap::new(),
-        };
-        let connection = Self {
-            cluster: graph.cluster.name.clone(),
-            directory,
-            provider: providers.for_manager(&graph.cluster, credentials)?,
-            bootstrap: None,
-            endpoints: Endpoints::OnManager(manager),
-        };
-        Ok((connection, graph))
+            credentials,
+        });
+        Ok((
+            Self::new(&graph.cluster.name, directory, provider, endpoints),
+            graph,
+        ))
     }
 
     /// Prepares the controller of this machine, and returns the service that
@@ -224,7 +207,7 @@ impl Connection {
         match wanted.filter(|wanted| *wanted != self.cluster) {
             None => Ok(()),
             Some(wanted) => {
-                let at = match &self.endpoints {
+                let at = match &*self.endpoints {
                     Endpoints::ThroughManager(remote) => remote.tunnel.to(),
                     _ => "this machine",
                 };
@@ -238,8 +221,12 @@ impl Connection {
     }
 }
 
-/// Checks that `engine` is a manager of a cluster. Returns it, and the committed graph.
-async fn open_manager(engine: Engine, tunnel: Option<&SshTunnel>) -> Result<(Manager, Graph)> {
+/// Checks that `engine` is a manager of a cluster. Returns its member, and the committed graph.
+async fn open_manager(
+    engine: Engine,
+    tunnel: Option<&SshTunnel>,
+) -> Result<(Address, Arc<ManagerEngine>, Graph)> {
+    let engine = engine.with_patience();
     let at = tunnel.map_or("this machine", SshTunnel::to);
     let check_docker = match tunnel {
         Some(_) => &format!(
@@ -278,21 +265,9 @@ async fn open_manager(engine: Engine, tunnel: Option<&SshTunnel>) -> Result<(Man
                 "on a manager, `sudo kitc apply FILE` stores it again, if you give it the same file and parameters",
             ),
         })?;
-    let peers = Spec::from_graph(&graph).map(|spec| {
-        spec.managers()
-            .iter()
-            .filter_map(|address| Some((spec.ip_of(address)?, address.clone())))
-            .collect()
-    });
-    let manager = Manager {
-        // A manager without the label of its member can answer, too.
-        member: identity.address.unwrap_or("this-manager".into()),
-        engine: Arc::new(manager),
-        machine: ThisMachine::new(BOOT_DOCUMENT),
-        credentials: Credentials::default(),
-        peers: peers.unwrap_or_default(),
-    };
-    Ok((manager, graph))
+    // A manager without the label of its member can answer, too.
+    let member = identity.address.unwrap_or("this-manager".into());
+    Ok((member, Arc::new(manager), graph))
 }
 
 /// Returns the last graph that the controller of this machine used.

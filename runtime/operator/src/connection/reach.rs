@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Endpoints;
 use super::search::NOT_CONNECTED;
-use crate::{Connection, Operator, Result, Route};
+use crate::{Operator, Result, Route};
 
 /// Maximum number of members that are asked at a time: the most managers that Docker recommends.
 const MAX_ASKED: usize = 7;
@@ -83,10 +83,10 @@ fn docker_error(message: String) -> AccessError {
     }
 }
 
-impl Connection {
+impl Operator {
     /// Connects to the Docker Engine of `member`.
     async fn api_of(&self, member: &Address) -> Result<Arc<dyn ManagerApi>, AccessError> {
-        match &self.endpoints {
+        match &*self.endpoints {
             Endpoints::Simulated(cloud) => Ok(Arc::new(cloud.file.on_member(member.clone()))),
             _ => Ok(self.engine_of(member).await?),
         }
@@ -97,25 +97,29 @@ impl Connection {
         &self,
         member: &Address,
     ) -> Result<Arc<ManagerEngine>, AccessError> {
-        match &self.endpoints {
+        match &*self.endpoints {
             Endpoints::OnManager(manager) if manager.member == *member => {
                 Ok(Arc::clone(&manager.engine))
             }
             Endpoints::ThroughManager(remote) if remote.current() == member => {
-                Ok(Arc::clone(&remote.manager.engine))
+                Ok(Arc::clone(&remote.engine))
             }
             Endpoints::Direct(machines) => {
                 // The name may belong to a new cluster by now.
                 let claim = self.provider.cluster_claim(&self.cluster).await?;
                 let claim =
                     claim.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?;
-                let engine = Engine::at(machines.engine_socket(member).await?)
+                let socket = machines.engine_socket(member).await?;
+                let engine = Engine::at(&socket)
                     .with_place(member.to_string())
                     .with_connect_time(machines.connect_time())
                     .with_patience();
-                ManagerEngine::without_service(engine, claim.uid)
-                    .map(Arc::new)
-                    .map_err(AccessError::other)
+                let engine = ManagerEngine::without_service(engine, claim.uid.clone());
+                let engine = Arc::new(engine.map_err(AccessError::other)?);
+                let mut known = self.engines.lock();
+                Ok(Arc::clone(
+                    known.entry((socket, claim.uid)).or_insert(engine),
+                ))
             }
             Endpoints::ProviderOnly { errors, .. } => Err(errors
                 .lock()
@@ -128,7 +132,7 @@ impl Connection {
 
     /// Checks that the machine of `member` runs, if this route shows that.
     async fn check_running(&self, member: &Address) -> Result<(), AccessError> {
-        let state = match &self.endpoints {
+        let state = match &*self.endpoints {
             Endpoints::Simulated(cloud) => cloud.context_of(member).host.state().await,
             Endpoints::Direct(machines) => return machines.check_running(member).await,
             _ => return Ok(()),
@@ -162,7 +166,7 @@ impl Operator {
     /// # Errors
     /// If none answers; with the error of each.
     pub(crate) async fn reach(&self, candidates: &[Address]) -> Result<Reached> {
-        let only = self.connection.manager().map(std::slice::from_ref);
+        let only = self.manager().map(std::slice::from_ref);
         let candidates = only.unwrap_or(candidates);
         let mut errors = Vec::new();
         let mut following = None;
@@ -223,7 +227,7 @@ impl Operator {
             }
             operator = operator.connect().await.ok().flatten().unwrap_or(operator);
         };
-        let engine = operator.connection.engine_of(&reached.via).await;
+        let engine = operator.engine_of(&reached.via).await;
         let engine = engine.with_code(codes::NO_MANAGER_ANSWERS)?;
         Ok((operator, engine.engine().socket().to_owned()))
     }
@@ -232,11 +236,7 @@ impl Operator {
     /// volume of a manager: the file may have renamed or replaced all managers.
     pub(crate) async fn reach_any_manager(&self, candidates: &[Address]) -> Result<Reached> {
         let error = match self.reach(candidates).await {
-            Err(error)
-                if self.connection.manager().is_none() && self.route() != Route::ProviderOnly =>
-            {
-                error
-            }
+            Err(error) if self.manager().is_none() && self.route() != Route::ProviderOnly => error,
             result => return result,
         };
         let Some(inventory) = self.try_list(None).await else {
@@ -248,8 +248,8 @@ impl Operator {
     }
 
     async fn ask(&self, via: &Address) -> Result<Reached, AccessError> {
-        self.connection.check_running(via).await?;
-        let engine = self.connection.api_of(via).await?;
+        self.check_running(via).await?;
+        let engine = self.api_of(via).await?;
         let leader = match engine.observe().await {
             Leadership::Leader => Some(via.clone()),
             Leadership::Follower(leader) => leader,
@@ -270,8 +270,7 @@ impl Operator {
 
     /// Returns the leadership that the Docker Engine of `member` reports.
     pub(crate) async fn leadership_at(&self, member: &Address) -> Leadership {
-        let answer =
-            async { Ok::<_, AccessError>(self.connection.api_of(member).await?.observe().await) };
+        let answer = async { Ok::<_, AccessError>(self.api_of(member).await?.observe().await) };
         self.in_time(answer)
             .await
             .unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
@@ -284,7 +283,7 @@ impl Operator {
     pub(crate) async fn reach_for(&self, spec: Option<&Spec>) -> Result<Reached> {
         let members = match spec {
             Some(spec) => spec.managers().to_vec(),
-            None if self.connection.manager().is_some() => Vec::new(),
+            None if self.manager().is_some() => Vec::new(),
             None => {
                 let uid = self.existing_uid().await?;
                 let inventory = self.list(&uid, None).await?;
@@ -312,5 +311,58 @@ impl Operator {
         }
         let cached = self.cached(uid).await;
         candidates(cached.as_ref().map(|(_, spec)| &**spec), None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+    use kit_provider::{MachineAccess, Transport};
+    use kit_sim::{Sender, SimFile, SimSettings};
+    use kit_system::clock::{Clock as _, SystemClock};
+    use kit_system::process::RootCommand;
+
+    use super::*;
+
+    /// Machines whose sockets are never opened.
+    struct Machines;
+
+    #[async_trait]
+    impl Transport for Machines {
+        async fn run(&self, _: &Address, _: RootCommand<'_>) -> Result<Vec<u8>, AccessError> {
+            Err("no commands".into())
+        }
+    }
+
+    #[async_trait]
+    impl MachineAccess for Machines {
+        async fn check_running(&self, _: &Address) -> Result<(), AccessError> {
+            Ok(())
+        }
+
+        async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError> {
+            Ok(member.as_str().into())
+        }
+    }
+
+    #[tokio::test]
+    async fn client_of_a_manager_is_kept_until_the_cluster_has_another_id() {
+        let directory = tempfile::tempdir().unwrap();
+        let clock = Arc::new(|| SystemClock.now());
+        let cloud = SimFile::open(directory.path(), SimSettings::default(), 1, clock).unwrap();
+        let provider = Arc::new(cloud.provider(Sender::Operator));
+        let endpoints = Endpoints::Direct(Arc::new(Machines));
+        let operator = Operator::new("demo", directory.path().into(), provider, endpoints);
+        let manager = Address::from("managers.m1");
+        let client = async || operator.engine_of(&manager).await.unwrap();
+
+        let uid = operator.claim().await.unwrap().uid;
+        let first = client().await;
+        assert!(Arc::ptr_eq(&first, &client().await));
+
+        let released = operator.provider().release_cluster("demo", &uid);
+        released.await.unwrap();
+        operator.claim().await.unwrap();
+        assert!(!Arc::ptr_eq(&first, &client().await));
     }
 }

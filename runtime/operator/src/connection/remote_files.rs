@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use itertools::iproduct;
 use kit_controller::{CACHED_STATE, StateDirectory};
 use kit_model::Address;
-use kit_provider::AccessError;
+use kit_provider::{AccessError, Transport};
 use kit_system::event_log::{EVENTS, FORMER_EVENTS, PEERS};
 use kit_system::{atomic_file, private_directory};
 use serde::de::DeserializeOwned;
@@ -27,25 +27,31 @@ pub(crate) fn entries_of(directory: &Path) -> impl Iterator<Item = PathBuf> + us
 }
 
 impl Operator {
-    /// Reads a file of the controller on `manager`. None if it is missing, and after an error.
-    pub(crate) async fn controller_file(&self, manager: &Address, name: &str) -> Option<Vec<u8>> {
-        match self.connection.transport() {
-            Ok(transport) => self
-                .in_time(transport.controller_file(manager, name))
-                .await
-                .ok()?,
-            // The controller runs on this machine.
-            Err(_) => fs::read(self.connection.member_directory(manager).join(name)).ok(),
-        }
+    /// Reads a file of the controller on `manager`. None if it is missing.
+    pub(crate) async fn read_file(
+        &self,
+        manager: &Address,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, AccessError> {
+        let transport: &dyn Transport = match &*self.endpoints {
+            Endpoints::Simulated(_) | Endpoints::OnManager(_) => {
+                return Ok(fs::read(self.member_directory(manager).join(name)).ok());
+            }
+            // No manager has answered, so a status does not wait for more logins.
+            Endpoints::ProviderOnly { .. } => return Ok(None),
+            Endpoints::ThroughManager(_) => self,
+            Endpoints::Direct(machines) => &**machines,
+        };
+        self.in_time(transport.controller_file(manager, name)).await
     }
 
-    /// The same for a JSON file.
+    /// The same for a JSON file. None also after an error.
     pub(crate) async fn controller_json<T: DeserializeOwned>(
         &self,
         manager: &Address,
         name: &str,
     ) -> Option<T> {
-        serde_json::from_slice(&self.controller_file(manager, name).await?).ok()
+        serde_json::from_slice(&self.read_file(manager, name).await.ok()??).ok()
     }
 
     /// Copies a file of the controller of `member` into its subdirectory of `copies`. After an error,
@@ -56,8 +62,7 @@ impl Operator {
         member: &Address,
         name: &str,
     ) -> Result<(), AccessError> {
-        let answer = self.in_time(self.connection.transport()?.controller_file(member, name));
-        if let Some(bytes) = answer.await? {
+        if let Some(bytes) = self.read_file(member, name).await? {
             let path = copies.join(member.as_str()).join(name);
             // A file that cannot be written is not shown.
             let _ = atomic_file::create_parent(&path).and_then(|()| fs::write(&path, bytes));
@@ -71,16 +76,15 @@ impl Operator {
     /// # Errors
     /// The last error of a copy.
     pub async fn copy_events(&self, copies: &Path) -> Result<(), AccessError> {
-        let members = match self.connection.manager() {
+        let members = match self.manager() {
             Some(only) => vec![only.clone()],
             None => candidates(None, self.try_list(None).await.as_ref()),
         };
         let mut directories = vec![String::new()];
-        if let Endpoints::ThroughManager(remote) = &self.connection.endpoints {
+        if let Endpoints::ThroughManager(remote) = &*self.endpoints {
             let others = remote
-                .manager
-                .peers
-                .values()
+                .managers
+                .keys()
                 .filter(|peer| !members.contains(peer));
             directories.extend(others.map(|peer| format!("{PEERS}/{peer}/")));
         }

@@ -1,34 +1,36 @@
 //! Search for a manager through the provider of a cloud.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use futures_util::TryFutureExt as _;
+use kit_model::Spec;
 use kit_system::ssh::{FindManagers, SshTunnel, first_success};
 use kit_system::{OperatorError, ResultExt as _, codes};
+use tokio::runtime::Builder;
 use tokio::task::spawn_blocking;
 
 use super::Endpoints;
 use super::logins::ManagerLogin;
-use crate::{Connection, EngineLocation, Result};
+use crate::{Operator, Result};
 
-/// Error of requests to a manager that [`Connection::find_manager`] did not try.
+/// Error of requests to a manager that [`Operator::connect`] did not try.
 pub(super) const NOT_CONNECTED: &str = "has no running machine that has joined the Swarm";
 
-impl Connection {
-    /// Finds a manager through the provider, and returns the connection through it. None if no
-    /// manager runs, or if this connection already reaches the Swarm.
-    pub(crate) async fn find_manager(&self) -> Result<Option<Self>> {
+impl Operator {
+    /// Returns the operator that works through a manager, which the provider finds. None if no
+    /// manager runs, or if this one needs none.
+    ///
+    /// # Errors
+    /// If the provider or none of the running managers answers.
+    pub async fn connect(&self) -> Result<Option<Self>> {
         let Endpoints::ProviderOnly {
             providers,
-            logins,
             errors: last_errors,
-        } = &self.endpoints
+        } = &*self.endpoints
         else {
             return Ok(None);
         };
-        let inventory = logins.inventory().await.with_code(codes::PROVIDER_SILENT)?;
-        let (logins, mut errors) = logins.of_managers(inventory).await;
+        let (logins, mut errors) = self.manager_logins().await?;
         // The files of the new connection are in the same directory, so that the last committed
         // revision is known while no manager answers.
         let clusters = self.directory.parent().unwrap_or(Path::new(""));
@@ -37,15 +39,14 @@ impl Connection {
             let (find, providers) = (self.manager_finder(), *providers);
             async move {
                 let tunnel = spawn_blocking(move || SshTunnel::open_found(&login, find)).await;
-                let engine =
-                    EngineLocation::Remote(Box::new(tunnel.with_code(codes::NOT_REACHABLE)??));
-                Self::to_manager(engine, Some(&cluster), &clusters, providers).await
+                let tunnel = tunnel.with_code(codes::NOT_REACHABLE)??;
+                Self::through(tunnel, Some(&cluster), &clusters, providers).await
             }
             .map_err(|error| (address, error.message))
         };
         let attempts = Vec::from_iter(logins.into_iter().map(connect));
         match first_success(attempts).await {
-            Ok(connection) => return Ok(Some(connection)),
+            Ok(operator) => return Ok(Some(operator)),
             // The error of a manager's best login counts.
             Err(failures) => errors.extend(failures.into_iter().rev()),
         }
@@ -62,25 +63,38 @@ impl Connection {
         Err(OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes))
     }
 
+    /// Returns the error of a command that needs the committed revision, when only the provider can
+    /// be reached.
+    pub async fn needs_a_manager(&self, spec: &Spec) -> OperatorError {
+        let cluster = self.cluster();
+        let why = format!(
+            "cannot compare the file with cluster {cluster}: only its managers know the committed revision"
+        );
+        let causes = self
+            .reach_for(Some(spec))
+            .await
+            .err()
+            .map(|error| error.causes)
+            .unwrap_or_default();
+        OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
+            "nothing was committed. If ssh times out, allow port 22 from this computer's address in the file, and run `kitc apply`. If the managers are down, \
+             `kitc recover` starts them. `kitc explain KIT8030` says what else a login needs",
+        )
+    }
+
     /// Returns the search for managers that a tunnel runs on its own thread. After an error, the
     /// tunnel tries again.
     fn manager_finder(&self) -> FindManagers {
-        let logins = self.logins();
-        Arc::new(move || {
-            let Ok(runtime) = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-            else {
-                return Vec::new();
-            };
-            runtime.block_on(async {
-                let inventory = logins.inventory().await.unwrap_or_default();
-                let (managers, _) = logins.of_managers(inventory).await;
+        let operator = self.clone();
+        Box::new(move || {
+            let runtime = Builder::new_current_thread().enable_all().build().ok()?;
+            let (managers, _) = runtime.block_on(operator.manager_logins()).ok()?;
+            Some(
                 managers
                     .into_iter()
                     .map(|manager| (manager.ip, manager.login))
-                    .collect()
-            })
+                    .collect(),
+            )
         })
     }
 }

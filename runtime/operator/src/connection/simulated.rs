@@ -8,18 +8,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_controller::{Context, spec_of};
 use kit_graph::Graph;
-use kit_model::{
-    Address, BootDocument, BootReport, Host, HostState, MachineState, Now, Policy, StateStore as _,
-    Versioned, millis,
-};
-use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, SimSettings};
-use kit_system::clock::Clock;
+use kit_model::{Address, BootDocument, BootReport, Host, HostState, MachineState, Policy, millis};
+use kit_sim::{CloudFault, Engine, Sender, SimCloud, SimFile, SimFileError, SimSettings};
+use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::{
     OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory, random,
 };
 
 use super::Endpoints;
-use crate::{Connection, Result};
+use crate::{Operator, Result};
 
 /// Maximum speed of a simulated cloud, compared to a real one. A lease must still last much longer
 /// than writing a file.
@@ -88,15 +85,12 @@ pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<()> {
 fn pace_in(directory: &Path) -> Result<u32> {
     let path = directory.join("pace");
 
-    match atomic_file::read_limited(&path, 16).at_path(&path)? {
-        None => Ok(1),
-        Some(bytes) => std::str::from_utf8(&bytes)
-            .ok()
-            .and_then(|text| text.trim().parse().ok())
-            .filter(|pace| (1..=MAX_PACE).contains(pace))
-            .ok_or_else(|| {
-                OperatorError::at_path(&path, format!("expected a number from 1 to {MAX_PACE}"))
-            }),
+    match atomic_file::read_json(&path, 16)
+        .at_path(&path)?
+        .unwrap_or(1)
+    {
+        pace @ 1..=MAX_PACE => Ok(pace),
+        _ => Err(format!("expected a number from 1 to {MAX_PACE}")).at_path(&path),
     }
 }
 
@@ -152,12 +146,13 @@ impl SimulatedCloud {
             settings.ticket_lifetime = spec.ticket_lifetime(settings.ticket_lifetime);
         }
         let pace = pace_in(&directory)?;
-        settings.scale(1, u64::from(pace));
+        settings.speed_up(pace);
         let seed = random::bytes()
             .map(u64::from_le_bytes)
             .context(codes::STATE_UNREADABLE, "cannot get a random seed")?;
         private_directory::create(&directory).at_path(&directory)?;
-        SimFile::open(&directory, settings, seed).map_err(unusable)?;
+        SimFile::open(&directory, settings, seed, Arc::new(|| SystemClock.now()))
+            .map_err(unusable)?;
         Self::load(&graph.cluster.name, clouds)
     }
 
@@ -168,7 +163,8 @@ impl SimulatedCloud {
     pub(crate) fn load(name: &str, clouds: &Path) -> Result<Self> {
         let directory = clouds.join(file_name::of(name));
         let pace = pace_in(&directory)?;
-        let file = SimFile::open_existing(&directory).map_err(unusable)?;
+        let file =
+            SimFile::open_existing(&directory, Arc::new(|| SystemClock.now())).map_err(unusable)?;
         Ok(Self {
             cluster: name.to_owned(),
             directory,
@@ -177,80 +173,83 @@ impl SimulatedCloud {
         })
     }
 
-    /// Returns the operator's connection to it.
+    /// Returns the operations on its cluster.
     #[must_use]
-    pub fn connection(self) -> Connection {
-        Connection {
-            cluster: self.cluster.clone(),
-            directory: self.directory.clone(),
-            provider: Arc::new(self.file.provider()),
-            bootstrap: None,
-            endpoints: Endpoints::Simulated(Box::new(self)),
-        }
+    pub fn operator(&self) -> Operator {
+        let (provider, endpoints) = (
+            self.file.provider(Sender::Operator),
+            Endpoints::Simulated(self.clone()),
+        );
+        Operator::new(
+            &self.cluster,
+            self.directory.clone(),
+            Arc::new(provider),
+            endpoints,
+        )
     }
 
     pub(super) fn context_of(&self, member: &Address) -> Context {
         let on_member = Arc::new(self.file.on_member(member.clone()));
         Context {
             cluster: self.cluster.clone(),
-            provider: Arc::clone(&on_member) as _,
+            provider: Arc::new(self.file.provider(Sender::Member(member.clone()))),
             detector: Arc::clone(&on_member) as _,
             swarm: Arc::clone(&on_member) as _,
-            store: Arc::clone(&on_member) as _,
-            host: Arc::new(SimulatedHost { on_member }),
-            clock: Arc::new(SimulatedClock(self.file.clone())),
+            store: on_member,
+            host: Arc::new(SimulatedHost {
+                file: self.file.clone(),
+                member: member.clone(),
+            }),
+            clock: Arc::new(SystemClock),
         }
     }
 }
 
 /// The simulated machine of a controller.
 struct SimulatedHost {
-    on_member: Arc<SimMember>,
+    file: SimFile,
+    member: Address,
 }
 
 #[async_trait]
 impl Host for SimulatedHost {
     async fn state(&self) -> HostState {
-        match self.on_member.boot_id() {
-            Ok(Some(boot_id)) => HostState::Running(boot_id),
-            Ok(None) => match self.on_member.is_frozen() {
-                Ok(true) => HostState::Frozen,
-                Ok(false) => HostState::Down("no simulated machine is running".to_owned()),
-                Err(error) => HostState::Down(error.to_string()),
-            },
-            Err(error) => HostState::Down(error.to_string()),
-        }
+        let state = self
+            .file
+            .with(|cloud| match cloud.newest_machine(&self.member) {
+                Some(machine) if machine.runs() => HostState::Running(machine.boot_id()),
+                Some(machine) if machine.frozen => HostState::Frozen,
+                _ => HostState::Down("no simulated machine is running".to_owned()),
+            });
+        state.unwrap_or_else(|error| HostState::Down(error.to_string()))
     }
 
     async fn boot_document(&self) -> Option<BootDocument> {
-        self.on_member.boot_document().ok()?
+        let read = |cloud: &mut SimCloud| {
+            Some(BootDocument::clone(
+                &cloud.newest_machine(&self.member)?.boot,
+            ))
+        };
+        self.file.with(read).ok()?
     }
 
     async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
-        let findings = self.on_member.boot_reports().unwrap_or_default();
-        // The simulated machines of stateful services follow the orders of this leader, as real
-        // ones do through its join service.
-        if findings
-            .iter()
-            .any(|(_, found)| matches!(found, BootReport::Service(_)))
-            && let Ok(Some(Versioned { value: state, .. })) = self.on_member.cluster_state().await
-            && let Ok(bytes) = self.on_member.revision(&state.revision).await
-            && let Ok(spec) = spec_of(&bytes, &state.revision)
-        {
-            let memberships = kit_planner::memberships(&state, &spec, &findings);
-            // After an error, the next observation tries again.
-            let _ = self.on_member.order_services(&memberships);
-        }
-        findings
-    }
-}
-
-/// The clock of the simulated cloud.
-struct SimulatedClock(SimFile);
-
-impl Clock for SimulatedClock {
-    fn now(&self) -> Now {
-        self.0.now()
+        let reports = self.file.with(|cloud| {
+            let reports = cloud.boot_reports(&self.member);
+            // The simulated machines of stateful services follow the orders of this leader, as real
+            // ones do through its join service.
+            if reports
+                .iter()
+                .any(|(_, report)| matches!(report, BootReport::Service(_)))
+                && let Ok(Some(state)) = cloud.cluster_state(&self.member)
+                && let Some(bytes) = cloud.committed_revision()
+                && let Ok(spec) = spec_of(&bytes, &state.value.revision)
+            {
+                cloud.order_services(&kit_planner::memberships(&state.value, &spec, &reports));
+            }
+            reports
+        });
+        reports.unwrap_or_default()
     }
 }
 
@@ -271,9 +270,9 @@ impl SimulatedCloud {
     }
 
     fn inflict(&self, fault: &CloudFault) -> Result<()> {
-        self.with_cloud(|cloud| cloud.inject(fault, cloud.now()))?
+        self.with_cloud(|cloud| cloud.inject(fault))?
             .map_err(|error| {
-                OperatorError::from_source(codes::SIM_REFUSED, error)
+                OperatorError::new(codes::SIM_REFUSED, error)
                     .with_help("`kitc simulate status` shows the simulated machines")
             })
     }

@@ -2,6 +2,7 @@
 
 use kit_graph::ClusterKey;
 use kit_model::StoreError;
+use kit_provider::Transport as _;
 use kit_swarm::ManagerEngine;
 use kit_system::process::RootCommand;
 use kit_system::{OperatorError, ResultExt as _, codes};
@@ -20,10 +21,7 @@ impl Operator {
             return Ok(key.await?.flatten());
         }
         let manager = self.reach_for(None).await?.via;
-        let bytes = self
-            .connection
-            .run(&manager, RootCommand::boot("--key"))
-            .await;
+        let bytes = self.run(&manager, RootCommand::boot("--key")).await;
         let key =
             bytes.and_then(|bytes| Ok(bytes.try_into().map_err(|_| "its answer is no key")?));
         let key = key.map_err(|error| {
@@ -80,7 +78,7 @@ impl Operator {
             return Ok(None);
         }
         let manager = self.reach_for(None).await?.via;
-        let engine = self.connection.engine_of(&manager).await;
+        let engine = self.engine_of(&manager).await;
         let engine = engine.context(codes::NO_MANAGER_ANSWERS, &manager)?;
         ask(&engine)
             .await

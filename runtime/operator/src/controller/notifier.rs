@@ -16,8 +16,8 @@ use kit_model::{ContentHash, Leadership, Level, NotifierRank, NotifierState, Sen
 use kit_system::atomic_file;
 use kit_system::process::{ScriptError, run_script_with_secrets};
 use serde_json::json;
-use thiserror::Error;
-use tokio::time::{sleep, timeout};
+
+use tokio::time::sleep;
 
 use super::alerts::{AlertChange, AlertTimers, Observation};
 use crate::{Result, ThisManager};
@@ -44,14 +44,6 @@ const EVENT: &str = "notify";
 
 /// Name of the script in messages.
 const NAME: &str = "the script `notify`";
-
-#[derive(Debug, Error)]
-enum NotifyError {
-    #[error(transparent)]
-    Script(#[from] ScriptError),
-    #[error("{NAME} did not end within {} s", SCRIPT_TIMEOUT.as_secs())]
-    Timeout,
-}
 
 struct Notifier {
     manager: ThisManager,
@@ -196,7 +188,7 @@ impl Notifier {
         script: &Script,
         secrets: &Secrets,
         changes: &[AlertChange],
-    ) -> Result<(), NotifyError> {
+    ) -> Result<(), ScriptError> {
         let Some((text, body)) = notification(&spec.cluster, changes) else {
             return Ok(());
         };
@@ -205,9 +197,7 @@ impl Notifier {
             ("KIT_MESSAGE", text.clone()),
             ("KIT_JSON", body),
         ];
-        let run = run_script_with_secrets(script, NAME, &variables, secrets);
-        let result = timeout(SCRIPT_TIMEOUT, run).await;
-        result.map_err(|_| NotifyError::Timeout)??;
+        run_script_with_secrets(script, NAME, &variables, secrets, SCRIPT_TIMEOUT).await?;
         self.manager.emit(
             Level::Info,
             EVENT,

@@ -40,7 +40,7 @@ impl ThisManager {
     /// # Errors
     /// If it is not a manager.
     pub fn new(operator: &Operator, spec: Arc<Spec>, events: Arc<dyn EventSink>) -> Result<Self> {
-        let manager = operator.connection.this_manager()?;
+        let manager = operator.this_manager()?;
         Ok(Self {
             operator: operator.clone(),
             member: manager.member.clone(),
@@ -82,10 +82,7 @@ impl ThisManager {
 
     /// Returns the path of a file in the directory of its controller.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.operator
-            .connection
-            .member_directory(&self.member)
-            .join(name)
+        self.operator.member_directory(&self.member).join(name)
     }
 
     async fn follow_revisions(self, first: Graph) {
@@ -109,11 +106,10 @@ impl ThisManager {
         adopted: Option<&RevisionId>,
         first: &Graph,
     ) -> Result<Option<RevisionId>, AnyError> {
-        let connection = &self.operator.connection;
         let state = self.engine.cluster_state().await?;
         let committed = state.map(|state| state.value.revision);
         match &committed {
-            None => connection.update_credentials(first).await?,
+            None => self.operator.update_credentials(first).await?,
             Some(revision) if Some(revision) == adopted => {}
             Some(revision) => {
                 let bytes = self.engine.revision(revision).await?;
@@ -121,7 +117,7 @@ impl ThisManager {
                 if let Ok(spec) = spec_of(&bytes, revision) {
                     self.committed.send_replace(Arc::new(spec));
                 }
-                connection
+                self.operator
                     .update_credentials(&Graph::from_bytes(&bytes)?)
                     .await?;
             }

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState};
-use kit_provider::AccessError;
 use kit_provider::user_data::{WAITS_FOR_PROGRAM, WRITE_SECRETS};
+use kit_provider::{AccessError, Transport as _};
 use kit_system::console::{BootState, ConsoleLog};
 use kit_system::machine_program::{Architecture, MachineProgram};
 use kit_system::own_program::KITC;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::Driver;
 use super::launches::SeenTerminations;
-use crate::{Connection, Result};
+use crate::{Operator, Result};
 
 /// Time for which a problem must last before the command ends. A machine repeats a failed boot
 /// after 15 s, so one failure of a package mirror ends nothing.
@@ -54,7 +54,7 @@ impl<'a> Driver<'a> {
     /// it. Returns the problem of one.
     ///
     /// # Errors
-    /// If a problem has lasted for [`PATIENCE`], and those of [`crate::Operator::check_launches`].
+    /// If a problem has lasted for [`PATIENCE`], and those of [`Operator::check_launches`].
     pub(crate) async fn watch_boots(&mut self, inventory: &Inventory) -> Result<Option<String>> {
         self.operator
             .check_launches(inventory, &mut self.boots.terminations, self.progress)?;
@@ -207,11 +207,7 @@ impl<'a> Driver<'a> {
         if is_first
             && !kit_planner::is_formed(inventory)
             && !self.boots.with_secrets.contains(&machine.id)
-            && let Some(secrets) = self
-                .operator
-                .connection
-                .bootstrap()
-                .and_then(|it| it.first_secrets())
+            && let Some(secrets) = self.operator.creation().and_then(|it| it.first_secrets())
         {
             let write = RootCommand::script(WRITE_SECRETS, &[]);
             way.run(write.with_input(&secrets.to_json())).await?;
@@ -260,7 +256,7 @@ impl<'a> Driver<'a> {
     }
 
     pub(crate) fn supplies_through_api(&self) -> bool {
-        let bootstrap = self.operator.connection.bootstrap();
+        let bootstrap = self.operator.creation();
         bootstrap.is_some_and(|it| it.is_supplied_through_api())
     }
 
@@ -269,25 +265,24 @@ impl<'a> Driver<'a> {
         inventory: &Inventory,
         machine: &Machine,
     ) -> Result<Way<'a>, AccessError> {
-        let connection = &self.operator.connection;
         if self.supplies_through_api() {
-            return Ok(Way::Api(connection, machine.ownership.address.clone()));
+            return Ok(Way::Api(self.operator, machine.ownership.address.clone()));
         }
-        let login = connection.logins().working(inventory, machine).await?;
+        let login = self.operator.working_login(inventory, machine).await?;
         Ok(Way::Login(Box::new(login)))
     }
 }
 
 /// Access to a booting machine. A login is kept, because each search for one costs API requests.
 enum Way<'a> {
-    Api(&'a Connection, Address),
+    Api(&'a Operator, Address),
     Login(Box<SshLogin>),
 }
 
 impl Way<'_> {
     async fn run(&self, command: RootCommand<'_>) -> Result<Vec<u8>, AccessError> {
         match self {
-            Self::Api(connection, member) => connection.run(member, command).await,
+            Self::Api(operator, member) => operator.run(member, command).await,
             Self::Login(login) => Ok(login.run(command).await?),
         }
     }

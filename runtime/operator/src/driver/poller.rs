@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::{Connection, Operator};
+use crate::Operator;
 
 /// Deadline and pace of a loop.
 pub(crate) struct Poller<'a> {
-    connection: &'a Connection,
+    operator: &'a Operator,
     pub(crate) time_limit: Duration,
     pub(crate) deadline: Instant,
     round_begun: Instant,
@@ -19,7 +19,7 @@ impl Operator {
     pub(crate) fn poller(&self, time_limit: Duration) -> Poller<'_> {
         let round_begun = Instant::now();
         Poller {
-            connection: &self.connection,
+            operator: self,
             time_limit,
             deadline: round_begun + time_limit,
             round_begun,
@@ -34,7 +34,7 @@ impl Poller<'_> {
 
     /// Waits until the provider may be listed again. Returns false at once if the time is over.
     pub(crate) async fn wait(&mut self) -> bool {
-        self.pause(self.connection.poll_interval()).await
+        self.pause(self.operator.poll_interval()).await
     }
 
     /// Like [`Self::wait`], but for `interval`, or longer if the round has burdened the managers. If
@@ -43,7 +43,7 @@ impl Poller<'_> {
     pub(crate) async fn rest(&mut self, mut interval: Duration) -> bool {
         const RESTS_PER_ROUND: u32 = 4;
         const MAX_REST: Duration = Duration::from_mins(1);
-        if !self.connection.connect_time().is_zero() {
+        if !self.operator.connect_time().is_zero() {
             interval = interval.max(MAX_REST.min(self.round_begun.elapsed() * RESTS_PER_ROUND));
         }
         self.pause(interval).await

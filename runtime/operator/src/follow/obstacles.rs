@@ -84,7 +84,7 @@ impl Operator {
             );
         }
         for (address, failures) in &state.failures {
-            if failures.count >= self.connection.policy().max_failures {
+            if failures.count >= self.policy().max_failures {
                 let on_hold = Condition::PausedAfterFailures {
                     failures: failures.count,
                     last: failures.last.clone(),

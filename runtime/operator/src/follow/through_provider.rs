@@ -9,7 +9,6 @@ use kit_provider::Revision;
 use kit_system::{OperatorError, codes};
 
 use super::{not_up_to_date, show, summary};
-use crate::recovery::automatic::Lost;
 use crate::{Operator, Progress, Result};
 
 /// Interval between checks. The managers share the account's request limits.
@@ -19,36 +18,6 @@ const RUN_WITH_LOGIN: &str =
     "run the same command again on a computer that can log in to a manager";
 
 impl Operator {
-    /// Returns true if the Swarm was initialized, by the tags of the volumes.
-    ///
-    /// # Errors
-    /// If the provider does not answer.
-    pub async fn is_formed(&self) -> Result<bool> {
-        let Some(claim) = self.cluster_claim().await? else {
-            return Ok(false);
-        };
-        Ok(kit_planner::is_formed(&self.list(&claim.uid, None).await?))
-    }
-
-    /// Returns the error of a command that needs the committed revision, when only the provider can
-    /// be reached.
-    pub async fn needs_a_manager(&self, spec: &Spec) -> OperatorError {
-        let cluster = self.cluster();
-        let why = format!(
-            "cannot compare the file with cluster {cluster}: only its managers know the committed revision"
-        );
-        let causes = self
-            .reach_for(Some(spec))
-            .await
-            .err()
-            .map(|error| error.causes)
-            .unwrap_or_default();
-        OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
-            "nothing was committed. If ssh times out, allow port 22 from this computer's address in the file, and run `kitc apply`. If the managers are down, \
-             `kitc recover` starts them. `kitc explain KIT8030` says what else a login needs",
-        )
-    }
-
     /// Waits until all resources and machines exist, and the managers have joined the Swarm.
     ///
     /// # Errors
@@ -116,7 +85,7 @@ impl Operator {
     ) -> Result<()> {
         let mut poller = self.poller(time_limit);
 
-        let mut lost = Lost::default();
+        let mut lost_since = None;
         loop {
             let uid = self.existing_uid().await?;
             let waits = match self.list(&uid, Some(spec)).await {
@@ -128,7 +97,7 @@ impl Operator {
                     }
                     let text = summary(&found);
                     show(progress, spec, &found, None, "");
-                    self.recover_if_lost(spec, &mut lost, progress).await;
+                    self.recover_if_lost(spec, &mut lost_since, progress).await;
                     text
                 }
 
@@ -137,10 +106,7 @@ impl Operator {
                     error.in_one_line()
                 }
             };
-            if !poller
-                .rest(POLL_INTERVAL.max(self.connection.poll_interval()))
-                .await
-            {
+            if !poller.rest(POLL_INTERVAL.max(self.poll_interval())).await {
                 return Err(not_up_to_date(time_limit, &waits, "managers"));
             }
         }

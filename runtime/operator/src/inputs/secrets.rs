@@ -24,7 +24,7 @@ impl Operator {
         check_present(spec, &needed, |fingerprint| {
             secrets.get(fingerprint).is_some()
         })?;
-        if let Some(bootstrap) = self.connection.bootstrap() {
+        if let Some(bootstrap) = self.creation() {
             bootstrap.set_secrets(secrets);
         }
         Ok(())
@@ -46,7 +46,7 @@ impl Operator {
                     "it is empty",
                 ));
             }
-            if let Some((secret, bootstrap)) = secret.zip(self.connection.bootstrap.as_ref()) {
+            if let Some((secret, bootstrap)) = secret.zip(self.bootstrap.as_ref()) {
                 bootstrap.check_credentials(secret).await.map_err(|error| {
                     OperatorError::new(codes::CANNOT_APPLY, format!("{what}: {}", error.message))
                         .with_source(error)

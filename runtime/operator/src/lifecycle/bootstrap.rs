@@ -143,7 +143,7 @@ impl Operator {
         spec: &Spec,
         progress: &dyn Progress,
     ) -> Result<()> {
-        if let Some(bootstrap) = self.connection.bootstrap() {
+        if let Some(bootstrap) = self.creation() {
             bootstrap
                 .prepare(revision, &|line| progress.step(line))
                 .await?;
@@ -180,7 +180,7 @@ impl Operator {
             let token = Token::of_generation(&uid, &seed.address, Generation(0));
             kit_planner::machine_request(&uid, &revision.spec, &seed.address, Generation(0), token)
         });
-        seed.zip(self.connection.bootstrap())
+        seed.zip(self.creation())
             .map_or(Ok(()), |(seed, bootstrap)| {
                 bootstrap.check_size(&seed, &revision.bytes)
             })
@@ -188,11 +188,11 @@ impl Operator {
 
     /// Prepares what the first manager needs to initialize the Swarm with `revision`.
     async fn prepare_first_manager(&self, seed: &Address, revision: &Revision) -> Result<()> {
-        match (self.connection.bootstrap(), self.route()) {
+        match (self.creation(), self.route()) {
             (Some(bootstrap), route) => {
                 bootstrap.finish_claim(revision).await?;
                 if route == Route::ProviderOnly {
-                    let directory = self.connection.directory();
+                    let directory = self.directory();
                     let line = format!("{}\n", revision.spec.revision);
                     // After an error, a later `kitc apply` must be repeated once.
                     let _ = private_directory::create(directory).and_then(|()| {
@@ -201,7 +201,7 @@ impl Operator {
                 }
                 Ok(())
             }
-            (None, Route::Simulated) => self.connection.cache_first_revision(seed, revision).await,
+            (None, Route::Simulated) => self.cache_first_revision(seed, revision).await,
             (None, _) => {
                 let cluster = self.cluster();
                 let why = format!(
@@ -247,8 +247,7 @@ impl Operator {
     /// the operator corrected the file.
     #[must_use]
     pub fn has_sent_first(&self, revision: &RevisionId) -> bool {
-        let sent = fs::read_to_string(self.connection.directory().join(FIRST_REVISIONS))
-            .unwrap_or_default();
+        let sent = fs::read_to_string(self.directory().join(FIRST_REVISIONS)).unwrap_or_default();
         sent.lines().any(|line| line == revision.as_str())
     }
 }

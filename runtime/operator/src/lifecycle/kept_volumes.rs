@@ -52,7 +52,7 @@ impl Operator {
         }
         let inventory = self.list(uid, spec).await.ok()?;
         match self.cached(uid).await {
-            Some((state, spec)) => kept_volumes(&inventory, Some(&spec), Some(&state.value)),
+            Some((state, spec)) => kept_volumes(&inventory, Some(&spec), Some(&state)),
             None => kept_volumes(&inventory, spec, None),
         }
         .map(DestroyOutcome::Kept)
@@ -61,7 +61,7 @@ impl Operator {
     /// True if the cluster was destroyed and its volumes were kept.
     pub async fn is_destroyed(&self, spec: &Spec) -> bool {
         // A manager that answers outweighs a listing without machines.
-        self.connection.manager().is_none() && self.if_destroyed(Some(spec)).await.is_some()
+        self.manager().is_none() && self.if_destroyed(Some(spec)).await.is_some()
     }
 
     /// Returns the error of a command that needs a running cluster, if this one was destroyed.

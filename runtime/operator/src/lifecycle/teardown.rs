@@ -23,7 +23,7 @@ impl Driver<'_> {
     /// Terminates the machines, and then deletes the resources.
     pub(super) async fn tear_down(&mut self) -> Result<()> {
         // A resource that is still in use is deleted again after a pause.
-        let pause = self.operator.connection.policy().backoff;
+        let pause = self.operator.policy().backoff;
         let mut requested_at: BTreeMap<Address, Instant> = BTreeMap::new();
 
         let mut last_error = Vec::new();
@@ -88,7 +88,7 @@ impl Driver<'_> {
     /// Commits the destruction, and waits until the last lease has expired. If no manager runs,
     /// nothing can be committed or repaired. If none answers, they are terminated.
     pub(super) async fn stop_healing(&mut self) -> Result<()> {
-        let policy = self.operator.connection.policy();
+        let policy = self.operator.policy();
         let has_no_manager = |inventory: &Inventory| {
             inventory.complete && managers_of(self.spec, inventory).next().is_none()
         };

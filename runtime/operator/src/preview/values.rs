@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kit_graph::{Explained, Graph, OriginKind, Value};
+use kit_graph::{Graph, Value};
 use kit_provider::Revision;
 use serde::Serialize;
 
@@ -15,9 +15,6 @@ pub struct ChangedValue {
     pub before: Option<Value>,
     /// Planned value. None for a removed one.
     pub after: Option<Value>,
-    /// Parameter that set the committed value, if it is no longer set.
-    #[serde(rename = "not_given")]
-    pub unset_parameter: Option<String>,
 }
 
 /// Returns the values that differ between two graphs, in order of address, and then the changed
@@ -30,10 +27,6 @@ pub fn changed_values(before: &Revision, after: &Revision) -> Vec<ChangedValue> 
     };
     let [old, new] =
         [before, after].map(|graph| leaves(&graph.clone().at_current_addresses(&moves)));
-    let parameter_of = |leaf: Option<&Explained>| match &leaf?.origin.as_ref()?.kind {
-        OriginKind::Param(name) => Some(name.clone()),
-        _ => None,
-    };
     // Only an empty map is a leaf: with its first entry, it is not gone.
     let is_shown_by_entries = |value: &ChangedValue| match (&value.before, &value.after) {
         (Some(Value::Map(_)), None) | (None, Some(Value::Map(_))) => {
@@ -47,18 +40,16 @@ pub fn changed_values(before: &Revision, after: &Revision) -> Vec<ChangedValue> 
     let values = differences(&old, &new)
         .map(|(address, [was, is])| ChangedValue {
             address: address.clone(),
-            before: was.map(|leaf| leaf.value.clone()),
-            after: is.map(|leaf| leaf.value.clone()),
-            unset_parameter: parameter_of(was).filter(|_| parameter_of(is).is_none()),
+            before: was.cloned(),
+            after: is.cloned(),
         })
-        .filter(|value| value.before != value.after && !is_shown_by_entries(value));
+        .filter(|value| !is_shown_by_entries(value));
     let secrets = differences(&before.fingerprints, &after.fingerprints).map(|(name, sides)| {
         let [before, after] = sides.map(|side| side.map(|_| Value::Secret(name.clone())));
         ChangedValue {
             address: name.clone(),
             before,
             after,
-            unset_parameter: None,
         }
     });
     values.chain(secrets).collect()
@@ -73,7 +64,7 @@ pub fn secret_receivers(graph: &Graph) -> BTreeMap<String, Vec<String>> {
     }
     for (address, leaf) in leaves(&graph.clone().as_written()) {
         let mut names = std::collections::BTreeSet::new();
-        let properties = kit_graph::Properties::from_iter([(String::new(), leaf.value)]);
+        let properties = kit_graph::Properties::from_iter([(String::new(), leaf)]);
         kit_graph::secrets_in(&properties, &mut names);
         for name in names {
             receivers
@@ -99,25 +90,25 @@ pub(super) fn differences<'a, V: PartialEq + 'a, M: IntoIterator<Item = (&'a Str
     pairs.into_iter().filter(|(_, [was, is])| was != is)
 }
 
-/// Returns all values of a graph with their origin, by address.
-fn leaves(graph: &Graph) -> BTreeMap<String, Explained> {
+/// Returns all values of a graph by address.
+fn leaves(graph: &Graph) -> BTreeMap<String, Value> {
     let resources = graph
         .resources
         .iter()
         .map(|resource| resource.address.as_str());
     let groups = graph.groups.iter().map(|group| group.name.as_str());
-    let mut leaves: BTreeMap<String, Explained> = ["cluster", "outputs"]
+    let mut leaves: BTreeMap<String, Value> = ["cluster", "outputs"]
         .into_iter()
         .chain(resources)
         .chain(groups)
         .flat_map(|root| graph.explain(root))
-        .map(|one| (one.address.clone(), one))
+        .map(|one| (one.address, one.value))
         .collect();
     // A program is too long for a plan, and operators consent to its hash.
     if let Some(program) = graph.cluster.provider.plugin()
         && let Some(leaf) = leaves.get_mut("cluster.provider.plugin")
     {
-        leaf.value = Value::String(kit_graph::sha256_hex(program.as_bytes()));
+        *leaf = Value::String(kit_graph::sha256_hex(program.as_bytes()));
     }
     leaves
 }

@@ -7,19 +7,14 @@ use kit_model::{BootInstant, Spec};
 
 use crate::{Operator, Progress, Recovery};
 
-/// Since when each complete listing showed too few running managers, on the clock of leases.
-#[derive(Debug, Default)]
-pub(crate) struct Lost {
-    since: Option<BootInstant>,
-}
-
 impl Operator {
     /// Recovers the managers, as `kitc recover` does, once listings have shown for long enough that
     /// too few of those that joined have a machine. Call it repeatedly while no manager answers.
+    /// `lost_since` is the time of the first of these listings.
     pub(crate) async fn recover_if_lost(
         &self,
         spec: &Spec,
-        lost: &mut Lost,
+        lost_since: &mut Option<BootInstant>,
         progress: &dyn Progress,
     ) {
         let Some(inventory) = self
@@ -35,10 +30,10 @@ impl Operator {
             .filter(|address| inventory.live_machines_of(address).next().is_some());
         let (joined, running) = (joined.len(), running.count());
         if joined == 0 || running > joined / 2 {
-            lost.since = None;
+            *lost_since = None;
             return;
         }
-        let policy = self.connection.policy();
+        let policy = self.policy();
         // A manager that runs and knows the cluster does the same, a little earlier.
         let wait_for_others = if running == 0 {
             Duration::ZERO
@@ -46,7 +41,7 @@ impl Operator {
             2 * policy.recovery_stagger
         };
         let now = self.now();
-        if now.since(*lost.since.get_or_insert(now.boot)) < policy.recovery_after + wait_for_others
+        if now.since(*lost_since.get_or_insert(now.boot)) < policy.recovery_after + wait_for_others
         {
             return;
         }
@@ -54,7 +49,7 @@ impl Operator {
             "{running} of {joined} managers have a machine; creating new ones for the others, with their volumes"
         ));
         match self.recover(spec, &Recovery::default(), progress).await {
-            Ok(_) => lost.since = None,
+            Ok(_) => *lost_since = None,
             // The next call tries again.
             Err(error) => progress.waits_for(&error.in_one_line()),
         }

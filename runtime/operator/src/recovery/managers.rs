@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use itertools::Itertools as _;
 use kit_model::{Address, Inventory, MachineState, ManagerState, Spec, Volume};
-use kit_provider::AccessError;
+use kit_provider::{AccessError, Transport as _};
 use kit_system::process::RootCommand;
 use kit_system::ssh::SshTunnel;
 use serde::de::DeserializeOwned;
@@ -46,7 +46,7 @@ impl<'a> Managers<'a> {
     ) -> Result<Vec<u8>, AccessError> {
         let command = RootCommand::boot(option);
         let Some((tunnel, ip)) = self.tunnel.zip(self.spec.ip_of(member)) else {
-            return self.operator.connection.run(member, command).await;
+            return self.operator.run(member, command).await;
         };
         let output = tunnel.login().jump_to(ip).run(command).await;
         output.map_err(|error| AccessError::from(error).of_kitc())
@@ -105,11 +105,10 @@ impl<'a> Managers<'a> {
         if self.operator.route() != Route::ProviderOnly || self.tunnel.is_some() {
             return None;
         }
-        let logins = self.operator.connection.logins();
         let mut errors = Vec::new();
         for member in self.present(inventory) {
             for machine in inventory.live_machines_of(member) {
-                let login = logins.working(inventory, machine);
+                let login = self.operator.working_login(inventory, machine);
                 errors.push(format!("{member}: {}", login.await.err()?));
             }
         }

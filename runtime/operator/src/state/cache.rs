@@ -28,14 +28,10 @@ impl Operator {
     }
 
     /// Returns the latest cluster state in the caches on this machine, with its specification.
-    pub(crate) async fn cached(
-        &self,
-        uid: &ClusterUid,
-    ) -> Option<(Versioned<ClusterState>, Arc<Spec>)> {
-        let (cluster_state, bytes) = self.cached_revision(uid).await?;
-        let spec = Arc::new(spec_of(&bytes, &cluster_state.value.revision).ok()?)
-            .scaled(&cluster_state.value);
-        Some((cluster_state, spec))
+    pub(crate) async fn cached(&self, uid: &ClusterUid) -> Option<(ClusterState, Arc<Spec>)> {
+        let (state, bytes) = self.cached_revision(uid).await?;
+        let spec = Arc::new(spec_of(&bytes, &state.revision).ok()?).scaled(&state);
+        Some((state, spec))
     }
 
     /// Returns the latest cluster state in the caches of controllers and operators on this machine,
@@ -43,7 +39,7 @@ impl Operator {
     pub(crate) async fn cached_revision(
         &self,
         uid: &ClusterUid,
-    ) -> Option<(Versioned<ClusterState>, Arc<[u8]>)> {
+    ) -> Option<(ClusterState, Arc<[u8]>)> {
         // Another operator may have committed since this machine has.
         let copies = self.copy_caches_of_hosts().await;
         latest_state(&self.caches(copies.as_ref()), uid).await
@@ -65,8 +61,7 @@ impl Operator {
     /// removed and may still vote.
     pub(crate) async fn revision_with_removed_voters(&self) -> Option<Arc<Spec>> {
         let uid = self.existing_uid().await.ok()?;
-        let (cached, committed) = self.cached(&uid).await?;
-        let cluster_state = cached.value;
+        let (cluster_state, committed) = self.cached(&uid).await?;
         let mut specs = Specs::from_iter([Arc::clone(&committed)]);
         let former_revisions = specs.missing(&cluster_state);
         if former_revisions.is_empty() {
@@ -96,7 +91,7 @@ impl Operator {
 
     /// Returns the directories of controllers on this machine.
     pub(crate) fn member_directories(&self) -> impl Iterator<Item = PathBuf> {
-        entries_of(&self.connection.directory().join("members"))
+        entries_of(&self.directory().join("members"))
     }
 
     /// Returns the directories that may have a copy of the cluster state.
@@ -106,7 +101,7 @@ impl Operator {
 
     /// Returns the directory in which operators on this machine cache the cluster state.
     fn own_cache(&self) -> PathBuf {
-        self.connection.directory().join("operator")
+        self.directory().join("operator")
     }
 
     /// Caches a cluster state, and its revision if available, for display while no manager answers.
@@ -153,12 +148,12 @@ pub(crate) fn open_cache(directory: PathBuf) -> Option<StateDirectory> {
 pub(crate) async fn latest_state(
     caches: &[StateDirectory],
     uid: &ClusterUid,
-) -> Option<(Versioned<ClusterState>, Arc<[u8]>)> {
+) -> Option<(ClusterState, Arc<[u8]>)> {
     let states = caches.iter().filter_map(StateDirectory::cached_state);
     // The name may have belonged to another cluster before.
     let state = states
         .filter(|state| state.value.uid == *uid)
         .max_by_key(|state| state.version)?;
     let bytes = read_revision(caches, &state.value.revision).await?;
-    Some((state, bytes))
+    Some((state.value, bytes))
 }

@@ -20,8 +20,6 @@ pub struct HistoryEntry {
     /// Time of the commit.
     #[serde(rename = "at_wall_ms")]
     pub at: Option<Timestamp>,
-    /// Groups that were completely updated to it.
-    pub good_for: Vec<String>,
     /// Number of machines by group, or the minimum of a range. Empty if the revision cannot be
     /// read.
     pub groups: BTreeMap<String, u32>,
@@ -46,13 +44,10 @@ impl Operator {
         for revision in state.history.iter().rev().chain([&state.revision]) {
             let stored = self.revision_at(&*reached.engine, revision).await.ok();
             let commit = state.commits.get(revision);
-            let (mut groups, mut good_for) = (BTreeMap::new(), Vec::new());
+            let mut groups = BTreeMap::new();
             if let Some(Revision { spec, .. }) = &stored {
                 for (name, group) in &spec.groups {
                     groups.insert(spec.moves.current(name), group.count);
-                    if state.last_good.get(name) == Some(revision) {
-                        good_for.push(spec.moves.current(name));
-                    }
                 }
             }
             let (changed, moves) = previous
@@ -69,7 +64,6 @@ impl Operator {
                 current: *revision == state.revision,
                 by: commit.map(|commit| commit.by.clone()),
                 at: commit.map(|commit| commit.at),
-                good_for,
                 groups,
                 changed,
                 moves,

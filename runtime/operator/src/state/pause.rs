@@ -37,7 +37,7 @@ impl Operator {
             .await?;
         if self.route() != Route::Simulated {
             // A controller whose Docker stops before it has read the pause would start it again.
-            sleep(3 * self.connection.policy().standby_every).await;
+            sleep(3 * self.policy().standby_every).await;
         }
         Ok(changed)
     }

@@ -57,10 +57,7 @@ impl Operator {
         let (cluster_state, bytes) = self
             .cached_revision(&self.existing_uid().await.ok()?)
             .await?;
-        Some((
-            cluster_state.value.revision,
-            Graph::from_bytes(&bytes).ok()?,
-        ))
+        Some((cluster_state.revision, Graph::from_bytes(&bytes).ok()?))
     }
 
     /// Returns the moves of the last known revision. Empty if there is none.

@@ -76,7 +76,7 @@ impl Operator {
     /// Returns the state of the controller of `member`, or none if another process runs it.
     #[must_use]
     pub fn controller_status(&self, member: &Address) -> Option<ControllerStatus> {
-        let published = status_in(&self.connection.member_directory(member));
+        let published = status_in(&self.member_directory(member));
         let (role, age) = match &published {
             Ok(Some(own)) if own.process == std::process::id() => {
                 (Some(own.status.role), Some(self.now().wall - own.at))

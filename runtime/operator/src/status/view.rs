@@ -43,7 +43,7 @@ pub struct ClusterView {
     pub specs: Specs,
     /// The latest cluster state in a cache on this machine, with its specification. Only for
     /// display, while no manager answers.
-    pub cached: Option<(Versioned<ClusterState>, Arc<Spec>)>,
+    pub cached: Option<(ClusterState, Arc<Spec>)>,
     /// Status of the controllers.
     pub controllers: BTreeMap<Address, ControllerReport>,
     /// True if a controller may run whose status is not visible here.
@@ -64,8 +64,7 @@ impl ClusterView {
 
     /// Returns the cluster state, or that in the cache if no manager answers.
     pub(super) fn last_state(&self) -> Option<&ClusterState> {
-        self.state()
-            .or_else(|| Some(&self.cached.as_ref()?.0.value))
+        self.state().or_else(|| Some(&self.cached.as_ref()?.0))
     }
 
     /// Returns the committed revision, or that in the cache if no manager answers.
@@ -192,7 +191,7 @@ impl Operator {
             cluster_state: None,
             swarm: Err(why.into()),
             overlay_pools: Vec::new(),
-            specs: Specs::new(),
+            specs: Specs::default(),
             cached: None,
             controllers: BTreeMap::new(),
 
@@ -237,10 +236,10 @@ impl Operator {
             }
         }
         // Only the leader knows why a change waits. With `--via`, there may be no way to it.
-        let found_leader = self.connection.found_login().and(view.leader.as_ref());
+        let found_leader = self.found_login().and(view.leader.as_ref());
         let remote = match self.route() {
             Route::Direct => candidates.iter().collect(),
-            Route::ThroughManager => chain(self.connection.manager(), found_leader).collect(),
+            Route::ThroughManager => chain(self.manager(), found_leader).collect(),
             _ => BTreeSet::new(),
         };
         for member in remote {

@@ -57,7 +57,7 @@ impl PortForecast {
 
 impl fmt::Display for PortForecast {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ports = shortened(self.ports.iter().cloned(), ", ");
+        let ports = shortened(&self.ports, ", ");
         let verb = if self.ports.len() == 1 {
             "closes"
         } else {
@@ -68,7 +68,7 @@ impl fmt::Display for PortForecast {
         if self.unannounced.is_empty() {
             return f.write_str("after a notice to load balancers");
         }
-        let groups = shortened(self.unannounced.iter().cloned(), ", ");
+        let groups = shortened(&self.unannounced, ", ");
         write!(
             f,
             "without notice to a load balancer: set `readiness` in {groups}"

@@ -55,11 +55,7 @@ impl ServiceForecast {
                     && (node.availability == Availability::Drain || !health.service.fits(node))
             };
             let evicted = Vec::from_iter(after.nodes.iter().filter(is_evicted));
-            let stays = |node: &Node| {
-                node.address
-                    .as_ref()
-                    .is_none_or(|address| spec.contains(address))
-            };
+            let stays = |node: &Node| !spec.removes(node);
             let has_node = new_nodes > 0 || later.destinations().any(stays);
             let places = has_node.then(|| later.places(stays, new_nodes));
             let of_settings = effect_of_eviction(health, &evicted, places, is_drain, waits);
@@ -175,11 +171,7 @@ fn effect_on(
         .as_ref()
         .filter(|_| health.tasks_on(&fullest.id) > 0)?;
     let ids: BTreeSet<&NodeId> = leaving.iter().map(|node| &node.id).collect();
-    let is_removed = |node: &Node| {
-        node.address
-            .as_ref()
-            .is_some_and(|address| !spec.contains(address))
-    };
+    let is_removed = |node: &Node| spec.removes(node);
     // The controller checks again before the drain, when the new node exists.
     let may_move_to_new_node =
         new_nodes > 0 && health.destinations().any(is_removed) && health.service.hazard.is_none();

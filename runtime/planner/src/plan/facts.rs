@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine, MachineState, Node,
-    NodeId, NodeRole, OperationKind, Role, SERVICE_TIMEOUT, SkippedSlots, Spec, Token, Workload,
+    Address, Availability, Condition, Generation, GroupSpec, Machine, MachineRequest, MachineState,
+    Node, NodeId, NodeRole, OperationKind, RevisionId, Role, Spec, Token, Workload,
 };
 
 use crate::budget::{ServiceHealth, service_health};
 use crate::plan::{MemberContext, PlanInput, StepResult, outcome_unknown};
 use crate::reconcile_state::{Absence, Reboot};
+use crate::repair::leader_request;
 use crate::timers::Timer;
 
 impl<'s> PlanInput<'s> {
@@ -137,7 +138,7 @@ impl<'s> PlanInput<'s> {
 
     /// True for a manager of the revision, and for a removed one as long as it may vote.
     pub(crate) fn is_manager(&self, address: &Address) -> bool {
-        self.spec.leader.as_deref() == Some(address.group())
+        self.spec.is_in_manager_group(address)
             && (self.spec.members.contains_key(address) || self.observed.member(address).may_vote())
     }
 
@@ -159,12 +160,7 @@ impl<'s> PlanInput<'s> {
     pub(crate) fn nodes_on(&self, member: &MemberContext<'s>, machine: &Machine) -> Vec<&'s Node> {
         let address = &member.address;
         if member.is_manager() {
-            return self
-                .swarm
-                .nodes
-                .iter()
-                .filter(|node| node.address.as_ref() == Some(address))
-                .collect();
+            return self.swarm.nodes_of(address).collect();
         }
         let nodes = member.observed.nodes.iter().copied();
         nodes
@@ -200,9 +196,8 @@ impl<'s> PlanInput<'s> {
 
     /// True if the Swarm was initialized. Several voters prove it even if the first volume is lost.
     pub(crate) fn is_formed(&self) -> bool {
-        let leader = self.spec.leader.as_deref();
         let is_formed = |volume: &kit_model::Volume| {
-            volume.formed && leader == Some(volume.ownership.address.group())
+            volume.formed && self.spec.is_in_manager_group(&volume.ownership.address)
         };
         self.inventory.volumes.iter().any(is_formed) || self.voters.entries() > 1
     }
@@ -236,9 +231,7 @@ impl<'s> PlanInput<'s> {
     /// Checks that a machine or volume is gone: one complete listing proves it if listings are
     /// strongly consistent, else two.
     pub(crate) fn check_absence(&self, absence: Option<Absence>) -> StepResult {
-        if !self.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
+        self.check_listing()?;
         if self.inventory.strong || absence.is_some_and(|absence| absence.confirmed) {
             return Ok(());
         }
@@ -408,46 +401,43 @@ impl<'s> PlanInput<'s> {
             .groups
             .get(name)
             .or_else(|| self.last_good(name)?.groups.get(name));
-        known.unwrap_or_else(|| self.removed_workers.get_or_init(group_without_spec))
+        known.unwrap_or_else(|| {
+            self.removed_workers
+                .get_or_init(GroupSpec::of_removed_workers)
+        })
     }
 
     /// Returns a member or slot, which the revision may have removed.
     pub(crate) fn member(&'s self, address: &Address) -> MemberContext<'s> {
-        MemberContext::new(self, self.group_or_removed(address.group()), address)
+        MemberContext {
+            address: address.clone(),
+            group: self.group_or_removed(address.group()),
+            member: self.spec.members.get(address),
+            observed: self.observed.member(address),
+        }
     }
-}
 
-/// Time for the tasks of a node to move, if its group no longer exists.
-const DRAIN_TIMEOUT: Duration = Duration::from_mins(5);
+    /// Returns the members or slots of a group of the revision.
+    pub(crate) fn members(
+        &'s self,
+        group: &'s GroupSpec,
+    ) -> impl Iterator<Item = MemberContext<'s>> {
+        group.addresses().map(|address| self.member(&address))
+    }
 
-/// Returns the configuration for members of a group that no longer exists.
-fn group_without_spec() -> GroupSpec {
-    GroupSpec {
-        name: String::new(),
-        role: Role::Worker,
-        machine: Arc::new(kit_graph::Instance {
-            kind: String::new(),
-            properties: kit_graph::Properties::new(),
-        }),
-        content: ContentHash::new(""),
-        count: 0,
-        skipped: SkippedSlots::default(),
-        members: Vec::new(),
-        max_unavailable: Amount::Count(0),
-        max_surge: Amount::Count(0),
-        health: None,
-        drain_timeout: DRAIN_TIMEOUT,
-        service_timeout: SERVICE_TIMEOUT,
-        grace: Duration::ZERO,
-        start_timeout: None,
-        labels: BTreeMap::new(),
-        tasks: true,
-        nodes: BTreeMap::new(),
-        window: None,
-        readiness: None,
-        docker_version: None,
-        service: None,
-        autoscale: None,
+    /// Returns the request that a leader sends for the machine of `address` in `revision`.
+    pub(crate) fn request(
+        &self,
+        revision: &RevisionId,
+        address: &Address,
+        generation: Generation,
+    ) -> Option<MachineRequest> {
+        leader_request(
+            &self.state.uid,
+            self.specs.get(revision)?,
+            address,
+            generation,
+        )
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) mod traffic;
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Address, Approval, Condition, Machine, MachineState, Node, NodeId, NodeState, Operation, Role,
+    Address, Approval, Condition, Machine, MachineState, Node, NodeId, Operation, Role,
     ServiceStage,
 };
 
@@ -136,7 +136,7 @@ impl<'m, 's> Disruption<'m, 's> {
             node.may_vote()
                 && (node.is_healthy_voter()
                     || node.is_unknown()
-                    || (node.state == NodeState::Ready && node.manager.is_none()))
+                    || (node.is_ready() && node.manager.is_none()))
         };
         match self.harm {
             Harm::Demote => self.node.is_some_and(may_answer),
@@ -270,7 +270,7 @@ impl<'s> Planner<'s> {
         if !self.votes_in_service(disruption) {
             return Ok(());
         }
-        let peers = ServicePeers::of(&member.address, self.next_state.state(), input.observed);
+        let peers = ServicePeers::of(&member.address, &self.next_state, input.observed);
         if member.node_health() == NodeHealth::Down {
             return peers.check_started();
         }
@@ -287,8 +287,7 @@ impl<'s> Planner<'s> {
         let is_lost = || {
             matches!(disruption.cause, Cause::Broken | Cause::Decided)
                 && !self.input.observed.is_healthy(&member.address)
-                && (self.restore_order(&member.address).is_some()
-                    || self.is_approved(&Approval::ReplaceVolume(member.address.clone())))
+                && self.gets_other_volume(&member.address)
         };
         self.service_member(member)
             .is_some_and(|own| own.stage != ServiceStage::Joining && !is_lost())
@@ -326,7 +325,7 @@ impl<'s> Planner<'s> {
     /// Checks that no other voter has an operation or is paused, and that each is healthy: after
     /// a failure, for a while.
     fn check_others_at_rest(&self, member: &MemberContext<'s>) -> StepResult {
-        let (input, state) = (self.input, self.next_state.state());
+        let (input, state) = (self.input, &*self.next_state);
         let voters = input.swarm.nodes.iter().filter(|node| node.may_vote());
         // A removed manager without a node may join at any time until its machine has stopped.
         let may_join = |address: &&Address| {
@@ -371,7 +370,7 @@ impl<'s> Planner<'s> {
 
     /// Returns the manager whose operation continues while others are down.
     pub(crate) fn manager_in_turn(&self) -> Option<&Address> {
-        let (input, state) = (self.input, self.next_state.state());
+        let (input, state) = (self.input, &*self.next_state);
         let is_terminating =
             |address: &Address| self.pending_machine(&input.member(address)).is_some();
         let is_at_work = |(address, operation): &(&Address, &Operation)| {
@@ -404,7 +403,7 @@ impl<'s> Planner<'s> {
     /// so other members do not wait for it.
     fn is_held_up(&self, address: &Address) -> bool {
         self.input.inventory.complete
-            && self.input.observed.member(address).live().next().is_none()
+            && !self.input.observed.member(address).has_machine()
             && !self.input.reconcile_state.is_unconfirmed(address)
             && !self.has_step(address)
             && self
@@ -453,7 +452,7 @@ impl<'s> Planner<'s> {
             && member.observed.nodes.is_empty()
             && disruption
                 .machine
-                .is_some_and(|machine| machine.state == MachineState::Running);
+                .is_some_and(|machine| machine.is_running());
         // The vote of a member that stays only matters if the quorum would then need it.
         let matters = match member.member {
             Some(_) => input.voters.healthy() < majority(input.voters.entries() + 1),

@@ -27,7 +27,7 @@ pub(crate) mod undo;
 pub(crate) mod volume;
 pub(crate) mod wave;
 
-use kit_model::{Condition, HostProblem, Machine, NodeState, Operation, OperationKind, Phase};
+use kit_model::{Condition, HostProblem, Machine, NodeState, Operation, Phase};
 
 use crate::observed::NodeHealth;
 use crate::plan::gate::Cause;
@@ -150,7 +150,7 @@ fn phase_with(operation: &Operation, machine: &Machine) -> Phase {
         // Quorum recovery has created this machine, or it is the one of two that stays.
         Phase::Terminate | Phase::Create => Phase::Join,
         // Its removal was taken back.
-        Phase::Drain if operation.kind != OperationKind::Update => Phase::Undo,
+        Phase::Drain if !operation.is_update() => Phase::Undo,
         Phase::Surge if machine.ownership.address.slot().is_none() => Phase::Surge,
         Phase::Surge | Phase::Drain => Phase::Drain,
         phase @ (Phase::Reboot | Phase::Rebooted | Phase::Join | Phase::Undo) => phase,
@@ -159,5 +159,5 @@ fn phase_with(operation: &Operation, machine: &Machine) -> Phase {
 
 /// True if an operation has yet to drain and terminate this machine.
 pub(crate) fn is_former(operation: &Operation, machine: &Machine) -> bool {
-    operation.kind == OperationKind::Update && phase_with(operation, machine) == Phase::Drain
+    operation.is_update() && phase_with(operation, machine) == Phase::Drain
 }

@@ -101,11 +101,7 @@ impl<'s> Planner<'s> {
 
     /// True if a machine is terminated, or will be soon.
     pub(crate) fn is_leaving(&self, machine: &Machine) -> bool {
-        let (input, state, address) = (
-            self.input,
-            self.next_state.state(),
-            &machine.ownership.address,
-        );
+        let (input, state, address) = (self.input, &*self.next_state, &machine.ownership.address);
         let operation = state.operations.get(address);
         let phase = state
             .wave_of(address)

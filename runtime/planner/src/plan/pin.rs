@@ -8,14 +8,14 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, Availability, Condition, DrainHazard, Generation, Node, NodeId, NodeState,
-    OperationKind, Pin, ServiceChange, SwarmService,
+    Address, Availability, Condition, DrainHazard, Generation, Node, NodeId, Pin, ServiceChange,
+    SwarmService,
 };
 
 use crate::placement::{
     could_swap_nodes, lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on,
 };
-use crate::plan::{MemberContext, Planner, StepResult};
+use crate::plan::{Planner, StepResult};
 
 impl<'s> Planner<'s> {
     /// Pins the services that Docker would move away from their data on `node`.
@@ -73,24 +73,16 @@ impl<'s> Planner<'s> {
     }
 
     fn pin(&mut self, service: &SwarmService, pin: Pin) {
-        self.next_state.set_pinning(true);
-        let why = "its tasks wait for the nodes with their data".to_owned();
-        self.change_service(
-            &service.address(),
-            service.action(ServiceChange::Pin(pin)),
-            why,
-        );
+        self.next_state.guard.pinning = true;
+        let why = "its tasks wait for the nodes with their data";
+        self.change_service(service, ServiceChange::Pin(pin), why);
     }
 
     /// Pins the services of the members that an update has yet to reach, and removes the pins that are
     /// no longer needed.
     pub(crate) fn update_pins(&mut self) {
-        let (input, state) = (self.input, self.next_state.state());
-        let is_open = state.waves().next().is_some()
-            || state
-                .operations
-                .values()
-                .any(|operation| operation.kind == OperationKind::Update);
+        let (input, state) = (self.input, &*self.next_state);
+        let is_open = state.has_open_update();
         let services = input.swarm.workload.services();
         let has_work = if state.guard.pinning {
             input.services().is_ok()
@@ -127,7 +119,7 @@ impl<'s> Planner<'s> {
         let is_free =
             |service: &SwarmService| service.pin.is_none() && !self.has_step(&service.address());
         if self.pinned.is_empty() && services.iter().all(is_free) && input.settle_left().is_zero() {
-            self.next_state.set_pinning(false);
+            self.next_state.guard.pinning = false;
         }
     }
 
@@ -142,14 +134,11 @@ impl<'s> Planner<'s> {
         {
             return Vec::new();
         }
-        let members = input.spec.members.keys().filter_map(|address| {
-            Some(MemberContext::new(
-                input,
-                input.spec.group_of(address)?,
-                address,
-            ))
-        });
-        members
+        input
+            .spec
+            .members
+            .keys()
+            .map(|address| input.member(address))
             .filter(|member| {
                 member.has_volume()
                     && self.is_outdated(member)
@@ -227,12 +216,8 @@ impl<'s> Planner<'s> {
         } else if is_void
             || !(is_awaited || is_changing || continues || may_be_drained || has_rollout)
         {
-            let why = "its tasks no longer wait for a node".to_owned();
-            self.change_service(
-                &service.address(),
-                service.action(ServiceChange::Restore),
-                why,
-            );
+            let why = "its tasks no longer wait for a node";
+            self.change_service(service, ServiceChange::Restore, why);
         }
     }
 
@@ -247,7 +232,7 @@ impl<'s> Planner<'s> {
                 .address
                 .as_ref()
                 .is_some_and(|address| input.spec.has_volume(address));
-        let accepts = node.state == NodeState::Ready
+        let accepts = node.is_ready()
             && node.availability == Availability::Active
             && service.fits(node)
             && may_stay(service, node, input.spec);

@@ -3,13 +3,13 @@
 //! The state has [`MAX_STATE_BYTES`]. Managers may use all of it. Everything that concerns workers
 //! stays below a lower limit, so that a manager can always be repaired.
 
-use std::collections::BTreeMap;
+use derive_more::{Deref, DerefMut};
 
 use kit_model::{
     Address, Approval, Availability, Batch, ClusterState, Condition, Failures, Generation,
-    Inventory, LastGood, MAX_STATE_BYTES, MachineId, MaintenanceCause, MaintenanceOrder, Operation,
-    OperationKind, Phase, Policy, RevisionId, STATE_FORMAT, Scaling, ServiceGuard, ServiceHarm,
-    ServiceMember, SkippedSlots, Spec, StoppedUpdate, Timestamp, VoterRecord,
+    Inventory, MAX_STATE_BYTES, MachineId, MaintenanceCause, MaintenanceOrder, Operation,
+    OperationKind, Phase, Policy, RevisionId, STATE_FORMAT, Scaling, ServiceGuard, SkippedSlots,
+    Spec, StoppedUpdate, Timestamp,
 };
 
 use crate::plan::proposals::groups::MAX_RANGES;
@@ -60,7 +60,7 @@ const MAX_SHORT_ERROR_CHARS: usize = 40;
 
 /// Returns the size in bytes up to which a change for `address` may fill the cluster state.
 pub(crate) fn state_limit(spec: &Spec, address: &Address) -> usize {
-    if spec.leader.as_deref() == Some(address.group()) {
+    if spec.is_in_manager_group(address) {
         MAX_STATE_BYTES
     } else {
         WORKER_LIMIT
@@ -70,15 +70,19 @@ pub(crate) fn state_limit(spec: &Spec, address: &Address) -> usize {
 /// Returns the size in bytes up to which an operator's order for `address` may fill the cluster
 /// state.
 pub(crate) fn order_limit(spec: &Spec, address: &Address) -> usize {
-    if spec.leader.as_deref() == Some(address.group()) {
+    if spec.is_in_manager_group(address) {
         MAX_STATE_BYTES
     } else {
         ORDER_LIMIT
     }
 }
 
-/// A cluster state that is being changed.
+/// A cluster state that is being changed. Operations, batches and failures are added only through
+/// its methods, which check that they fit.
+#[derive(Deref, DerefMut)]
 pub(crate) struct StateUpdate<'a> {
+    #[deref]
+    #[deref_mut]
     state: ClusterState,
     /// Name of the group of managers.
     managers: Option<&'a str>,
@@ -113,10 +117,6 @@ impl<'a> StateUpdate<'a> {
 
     fn is_manager(&self, address: &Address) -> bool {
         self.managers == Some(address.group())
-    }
-
-    pub(crate) fn state(&self) -> &ClusterState {
-        &self.state
     }
 
     /// Returns the new state, or `None` if it is equal to `before`.
@@ -270,10 +270,6 @@ impl<'a> StateUpdate<'a> {
         }
     }
 
-    pub(crate) const fn voters(&mut self) -> &mut VoterRecord {
-        &mut self.state.voters
-    }
-
     pub(crate) fn end_wave(&mut self, group: &str) {
         self.state
             .batches
@@ -324,10 +320,6 @@ impl<'a> StateUpdate<'a> {
             }
         }
         self.state.batches.retain(|batch| !batch.slots.is_empty());
-    }
-
-    pub(crate) fn retain_batches(&mut self, keep: impl FnMut(&Batch) -> bool) {
-        self.state.batches.retain(keep);
     }
 
     /// Ends the operation of `address`.
@@ -398,10 +390,6 @@ impl<'a> StateUpdate<'a> {
             .collect();
     }
 
-    pub(crate) fn reset_failures(&mut self, address: &Address) {
-        self.state.failures.remove(address);
-    }
-
     /// Stops the rolling update of `group`, because `address` failed.
     pub(crate) fn stop_update(&mut self, group: &str, address: &Address) {
         let why = self
@@ -450,14 +438,6 @@ impl<'a> StateUpdate<'a> {
         };
     }
 
-    pub(crate) fn forget_consent(&mut self) {
-        self.state.guard.may_lose.clear();
-    }
-
-    pub(crate) const fn set_pinning(&mut self, is_pinning: bool) {
-        self.state.guard.pinning = is_pinning;
-    }
-
     /// Records a failed machine with data of `owners`, if there is space for it. Earlier consents
     /// for them end, because they were not meant for this machine.
     pub(crate) fn keep_machine(&mut self, machine: &MachineId, owners: &[String]) {
@@ -480,22 +460,9 @@ impl<'a> StateUpdate<'a> {
         }
     }
 
-    pub(crate) fn forget_machine(&mut self, machine: &MachineId) {
-        self.state.guard.kept.remove(machine);
-    }
-
     pub(crate) fn set_slots(&mut self, group: &str, skipped: SkippedSlots) {
         self.state.skipped.insert(group.to_owned(), skipped);
         self.state.skipped.retain(|_, skipped| skipped.gaps() > 0);
-    }
-
-    pub(crate) const fn set_moving(&mut self, is_moving: bool) {
-        self.state.guard.moving = is_moving;
-    }
-
-    /// Stops all voluntary disruptions.
-    pub(crate) fn stop_disruptions(&mut self, harm: ServiceHarm) {
-        self.state.guard.stopped.get_or_insert(harm);
     }
 
     /// Removes all approvals for `address`, but not its order.
@@ -512,20 +479,14 @@ impl<'a> StateUpdate<'a> {
             .retain(|approval| approval.address() != address || !approval.is_order());
     }
 
-    pub(crate) fn approve(&mut self, approval: Approval) {
-        self.state.approvals.insert(approval);
-    }
-
     /// Orders that a removed member joins as a new node if it is added again. Without space for
     /// that, an operator has to approve it then.
     pub(crate) fn order_rejoin(&mut self, address: &Address) {
         if self.is_manager(address) || self.state.approvals.len() < MAX_REJOIN_ORDERS {
-            self.approve(Approval::Rejoin(address.clone()));
+            self.state
+                .approvals
+                .insert(Approval::Rejoin(address.clone()));
         }
-    }
-
-    pub(crate) fn withdraw(&mut self, approval: &Approval) {
-        self.state.approvals.remove(approval);
     }
 
     /// Orders the maintenance of a window that opened at `since`, unless it has done so before.
@@ -538,27 +499,9 @@ impl<'a> StateUpdate<'a> {
         self.state.maintenance.entry(key).or_insert(order);
     }
 
-    pub(crate) fn end_maintenance(&mut self, target: &Address) {
-        self.state.maintenance.remove(target);
-    }
-
-    pub(crate) fn set_last_good(&mut self, last_good: LastGood) {
-        self.state.last_good = last_good;
-    }
-
-    /// Sets the members of a stateful service.
-    pub(crate) fn set_service(&mut self, group: &str, members: BTreeMap<String, ServiceMember>) {
-        self.state.services.insert(group.to_owned(), members);
-    }
-
     /// Sets the count of an autoscaled group.
     pub(crate) fn set_scaling(&mut self, group: &str, scaling: Scaling) {
         self.state.scaling.insert(group.to_owned(), scaling);
-    }
-
-    /// Forgets which machines a destruction terminated.
-    pub(crate) fn forget_destroyed(&mut self) {
-        self.state.ended.clear();
     }
 
     /// Removes the data of groups that `spec` does not have.

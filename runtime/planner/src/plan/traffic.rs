@@ -9,9 +9,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, Availability, Condition, GroupSpec, MAX_PROBED_PORTS, Node, NodeId, NodeState,
-    Operation, OperationKind, Phase, ServiceMode, SwarmService, TaskState, TrafficPlan,
-    TrafficReport, Workload,
+    Address, Availability, Condition, GroupSpec, MAX_PROBED_PORTS, Node, NodeId, Operation, Phase,
+    ServiceMode, SwarmService, TaskState, TrafficPlan, TrafficReport, Workload,
 };
 
 use crate::plan::facts::wait_until;
@@ -53,8 +52,7 @@ impl<'s> PlanInput<'s> {
     /// True if a node is ready, and reports that it has the floating IP of its group or can take it.
     pub(crate) fn can_hold_ip(&self, node: &Node) -> bool {
         let report = self.traffic_of(node);
-        node.state == NodeState::Ready
-            && report.is_some_and(|report| report.serves && report.runs_keepalived)
+        node.is_ready() && report.is_some_and(|report| report.serves && report.runs_keepalived)
     }
 
     /// Returns the nodes of the other members of a node's group.
@@ -91,7 +89,7 @@ impl<'s> PlanInput<'s> {
         let group = node.address.as_ref().map(Address::group);
         let others = self.swarm.nodes.iter().filter(|other| {
             other.id != node.id
-                && other.state == NodeState::Ready
+                && other.is_ready()
                 && self.traffic_of(other).is_some()
                 && !self.is_new(other)
         });
@@ -202,9 +200,8 @@ impl<'s> Planner<'s> {
             let machine = machines
                 .find(|machine| Some(machine.ownership.generation) == node.generation)
                 .filter(|_| has_readiness);
-            let mut probes = operation.is_some_and(|operation| {
-                operation.kind == OperationKind::Update || operation.availability.is_some()
-            });
+            let mut probes = operation
+                .is_some_and(|operation| operation.is_update() || operation.availability.is_some());
             let is_leaving = |machine| {
                 operation.is_some_and(|operation| {
                     self.is_leaving(machine)
@@ -237,7 +234,7 @@ impl<'s> Planner<'s> {
 
     /// True if a node can hold a floating IP, and no operation is about to change that.
     pub(crate) fn is_standby(&self, node: &Node) -> bool {
-        let state = self.next_state.state();
+        let state = &*self.next_state;
         let is_idle = |address| state.intent(address).is_none();
         self.input.can_hold_ip(node) && node.address.as_ref().is_some_and(is_idle)
     }

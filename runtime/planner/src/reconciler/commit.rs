@@ -13,7 +13,7 @@ use kit_model::{
 
 use super::hooks::count_changes;
 use super::reports::report;
-use super::{AfterCommit, Pending, PendingWrite, Reconciler, SeenState, SentRequests};
+use super::{AfterCommit, PendingWrite, Reconciler, SeenState, SentRequests};
 use crate::lease_guard::LeaseGuard;
 
 impl Reconciler {
@@ -70,11 +70,8 @@ impl Reconciler {
             );
             return;
         }
-        self.lease_guard = LeaseGuard::closed();
-        let effect = Pending {
-            id: self.effect_id(),
-            started_at: now.boot,
-        };
+        self.lease_guard = LeaseGuard::Closed;
+        let effect = self.pending(now);
         out.push(Effect::CommitState {
             id: effect.id,
             base: version,
@@ -117,14 +114,12 @@ impl Reconciler {
 
     /// Makes this controller the holder in `next`. The lease is open only if it `sends` requests.
     fn take_lease(&self, next: &mut ClusterState, epoch: Epoch, sends: bool) {
+        let batches = next.batches.iter().map(|batch| &batch.operation);
         let starts = next
             .operations
             .values()
-            .any(|operation| operation.generation.0 > epoch.0)
-            || next
-                .batches
-                .iter()
-                .any(|batch| batch.generation.0 > epoch.0);
+            .chain(batches)
+            .any(|operation| operation.generation.0 > epoch.0);
         if sends || starts {
             next.epoch.0 = epoch.0.saturating_add(1);
         }
@@ -227,22 +222,19 @@ impl Reconciler {
                     out.push(report(Level::Warn, "late", None, text));
                     return;
                 }
-                self.lease_guard = LeaseGuard::lease(lease);
+                self.lease_guard = LeaseGuard::Lease(lease);
                 self.send(steps, Authority::Lease(epoch), lease.not_after, now, out);
             }
         }
     }
 
     fn stop_engine(&mut self, address: Address, now: Now, out: &mut Vec<Effect>) {
-        let id = self.effect_id();
-        self.stopping_engine = Some(Pending {
-            id,
-            started_at: now.boot,
-        });
+        let effect = self.pending(now);
+        self.stopping_engine = Some(effect);
         let text =
             "stopping its Docker Engine, so that another manager becomes leader and replaces it";
         out.push(report(Level::Info, "hand-over", Some(address), text));
-        out.push(Effect::StopLocalEngine { id });
+        out.push(Effect::StopLocalEngine { id: effect.id });
     }
 
     /// Sends requests.
@@ -256,8 +248,8 @@ impl Reconciler {
     ) {
         let mut calls = BTreeMap::new();
         for step in steps {
-            let id = CallId(self.next_call);
-            self.next_call += 1;
+            self.last_call += 1;
+            let id = CallId(self.last_call);
             let text = format!("{}: {}", step.action.verb_in(self.wording()), step.why);
             out.push(report(
                 Level::Info,
@@ -282,7 +274,6 @@ impl Reconciler {
         }
         if !calls.is_empty() {
             let deadline = not_after + self.timeout();
-            let is_recovery = authority == Authority::Recovery;
             let is_urgent = calls
                 .values()
                 .any(|call| call.address.group() == self.identity.member.group());
@@ -290,7 +281,6 @@ impl Reconciler {
                 calls,
                 reported: BTreeSet::new(),
                 deadline,
-                is_recovery,
                 is_urgent,
             });
         }
@@ -326,7 +316,7 @@ impl Reconciler {
         {
             out.push(report(level, "outcome", Some(call.address.clone()), text));
         }
-        if requests.is_recovery {
+        if call.authority == Authority::Recovery {
             self.quorum_loss
                 .retries
                 .answered(&call, outcome, now, &self.policy);
@@ -346,7 +336,7 @@ impl Reconciler {
                 self.listing_pause().saturating_sub(elapsed)
             };
             self.requests = None;
-            self.lease_guard = LeaseGuard::closed();
+            self.lease_guard = LeaseGuard::Closed;
             self.settled_at = now.boot;
             self.observe_in(pause, now);
         }

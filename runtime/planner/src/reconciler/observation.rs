@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use kit_model::{
     BootInstant, ClusterState, Condition, Effect, EffectError, EffectId, Inventory, Leadership,
-    LeaseHolder, LeaseState, Level, Now, Observation, OperationKind, RevisionId, Spec, StoreError,
-    SwarmView, Versioned, Workload,
+    LeaseHolder, LeaseState, Level, Now, Observation, RevisionId, Spec, StoreError, SwarmView,
+    Versioned, Workload,
 };
 
 use super::hooks::count_changes;
 use super::reports::{operator_changes, report};
-use super::{AfterCommit, ControllerRole, Pending, PendingWrite, Reconciler, SeenState};
+use super::{AfterCommit, ControllerRole, PendingWrite, Reconciler, SeenState};
 use crate::identity::identify_observed;
 use crate::lease_guard::LeaseGuard;
 use crate::observed::{ObservedMember, ObservedState};
@@ -79,7 +79,7 @@ impl Reconciler {
                 self.recovery_until = self.recovery_until.max(other_recovery_deadline);
                 self.reconcile_state
                     .get_or_insert_with(|| ReconcileState::new(now));
-                self.lease_guard = LeaseGuard::closed();
+                self.lease_guard = LeaseGuard::Closed;
                 self.role = ControllerRole::Waiting;
                 out.push(report(Level::Info, "leads", None, "is the Swarm leader"));
             }
@@ -134,15 +134,16 @@ impl Reconciler {
         self.record_plan(waits(reason), now, out);
     }
 
+    /// True if another controller wrote `state` last.
+    fn has_other_holder(&self, state: &ClusterState) -> bool {
+        state.holder.iter().any(|holder| *holder != self.me())
+    }
+
     /// True if no other controller acted since the machine booted, as in a new cluster or after a
     /// restart of kitc.
     fn was_last_holder(&self, seen: &Observation) -> bool {
         match &seen.cluster_state {
-            Ok(Some(state)) => state
-                .value
-                .holder
-                .as_ref()
-                .is_none_or(|holder| *holder == self.me()),
+            Ok(Some(state)) => !self.has_other_holder(&state.value),
             Ok(None) => true,
             Err(_) => false,
         }
@@ -160,12 +161,7 @@ impl Reconciler {
         {
             return None;
         }
-        let is_other = state
-            .value
-            .holder
-            .as_ref()
-            .is_some_and(|holder| *holder != self.me());
-        if is_other && self.reconcile_state.is_some() {
+        if self.has_other_holder(&state.value) && self.reconcile_state.is_some() {
             // After changes by another controller, the timers and results of this one are outdated.
             self.reconcile_state = Some(ReconcileState::new(now));
         }
@@ -190,7 +186,7 @@ impl Reconciler {
 
     fn stand_down(&mut self, role: ControllerRole) {
         self.role = role;
-        self.lease_guard = LeaseGuard::closed();
+        self.lease_guard = LeaseGuard::Closed;
         self.reconcile_state = None;
         self.last.converged = false;
     }
@@ -281,11 +277,7 @@ impl Reconciler {
             .last_state
             .as_ref()
             .map_or(now.boot, |seen| seen.first_seen_at);
-        let is_mine = state
-            .holder
-            .as_ref()
-            .is_none_or(|holder| *holder == self.me());
-        let is_open = !is_mine && state.lease == LeaseState::Open;
+        let is_open = self.has_other_holder(state) && state.lease == LeaseState::Open;
         let lease_duration = if is_open {
             first_seen_at + self.policy.takeover_wait
         } else {
@@ -343,13 +335,8 @@ impl Reconciler {
             .chain(expiry)
             .min()
             .unwrap_or(BootInstant::MAX);
-        let is_updating = state
-            .value
-            .operations
-            .values()
-            .any(|operation| operation.kind == OperationKind::Update)
-            || state.value.waves().next().is_some();
-        self.reads_tasks = planned.reads_tasks || (self.reads_tasks && is_updating);
+        self.reads_tasks =
+            planned.reads_tasks || (self.reads_tasks && state.value.has_open_update());
         if self.reads_tasks && swarm.workload == Workload::NotRead {
             self.idle_until = BootInstant::ZERO;
         }
@@ -418,10 +405,7 @@ impl Reconciler {
         ) else {
             return Err(Condition::NotFormed);
         };
-        let effect = Pending {
-            id: self.effect_id(),
-            started_at: now.boot,
-        };
+        let effect = self.pending(now);
         let state = Box::new(ClusterState::first(uid, revision.clone()));
         out.push(Effect::CreateState {
             id: effect.id,

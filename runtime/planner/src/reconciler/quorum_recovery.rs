@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Authority, BlockedCondition, BootInstant, ClusterState, Condition, Effect,
-    Epoch, Inventory, Leadership, Level, Machine, MachineState, Now, Observation, Operation, Phase,
-    Plan, Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
+    Action, Address, Authority, BootInstant, ClusterState, Condition, Effect, Epoch, Inventory,
+    Leadership, Level, Machine, Now, Observation, Operation, Phase, Plan, Policy, Role, Spec,
+    SwarmView, Token, Volume, short_duration,
 };
 
 use super::{ControllerRole, Reconciler, report};
 use crate::budget::saturating_count;
 use crate::lease_guard::LeaseGuard;
 use crate::observed::ObservedState;
+use crate::operator::{NextStep, add};
 use crate::quorum::{Vote, majority, recorded_voters};
 use crate::reconcile_state::evidence_time;
 use crate::repair::{self, LostMachine, RepairStep};
@@ -228,13 +229,7 @@ impl Reconciler {
         let no_quorum = || Condition::NoQuorum {
             why: why.to_owned(),
         };
-        let state = self
-            .last_state
-            .as_ref()
-            .ok_or_else(no_quorum)?
-            .state
-            .value
-            .clone();
+        let state = Arc::clone(&self.cluster_state().ok_or_else(no_quorum)?.value);
         if state.destroying {
             return Err(Condition::Destroying);
         }
@@ -270,7 +265,9 @@ impl Reconciler {
         let has_left = self.may_be_outside_swarm(&seen.leadership, &spec, &inventory);
         let managers = &Vec::from_iter(voters.keys().cloned());
         self.quorum_loss.note_absent(managers, &inventory, now);
+        let swarm = SwarmView::default();
         let input = RecoveryInput {
+            observed: &ObservedState::new(&spec, &inventory, &swarm),
             state: &state,
             spec: &spec,
             inventory: &inventory,
@@ -366,31 +363,27 @@ impl Reconciler {
         let is_new =
             |address: &Address| last_good.is_none_or(|good| !good.members.contains_key(address));
         let may_elect = shortage.is_uncertain || managers.iter().any(is_new);
-        if state.paused.is_some() {
-            self.quorum_loss.forget_shortage();
-            let why = "the cluster is paused".to_owned();
-            return Err(if may_elect {
-                no_quorum()
-            } else {
-                Condition::NeedsRecovery { why }
-            });
-        }
-        if managers
-            .iter()
-            .any(|address| inventory.has_unreachable_host(address))
-        {
-            // A host that does not answer may run, and wait for the vote of this manager.
-            self.start_engine(now, out);
-        }
-        if let Some(why) = shortage.obstacle {
-            self.quorum_loss.forget_shortage();
-            return Err(if may_elect {
-                no_quorum()
-            } else {
-                Condition::NeedsRecovery { why }
-            });
-        }
-        Ok(shortage)
+        let obstacle = if state.paused.is_some() {
+            Some("the cluster is paused".to_owned())
+        } else {
+            if managers
+                .iter()
+                .any(|address| inventory.has_unreachable_host(address))
+            {
+                // A host that does not answer may run, and wait for the vote of this manager.
+                self.start_engine(now, out);
+            }
+            shortage.obstacle.clone()
+        };
+        let Some(why) = obstacle else {
+            return Ok(shortage);
+        };
+        self.quorum_loss.forget_shortage();
+        Err(if may_elect {
+            no_quorum()
+        } else {
+            Condition::NeedsRecovery { why }
+        })
     }
 
     /// Records the evidence of a shortage. Returns the boot time from which a listing lets this
@@ -465,14 +458,12 @@ impl Reconciler {
     fn send_recovery_steps(&mut self, input: RecoveryInput<'_>, now: Now, out: &mut Vec<Effect>) {
         let RecoveryInput {
             state,
-            spec,
+            observed,
             inventory,
             managers,
             ..
         } = input;
-        let (mut steps, mut blocked) = (Vec::new(), Vec::new());
-        let swarm = SwarmView::default();
-        let observed = ObservedState::new(spec, inventory, &swarm);
+        let mut plan = Plan::default();
         for address in managers {
             let Some(spec) = &self
                 .specs
@@ -482,31 +473,17 @@ impl Reconciler {
             else {
                 continue;
             };
-            match self.recovery_step(state, spec, &observed, address, now) {
-                Ok(None) => {}
-                Ok(Some((action, why))) => steps.push(Step {
-                    address: address.clone(),
-                    action,
-                    why,
-                }),
-                Err(reason) => blocked.push(BlockedCondition {
-                    address: Some(address.clone()),
-                    reason,
-                }),
-            }
+            let next = self.recovery_step(state, spec, observed, address, now);
+            add(&mut plan, address, next);
         }
-        let plan = Plan {
-            blocked,
-            steps: steps.clone(),
-            ..Plan::default()
-        };
+        let steps = plan.steps.clone();
         self.record_plan(plan, now, out);
         if steps.is_empty() {
-            self.lease_guard = LeaseGuard::closed();
+            self.lease_guard = LeaseGuard::Closed;
             return;
         }
         let not_after = now.boot + self.policy.lease_duration;
-        self.lease_guard = LeaseGuard::recovery(not_after);
+        self.lease_guard = LeaseGuard::Recovery { not_after };
 
         self.send(steps, Authority::Recovery, not_after, now, out);
     }
@@ -519,14 +496,14 @@ impl Reconciler {
         observed: &ObservedState<'_>,
         address: &Address,
         now: Now,
-    ) -> Result<Option<(Action, String)>, Condition> {
+    ) -> NextStep {
         let inventory = observed.inventory;
         let member = observed.member(address);
         let volume = member.volume().ok_or(Condition::VolumeDeleted {
             has_snapshots: false,
         })?;
         let dead = member.dead().or_else(|| self.dead.get(address));
-        if member.live().next().is_none() && dead.is_none() {
+        if !member.has_machine() && dead.is_none() {
             self.check_absence(address, inventory)?;
         }
         let ip = spec.ip_of(address);
@@ -592,7 +569,7 @@ impl Reconciler {
             return Ok(());
         };
         let created = self.quorum_loss.created.entry(address.clone()).or_default();
-        let failed = u32::try_from(created.len()).unwrap_or(u32::MAX);
+        let failed = saturating_count(created.len());
         if failed >= self.policy.max_failures && !created.contains(&request.token) {
             return Err(Condition::RecoveryFailed {
                 made: failed,
@@ -634,7 +611,7 @@ impl Reconciler {
         if self.role == ControllerRole::Recovering {
             self.role = ControllerRole::Standby;
         }
-        self.lease_guard = LeaseGuard::closed();
+        self.lease_guard = LeaseGuard::Closed;
     }
 
     /// Returns this controller's turn if the running managers may be no majority of the voters.
@@ -652,10 +629,9 @@ impl Reconciler {
             inventory,
             managers,
             voters,
+            observed,
         } = input;
         let me = &self.identity.member;
-        let swarm = SwarmView::default();
-        let observed = ObservedState::new(spec, inventory, &swarm);
         let answers = |address: &&Address| !inventory.has_unreachable_host(address);
         let (mut running, missing): (Vec<_>, Vec<_>) = managers.iter().partition(|address| {
             observed.member(address).assess(Role::Plain, true).may_run() && answers(address)
@@ -679,9 +655,7 @@ impl Reconciler {
         // A host reports its own state, which proves nothing.
         let terminated = missing
             .iter()
-            .filter(|address| {
-                !inventory.self_reported && is_terminated(state, &observed, inventory, address)
-            })
+            .filter(|address| !inventory.self_reported && is_terminated(state, observed, address))
             .count();
         let mut others = inventory
             .live_machines()
@@ -706,15 +680,10 @@ impl Reconciler {
 /// True if the machine of a manager is terminated, and nothing points to a new one that the
 /// provider does not list yet. Docker lists no removed container, so a strongly consistent listing
 /// without the machine proves the same.
-fn is_terminated(
-    state: &ClusterState,
-    observed: &ObservedState<'_>,
-    inventory: &Inventory,
-    address: &Address,
-) -> bool {
+fn is_terminated(state: &ClusterState, observed: &ObservedState<'_>, address: &Address) -> bool {
     let member = observed.member(address);
     let dead = member.dead();
-    if member.live().next().is_some() || (dead.is_none() && !inventory.strong) {
+    if member.has_machine() || (dead.is_none() && !observed.inventory.strong) {
         return false;
     }
     let is_requested = |operation: &Operation| {
@@ -758,6 +727,8 @@ struct RecoveryInput<'a> {
     state: &'a ClusterState,
     spec: &'a Spec,
     inventory: &'a Inventory,
+    /// The listing by member, without nodes.
+    observed: &'a ObservedState<'a>,
     /// The keys of `voters`.
     managers: &'a [Address],
     voters: &'a BTreeMap<Address, Vote>,
@@ -770,29 +741,12 @@ fn check_any_ip_is_free(
     managers: &[Address],
     inventory: &Inventory,
 ) -> Result<(), Condition> {
-    let runs = |address: &Address| {
-        inventory
-            .machines_of(address)
-            .any(|machine| machine.state == MachineState::Running)
-    };
-    let holder = |address: &Address| {
-        let ip = spec.members.get(address)?.ip?;
-        inventory
-            .unmanaged
-            .iter()
-            .find(|unmanaged| unmanaged.ip == ip)
-    };
     let holders: Option<Vec<_>> = managers
         .iter()
-        .filter(|address| !runs(address))
-        .map(holder)
+        .filter(|address| inventory.running_machine_of(address).is_none())
+        .map(|address| repair::unmanaged_holder(spec.ip_of(address), inventory))
         .collect();
-    match holders.unwrap_or_default().first() {
-        Some(holder) => Err(Condition::IpHeldByUnmanaged {
-            what: holder.what.clone(),
-        }),
-        None => Ok(()),
-    }
+    holders.into_iter().flatten().next().map_or(Ok(()), Err)
 }
 
 /// True if a manager was created after this epoch: this controller has not read the last cluster

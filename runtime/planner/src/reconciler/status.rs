@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Reconciler;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ControllerRole {
     /// Another manager is the Swarm leader.
+    #[default]
     Standby,
     /// Its manager is the Swarm leader, but it may not act yet.
     Waiting,
@@ -59,10 +60,7 @@ impl Reconciler {
     /// Returns the status of this controller and its cluster.
     #[must_use]
     pub fn status(&self) -> Status {
-        let revision = self
-            .last_state
-            .as_ref()
-            .map(|seen| &seen.state.value.revision);
+        let revision = self.cluster_state().map(|state| &state.value.revision);
         let spec = revision.and_then(|revision| self.specs.get(revision));
         let groups = spec
             .iter()

@@ -1215,7 +1215,14 @@ impl TestCluster {
     }
 
     pub fn plan(&self) -> Plan {
-        let (reconcile_state, inventory, now) = self.observe();
+        self.plan_after(self.observe())
+    }
+
+    /// Returns the plan for a result of [`Self::observe`].
+    pub fn plan_after(
+        &self,
+        (reconcile_state, inventory, now): (ReconcileState, Inventory, Now),
+    ) -> Plan {
         let specs: Specs = self.specs.values().cloned().collect();
         plan(
             &specs,

@@ -55,15 +55,12 @@ impl CloudAccess {
     }
 }
 
-impl CloudProvider {
-    fn exec(&self) -> CloudResult<&dyn Exec> {
-        self.cloud
-            .exec()
-            .ok_or_else(|| CloudError::unsupported("commands on machines"))
-    }
-}
-
 impl Machines {
+    fn exec(&self) -> CloudResult<&dyn Exec> {
+        let exec = self.provider.cloud.exec();
+        exec.ok_or_else(|| CloudError::unsupported("commands on machines"))
+    }
+
     /// Returns the newest machine of a member, if it runs.
     async fn running(&self, member: &Address) -> Result<CloudMachine, AccessError> {
         let result = self.find_running(member).await;
@@ -122,7 +119,7 @@ impl Dialer for MemberEngine {
 
     async fn dial(&self, stream: DuplexStream) -> Result<(), AnyError> {
         let (mut requests, mut answers) = tokio::io::split(stream);
-        let (machine, exec) = (self.last_running().await?, self.machines.provider.exec()?);
+        let (machine, exec) = (self.last_running().await?, self.machines.exec()?);
         let result = exec.run(&machine, &DIAL_ENGINE, &mut requests, &mut answers);
         Ok(result.await.inspect_err(|_| {
             self.machines.last_running.lock().remove(&self.member);
@@ -146,7 +143,6 @@ impl Transport for CloudAccess {
         // A slice does not grow, so a machine cannot fill this computer's memory.
         let mut output = std::io::Cursor::new(vec![0; limit].into_boxed_slice());
         self.machines
-            .provider
             .exec()?
             .run(&machine, &command.arguments(), &mut input, &mut output)
             .await?;
@@ -162,8 +158,10 @@ impl MachineAccess for CloudAccess {
     }
 
     fn connect_time(&self) -> std::time::Duration {
-        let exec = self.machines.provider.cloud.exec();
-        exec.map(super::Exec::start_time).unwrap_or_default()
+        self.machines
+            .exec()
+            .map(Exec::start_time)
+            .unwrap_or_default()
     }
 
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError> {
@@ -187,10 +185,13 @@ impl MachineAccess for CloudAccess {
     }
 
     async fn shells(&self) -> Result<BTreeMap<MachineId, Shell>, AccessError> {
-        let (provider, mut shells) = (&self.machines.provider, BTreeMap::new());
-        for machine in provider.machines().await? {
-            shells.insert(machine.id.clone(), provider.exec()?.shell(&machine));
-        }
-        Ok(shells)
+        let (exec, machines) = (
+            self.machines.exec()?,
+            self.machines.provider.machines().await?,
+        );
+        Ok(machines
+            .iter()
+            .map(|it| (it.id.clone(), exec.shell(it)))
+            .collect())
     }
 }

@@ -1,6 +1,7 @@
 //! Errors of requests to a cloud.
 
 use kit_model::{CallError, ErrorClass, Outcome, ProviderError};
+use kit_system::root_cause;
 use thiserror::Error;
 
 type Source = Box<dyn std::error::Error + Send + Sync>;
@@ -26,6 +27,14 @@ pub enum CloudError {
     /// A command on a machine has failed, with this line of its error output.
     #[error("{0}")]
     CommandFailed(String),
+}
+
+/// A request that failed on its way.
+#[derive(Debug, Error)]
+#[error("{context}: {}", root_cause(source.as_ref()))]
+struct TransportError {
+    context: String,
+    source: Source,
 }
 
 impl CloudError {
@@ -70,6 +79,17 @@ impl CloudError {
     /// Returns the error of a request that may have taken effect.
     pub fn unknown(source: impl Into<Source>) -> Self {
         Self::Unknown(source.into())
+    }
+
+    /// Returns the error of a request to `server` that has failed on its way.
+    pub fn in_transport(server: &str, may_be_sent: bool, source: impl Into<Source>) -> Self {
+        let source = source.into();
+        if may_be_sent {
+            let context = format!("{server} did not answer");
+            return Self::unknown(TransportError { context, source });
+        }
+        let context = format!("cannot connect to {server}");
+        Self::Unreachable(TransportError { context, source }.into())
     }
 
     /// Returns the error of a command that has failed with this error output.

@@ -200,9 +200,6 @@ impl CloudProvider {
 
     async fn finish_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult {
         let result = async {
-            if let Some((users, volume)) = self.cloud.volume_users().zip(launch.volume) {
-                change("record user", users.record_user(volume, machine)).await?;
-            }
             change(
                 "prepare machine",
                 self.cloud.prepare_machine(machine, launch),

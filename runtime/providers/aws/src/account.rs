@@ -1,19 +1,17 @@
-//! Checks of an account before a cluster uses it: its vCPU quota, and the operator's permissions
-//! and way in.
+//! Checks of an account before a cluster uses it: its vCPU quota, and the operator's way in.
 //!
 //! A check passes if AWS does not answer it. The launch then reports the reason.
 
-use aws_sdk_ec2::types::{self as ec2, ResourceType};
+use aws_sdk_ec2::types as ec2;
 use kit_graph::{Properties, Value};
 use kit_model::{Address, GroupSpec, Spec};
 use kit_provider::ssh_rules;
 
 use crate::connection::Connection;
-use crate::errors::Failure;
 use crate::listing::filter;
 use crate::machines::is_spot;
 use crate::policy::types_of;
-use crate::references::{security_groups, text};
+use crate::references::security_groups;
 use crate::tags;
 
 /// "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances", in vCPUs. A new account has 5.
@@ -78,7 +76,7 @@ impl Connection {
             .collect();
         let quota = self.vcpu_quota().await?;
         let running = filter("instance-state-name", ["pending", "running"]);
-        let mut running = self.instances_by(running).await.ok()?;
+        let mut running = self.instances_by(vec![running]).await.ok()?;
         running.retain(is_counted);
         let running_types = running
             .iter()
@@ -139,46 +137,5 @@ impl Connection {
             reason = "a quota of vCPUs is a whole number"
         )]
         Some(answer.quota?.value? as i64)
-    }
-
-    /// Returns a warning if the caller may not create a volume or the VPC of a cluster. Dry runs
-    /// show that. Other resources need a VPC first.
-    pub(crate) async fn permission_warning(&self, spec: &Spec) -> Option<String> {
-        let tagged =
-            |kind| tags::specification(kind, vec![tags::tag(tags::CLUSTER, &spec.cluster)]);
-        let is_denied = |failure: Failure| failure.is("UnauthorizedOperation");
-        let mut denied = Vec::new();
-        let vpc = spec
-            .resources
-            .iter()
-            .find(|resource| resource.instance.kind == "aws.Vpc");
-        if let Some(cidr) = vpc.and_then(|vpc| text(&vpc.instance.properties, "cidr")) {
-            let request = self
-                .writer
-                .create_vpc()
-                .cidr_block(cidr)
-                .tag_specifications(tagged(ResourceType::Vpc));
-            let answer = request.dry_run(true).send().await;
-            if answer.is_err_and(|error| is_denied(error.into())) {
-                denied.push("ec2:CreateVpc");
-            }
-        }
-        let request = self
-            .writer
-            .create_volume()
-            .size(1)
-            .availability_zone(format!("{}a", self.region));
-        let answer = request
-            .tag_specifications(tagged(ResourceType::Volume))
-            .dry_run(true)
-            .send()
-            .await;
-        if answer.is_err_and(|error| is_denied(error.into())) {
-            denied.push("ec2:CreateVolume");
-        }
-        let denied = denied.join(" and ");
-        (!denied.is_empty()).then(|| {
-            format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc aws iam FILE` prints the policy that it needs")
-        })
     }
 }

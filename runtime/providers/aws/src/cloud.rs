@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use kit_graph::{Instance, Properties, Secrets};
 use kit_model::{
     Address, Authority, ClusterClaim, ClusterUid, Console, Difference, MachineId, MachineRequest,
-    OwnershipTags, Permissions, ProviderError, SecretStore, Snapshot, Snapshots, Spec, StepLog,
-    Timestamp, UnmanagedResource, VolumeId,
+    OwnershipTags, Permissions, ProviderError, SecretStore, Spec, StepLog, Timestamp,
+    UnmanagedResource, VolumeId,
 };
 use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::user_data::UserData;
@@ -41,7 +41,7 @@ const CLAIM_CACHE_TIME: Duration = Duration::from_secs(60);
 /// The AWS account of one cluster, in one region. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Account {
-    cluster: String,
+    pub(crate) cluster: String,
     region: String,
     /// The permissions boundary of the managers' role.
     boundary: Option<String>,
@@ -99,23 +99,13 @@ impl Account {
         resource: &Instance,
         changes: bool,
     ) -> CloudResult {
-        let OwnershipTags {
-            uid,
-            address,
-            content,
-            token,
-            ..
-        } = &new.ownership;
         let instance_types = &self.instance_types.lock().clone();
         let creation = ResourceCreation {
             connection: self.connection().await,
             cluster: &self.cluster,
-            uid,
-            address,
+            owner: &new.ownership,
             kind: &resource.kind,
             fields: &resource.properties,
-            content,
-            token,
             instance_types,
         };
         creation.run(changes).await
@@ -292,7 +282,7 @@ impl Cloud for Account {
                 self.remember(cluster, None);
                 // They exist only if the Swarm was never initialized. The operator of a cluster
                 // without secrets has no right to delete them.
-                let _ = connection.forget_secrets(cluster).await;
+                let _ = self.forget_secrets(uid).await;
                 Ok(connection.release_cluster(cluster, uid).await?)
             }
         }
@@ -344,7 +334,6 @@ impl Cloud for Account {
     async fn warnings(&self, spec: &Spec, is_new: bool) -> Vec<String> {
         let (connection, mut warnings) = (self.connection().await, Vec::new());
         if is_new {
-            warnings.extend(connection.permission_warning(spec).await);
             warnings.extend(account::firewall_warning(spec));
             if let Some(seed) = spec.seed() {
                 warnings.extend(connection.program_warning(seed).await);
@@ -456,41 +445,5 @@ impl Tokens for Account {
             .await
             .unmanaged(uid, ips, machines, resources)
             .await?)
-    }
-}
-
-#[async_trait]
-impl Console for Account {
-    async fn output(&self, machine: &MachineId) -> Result<String, ProviderError> {
-        Ok(self.connection().await.console_output(machine).await?)
-    }
-}
-
-#[async_trait]
-impl Snapshots for Account {
-    async fn snapshots_of(
-        &self,
-        uid: &ClusterUid,
-        address: &Address,
-    ) -> Result<Vec<Snapshot>, ProviderError> {
-        Ok(self.connection().await.snapshots(uid, address).await?)
-    }
-}
-
-#[async_trait]
-impl Permissions for Account {
-    async fn update_permissions(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
-        self.connection().await.update_iam_policy(spec).await
-    }
-}
-
-#[async_trait]
-impl SecretStore for Account {
-    async fn secrets(&self, _uid: &ClusterUid) -> Result<Option<Secrets>, ProviderError> {
-        self.connection().await.secrets(&self.cluster).await
-    }
-
-    async fn forget_secrets(&self, _uid: &ClusterUid) -> Result<(), ProviderError> {
-        self.connection().await.forget_secrets(&self.cluster).await
     }
 }

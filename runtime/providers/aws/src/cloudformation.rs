@@ -6,15 +6,15 @@ use std::net::IpAddr;
 
 use kit_graph::{Graph, Properties, Value as Field};
 use kit_model::{
-    Address, BootDisk, BootDocument, ClusterUid, Generation, MachineRequest, ResourceSpec, Spec,
-    Token,
+    Address, BootDisk, BootDocument, ClusterUid, Generation, MachineRequest, OwnershipTags,
+    ResourceSpec, Spec, Token,
 };
 use serde_json::{Map, Value, json};
 
 use crate::machines::MAX_USER_DATA_BYTES;
 use crate::machines::has_root_disk;
 use crate::references::{gib, list, of_network, referenced, security_groups, text};
-use crate::security_groups::ESP;
+use crate::security_groups::{Source, ports};
 use crate::stack_parameters::StackParameter;
 use crate::subnets::{Declared, declared};
 use crate::tags;
@@ -306,12 +306,12 @@ impl Stack<'_> {
                 nat
             }
             "aws.SecurityGroup" => {
-                add_inside_rules(&id, fields, resources);
+                let outside_rules = add_rules(&id, fields, resources);
                 let group = json!({
                     "GroupName": format!("kit-{}-{address}", self.cluster()),
                     "GroupDescription": tags::description(self.cluster(), address),
                     "VpcId": reference(fields.get("vpc_id").or_else(|| fields.get("vpc")))?,
-                    "SecurityGroupIngress": Vec::from_iter(list(fields.get("allow")).iter().map(outside_rule)),
+                    "SecurityGroupIngress": outside_rules,
                     "Tags": tags,
                 });
                 ec2("SecurityGroup", group)
@@ -371,14 +371,9 @@ impl Stack<'_> {
             return Ok(());
         };
         let token = Token::of_volume(self.uid, address, Generation(0));
-        let tags = volumes::ownership(
-            self.cluster(),
-            self.uid,
-            address,
-            Generation(0),
-            fields,
-            &token,
-        );
+        let (owner, request) =
+            OwnershipTags::of_volume(self.uid, address, Generation(0), fields, &token);
+        let tags = tags::of_ownership(self.cluster(), &owner, &request);
         let subnet = self.subnet(&member.machine.properties, member.ip)?;
         if !subnet.is_object() {
             return Err(TemplateError::ExistingSubnet);
@@ -491,31 +486,35 @@ impl Stack<'_> {
     }
 }
 
-/// Adds the rules of the security group `id` for connections among its machines.
-fn add_inside_rules(id: &str, fields: &Properties, resources: &mut Resources) {
-    for (number, rule) in list(fields.get("inside")).iter().enumerate() {
-        let mut inside = rule_of(rule);
-        for field in ["GroupId", "SourceSecurityGroupId"] {
-            inside[field] = json!({ "Fn::GetAtt": [id, "GroupId"] });
+/// Adds the rules of the security group `id` for connections among its machines, which must be
+/// resources of their own. Returns the other rules.
+fn add_rules(id: &str, fields: &Properties, resources: &mut Resources) -> Vec<Value> {
+    let (mut outside, mut inside) = (Vec::new(), Vec::new());
+    for ingress in ports(id, fields) {
+        let mut rule = json!({ "IpProtocol": ingress.protocol });
+        if let Some((first, last)) = ingress.ports {
+            rule["FromPort"] = first.into();
+            rule["ToPort"] = last.into();
         }
-        resources.insert(
-            format!("{id}Inside{number}"),
-            ec2("SecurityGroupIngress", inside),
-        );
+        if let Source::Addresses(range) = ingress.from {
+            let field = if range.contains(':') {
+                "CidrIpv6"
+            } else {
+                "CidrIp"
+            };
+            rule[field] = range.into();
+            outside.push(rule);
+        } else {
+            for field in ["GroupId", "SourceSecurityGroupId"] {
+                rule[field] = json!({ "Fn::GetAtt": [id, "GroupId"] });
+            }
+            inside.push(ec2("SecurityGroupIngress", rule));
+        }
     }
-}
-
-/// Converts a rule of a security group for connections from a range of addresses.
-fn outside_rule(rule: &Field) -> Value {
-    let from = rule.get("from").and_then(Field::as_str).unwrap_or_default();
-    let field = if from.contains(':') {
-        "CidrIpv6"
-    } else {
-        "CidrIp"
-    };
-    let mut allowed = rule_of(rule);
-    allowed[field] = from.into();
-    allowed
+    for (number, rule) in inside.into_iter().enumerate() {
+        resources.insert(format!("{id}Inside{number}"), rule);
+    }
+    outside
 }
 
 /// Adds the routes of the route table `id`, and its associations with subnets.
@@ -583,21 +582,6 @@ fn pairs(tags: &[aws_sdk_ec2::types::Tag]) -> Vec<Value> {
     tags.iter()
         .map(|tag| json!({ "Key": tag.key(), "Value": tag.value() }))
         .collect()
-}
-
-fn rule_of(rule: &Field) -> Value {
-    match (
-        rule.get("protocol")
-            .and_then(Field::as_str)
-            .unwrap_or("tcp"),
-        rule.get("port"),
-    ) {
-        ("esp", _) => json!({ "IpProtocol": ESP }),
-        (protocol, Some(Field::Int(port))) => {
-            json!({ "IpProtocol": protocol, "FromPort": port, "ToPort": port })
-        }
-        (protocol, _) => json!({ "IpProtocol": protocol }),
-    }
 }
 
 /// Converts the reference in a field for the template.

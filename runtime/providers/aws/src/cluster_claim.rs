@@ -6,10 +6,12 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use aws_sdk_iam::types::{Role, Tag};
-use kit_model::{ClusterClaim, ClusterUid, ContentHash, ProviderError, Spec};
+use kit_model::{ClusterClaim, ClusterUid, ContentHash, Permissions, ProviderError, Spec};
 use tokio::time::{Instant, sleep};
 
+use crate::cloud::Account;
 use crate::connection::Connection;
 use crate::errors::{Failure, failed, if_found};
 use crate::requests::send_request;
@@ -152,6 +154,21 @@ fn only_its_own(name: &str, roles: &[Role]) -> Result<(), ProviderError> {
     }
 }
 
+#[async_trait]
+impl Permissions for Account {
+    /// Adds the rights that managers of this version need for the machines of `spec`, and sets the
+    /// permissions boundary of the file. Returns the name of the role if something changed.
+    /// Instance types that are allowed or in use stay allowed: machines of an earlier revision may
+    /// have to be replaced.
+    async fn update_permissions(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
+        let connection = self.connection().await;
+        let Some(claim) = connection.cluster_claim(&spec.cluster).await? else {
+            return Ok(None);
+        };
+        connection.write_policy(spec, &claim.uid).await
+    }
+}
+
 impl Connection {
     pub(crate) async fn cluster_claim(
         &self,
@@ -291,20 +308,6 @@ impl Connection {
             .permissions_boundary(wanted);
         call!(put,).map_err(|error| needs_administrator(error, "change"))?;
         Ok(true)
-    }
-
-    /// Adds the rights that managers of this version need for the machines of `spec`, and sets the
-    /// permissions boundary of the file. Returns the name of the role if something changed.
-    /// Instance types that are allowed or in use stay allowed: machines of an earlier revision may
-    /// have to be replaced.
-    pub(crate) async fn update_iam_policy(
-        &self,
-        spec: &Spec,
-    ) -> Result<Option<String>, ProviderError> {
-        let Some(cluster_claim) = self.cluster_claim(&spec.cluster).await? else {
-            return Ok(None);
-        };
-        self.write_policy(spec, &cluster_claim.uid).await
     }
 
     async fn write_policy(

@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use kit_graph::Cluster;
-use kit_model::Provider;
 use kit_provider::user_data::Program;
-use kit_provider::{CloudProvider, Credentials, OperatorProvider, ProviderDefinition};
-use kit_system::OperatorError;
+use kit_provider::{CloudProvider, ProviderDefinition};
 use kit_system::machine_program::{self, MachineProgram};
 
 use crate::cloud::Account;
@@ -18,8 +15,15 @@ use crate::programs::downloadable;
 pub const DEFINITION: ProviderDefinition = ProviderDefinition {
     name: "aws",
     has_tokens: true,
-    for_manager,
-    for_operator,
+    for_manager: |cluster, _credentials| {
+        let mut account = Account::of(&cluster.name, &cluster.provider)?;
+        account.is_on_manager = true;
+        Ok(CloudProvider::for_manager(account))
+    },
+    for_operator: |cluster, settings| {
+        let account = Account::of(cluster, &ProviderDefinition::instance(settings)?)?;
+        Ok(CloudProvider::for_operator(cluster, account))
+    },
     hosts: None,
     data_source: Some(|| Arc::new(AwsSource)),
     rebalance_recommendation: Some(|interval| Box::pin(rebalance_recommendation(interval))),
@@ -31,21 +35,4 @@ pub const DEFINITION: ProviderDefinition = ProviderDefinition {
 pub fn release() -> Option<Program> {
     let program = machine_program::is_release().then(MachineProgram::find_default)?;
     downloadable(&program.ok()?)
-}
-
-fn for_manager(
-    cluster: &Cluster,
-    _credentials: Credentials,
-) -> Result<Arc<dyn Provider>, OperatorError> {
-    let mut account = Account::of(&cluster.name, &cluster.provider)?;
-    account.is_on_manager = true;
-    Ok(CloudProvider::for_manager(account))
-}
-
-fn for_operator(
-    cluster: &str,
-    settings: &serde_json::Value,
-) -> Result<OperatorProvider, OperatorError> {
-    let account = Account::of(cluster, &ProviderDefinition::instance(settings)?)?;
-    Ok(CloudProvider::for_operator(cluster, account))
 }

@@ -52,7 +52,7 @@ impl Connection {
     ) -> CloudResult<Vec<Difference>> {
         let mut differences = Vec::new();
         for live in self.resources(uid).await? {
-            let Some(resource) = spec.resource(&live.mark.address).filter(|_| live.ready) else {
+            let Some(resource) = spec.resource(&live.owner.address).filter(|_| live.ready) else {
                 continue;
             };
             if live.id.starts_with("sg-") {

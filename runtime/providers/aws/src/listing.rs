@@ -9,8 +9,8 @@ use aws_sdk_ec2::types::{
     self as ec2, Filter, InstanceLifecycleType, InstanceStateName, VolumeAttachmentState,
 };
 use kit_model::{
-    Address, Attachment, ClusterUid, Generation, MachineId, MachineState, OwnershipTags,
-    ProviderError, ResourceId, Timestamp, UnmanagedResource, VolumeState,
+    Address, Attachment, ClusterUid, MachineId, MachineState, OwnershipTags, ProviderError,
+    ResourceId, Timestamp, UnmanagedResource, VolumeState,
 };
 use kit_provider::{
     CloudMachine, CloudResource, CloudResult, CloudVolume, MachineEnd, Scope, labels,
@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::connection::Connection;
 use crate::errors::{Failure, not_sent};
-use crate::tags::{self, ResourceTag};
+use crate::tags;
 
 /// Size of a page: the maximum of EC2.
 pub(crate) const PAGE: i32 = 1000;
@@ -34,7 +34,7 @@ const VPC: &str = "vpc-";
 #[derive(Debug, Clone)]
 pub(crate) struct Resource {
     pub(crate) id: String,
-    pub(crate) mark: ResourceTag,
+    pub(crate) owner: OwnershipTags,
     pub(crate) ready: bool,
     /// True if it existed before the cluster.
     pub(crate) adopted: bool,
@@ -110,38 +110,20 @@ impl Connection {
     ) -> Result<Vec<CloudResource>, Failure> {
         let resources = self.resources(uid).await?;
         self.known.learn(uid, &resources);
-        let describe = |Resource {
-                            id,
-                            mark,
-                            ready,
-                            is_load_balancer,
-                            ..
-                        }| {
-            let ResourceTag {
-                address,
-                content,
-                token,
-            } = mark;
-            let owner = OwnershipTags {
-                uid: uid.clone(),
-                address,
-                generation: Generation(0),
-                content,
-                token,
-            };
+        let describe = |resource: Resource| {
             let connection = self.clone();
             async move {
-                let load_balancer = match is_load_balancer && ready {
-                    true => Some(connection.read_load_balancer(&id).await),
+                let load_balancer = match resource.is_load_balancer && resource.ready {
+                    true => Some(connection.read_load_balancer(&resource.id).await),
                     false => None,
                 };
                 CloudResource {
-                    name: ResourceId::new(&id),
-                    id,
-                    labels: labels::from_ownership(&owner, &owner.content),
+                    name: ResourceId::new(&resource.id),
+                    id: resource.id,
+                    labels: labels::from_ownership(&resource.owner, &resource.owner.content),
                     subnet: None,
                     load_balancer,
-                    is_ready: ready,
+                    is_ready: resource.ready,
                 }
             }
         };
@@ -165,32 +147,23 @@ impl Connection {
         &self,
         scope: Scope<'_>,
     ) -> Result<BTreeMap<String, ec2::Instance>, Failure> {
-        let instances = self
-            .instances_by(match scope {
-                Scope::All => filter("instance-id", ["*"]),
-                Scope::Cluster(uid) => of_tag(tags::UID, uid.as_str()),
-                Scope::Machine(id) => filter("instance-id", [id.as_str()]),
-            })
-            .await?;
+        let in_scope = match scope {
+            Scope::All => filter("instance-id", ["*"]),
+            Scope::Cluster(uid) => of_tag(tags::UID, uid.as_str()),
+            Scope::Machine(id) => filter("instance-id", [id.as_str()]),
+        };
+        let instances = self.instances_by(vec![in_scope]).await?;
         let with_id = |it: ec2::Instance| (it.instance_id.clone().unwrap_or_default(), it);
         Ok(instances.into_iter().map(with_id).collect())
     }
 
-    pub(crate) async fn instances_by(&self, filter: Filter) -> Result<Vec<ec2::Instance>, Failure> {
-        let request = self.reader.describe_instances().filters(filter);
-        let pages = request.into_paginator().page_size(PAGE).items().send();
-        Ok(instances_in(pages.try_collect().await?))
-    }
-
-    /// Returns the instances that match, in one call. For filters that only a few match.
-    pub(crate) async fn first_instances_by(
+    pub(crate) async fn instances_by(
         &self,
         filters: Vec<Filter>,
     ) -> Result<Vec<ec2::Instance>, Failure> {
         let request = self.reader.describe_instances().set_filters(Some(filters));
-        Ok(instances_in(
-            request.send().await?.reservations.unwrap_or_default(),
-        ))
+        let pages = request.into_paginator().page_size(PAGE).items().send();
+        Ok(instances_in(pages.try_collect().await?))
     }
 
     pub(crate) async fn interfaces_by(
@@ -269,26 +242,26 @@ impl Connection {
         ];
         let request = self.reader.describe_tags().set_filters(Some(filters));
         let pages = request.into_paginator().page_size(PAGE).items().send();
-        let (mut marks, mut flags) = (BTreeMap::new(), BTreeSet::new());
+        let (mut owners, mut flags) = (BTreeMap::new(), BTreeSet::new());
         for tag in pages.try_collect().await? {
             let (Some(key), Some(value), Some(id)) = (tag.key, tag.value, tag.resource_id) else {
                 continue;
             };
             if value == uid.as_str() {
                 flags.insert((id, key));
-            } else if let Some(mark) = ResourceTag::read(&value, uid) {
-                marks.insert(id, mark);
+            } else if let Some(owner) = tags::read_resource_tag(&value, uid) {
+                owners.insert(id, owner);
             }
         }
         let has_flag = |id: &str, key: &str| flags.contains(&(id.to_owned(), key.to_owned()));
-        let resource = |(id, mark): (String, _)| Resource {
+        let resource = |(id, owner): (String, _)| Resource {
             ready: has_flag(&id, tags::READY),
             adopted: has_flag(&id, tags::ADOPTED),
             is_load_balancer: has_flag(&id, tags::LOAD_BALANCER),
             id,
-            mark,
+            owner,
         };
-        Ok(marks.into_iter().map(resource).collect())
+        Ok(owners.into_iter().map(resource).collect())
     }
 
     /// Returns the declared resource with this address. Of duplicates, the first one.
@@ -298,7 +271,9 @@ impl Connection {
         address: &Address,
     ) -> CloudResult<Option<Resource>> {
         let resources = self.resources(uid).await.map_err(not_sent)?;
-        Ok(resources.into_iter().find(|it| it.mark.address == *address))
+        Ok(resources
+            .into_iter()
+            .find(|it| it.owner.address == *address))
     }
 
     /// Returns resources that use one of `ips` in the cluster's networks and do not belong to the
@@ -336,7 +311,7 @@ impl Connection {
                 // machine.
                 if instance.is_some_and(|id| machines.iter().any(|machine| machine.name == id))
                     || tags::value(interface.tag_set(), tags::UID) == Some(uid.as_str())
-                    || ResourceTag::among(interface.tag_set(), uid).is_some()
+                    || tags::resource_address(interface.tag_set(), uid).is_some()
                 {
                     continue;
                 }
@@ -409,18 +384,10 @@ const fn state(name: Option<&InstanceStateName>) -> MachineState {
     }
 }
 
-/// True if a volume is being deleted, or is deleted.
-pub(crate) fn is_going(volume: &ec2::Volume) -> bool {
-    matches!(
-        volume.state(),
-        Some(ec2::VolumeState::Deleting | ec2::VolumeState::Deleted)
-    )
-}
-
 /// Converts a volume. None if it is deleted.
 pub(crate) fn volume_of(volume: &ec2::Volume) -> Option<CloudVolume> {
     use ec2::VolumeState as Ec2State;
-    if is_going(volume) {
+    if let Some(Ec2State::Deleting | Ec2State::Deleted) = volume.state() {
         return None;
     }
     let holder = volume

@@ -162,7 +162,10 @@ impl ResourceCreation<'_> {
             }
             return Ok(arn);
         }
-        let groups = self.connection.groups_of(self.uid, self.fields).await?;
+        let groups = self
+            .connection
+            .groups_of(&self.owner.uid, self.fields)
+            .await?;
 
         let request = elb
             .create_load_balancer()
@@ -199,7 +202,7 @@ impl ResourceCreation<'_> {
             .map_err(not_sent)?;
         for subnet in self
             .connection
-            .subnets_for(self.cluster, self.uid, self.fields, None)
+            .subnets_for(self.cluster, &self.owner.uid, self.fields, None)
             .await?
         {
             let why = if ids.contains(&subnet.id) {

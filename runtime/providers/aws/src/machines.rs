@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
+use async_trait::async_trait;
 use aws_sdk_ec2::operation::run_instances::builders::RunInstancesFluentBuilder;
 use aws_sdk_ec2::types::{
     BlockDeviceMapping, EbsBlockDevice, EventCode, HttpTokensState,
@@ -16,12 +17,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kit_graph::{Properties, Value};
 use kit_model::{
-    Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, DataDisk, Epoch, ErrorClass,
-    MachineId, MachineRequest,
+    Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, Console, DataDisk, Epoch,
+    MachineId, MachineRequest, ProviderError,
 };
 use kit_provider::user_data::UserData;
 use kit_provider::{CloudError, CloudResult, CloudVolume};
 
+use crate::cloud::Account;
 use crate::cluster_claim;
 use crate::connection::Connection;
 use crate::errors::{Failure, not_sent};
@@ -30,7 +32,7 @@ use crate::policy::types_of;
 use crate::references::{Attempt, gib, int, of_network, text};
 use crate::requests::{done, send_request};
 use crate::subnets::{Subnet, rotate};
-use crate::tags::{self, ResourceTag};
+use crate::tags;
 use crate::volumes;
 
 /// Maximum size of user data on EC2, before base64 encoding.
@@ -246,11 +248,7 @@ impl InstanceLaunch<'_> {
                 volume.id,
                 volume.zone.as_deref().unwrap_or_default()
             );
-            return Err(CloudError::refused(
-                ErrorClass::Conflict,
-                "VolumeInOtherZone",
-                why,
-            ));
+            return Err(CloudError::conflict("VolumeInOtherZone", why));
         }
         let groups = self.connection.groups_of(self.uid, machine).await?;
         Ok(Interface::New { subnets, groups })
@@ -444,7 +442,7 @@ impl InstanceLaunch<'_> {
     /// such machine.
     async fn was_created(&self) -> Result<Option<bool>, Failure> {
         let by_token = of_tag(tags::TOKEN, self.request.token.as_str());
-        let instances = self.connection.first_instances_by(vec![by_token]).await?;
+        let instances = self.connection.instances_by(vec![by_token]).await?;
         let hash = Some(self.request.hash.as_str());
         Ok(instances
             .first()
@@ -477,9 +475,7 @@ impl InstanceLaunch<'_> {
         let request = self.connection.reader.describe_network_interfaces();
         let answer = request.filters(at_ip).send().await.ok()?;
         let mut interfaces = answer.network_interfaces().iter();
-        let own = interfaces
-            .find_map(|it| ResourceTag::among(it.tag_set(), self.uid))?
-            .address;
+        let own = interfaces.find_map(|it| tags::resource_address(it.tag_set(), self.uid))?;
         Some(format!(
             "IP address {ip} belongs to {own}: set `interface = {own}` of the machine"
         ))
@@ -512,23 +508,19 @@ impl InstanceLaunch<'_> {
     }
 }
 
-impl Connection {
+#[async_trait]
+impl Console for Account {
     /// Returns the last 64 KiB of a machine's console output. Only Nitro instances have the latest
     /// output; that of others is some minutes old. Source: `GetConsoleOutput` in the EC2 API
     /// Reference.
-    pub(crate) async fn console_output(&self, machine: &MachineId) -> Result<String, Failure> {
-        let request = self
-            .reader
-            .get_console_output()
-            .instance_id(machine.as_str());
-        let answer = match request
-            .clone()
-            .latest(true)
-            .send()
-            .await
-            .map_err(Failure::from)
-        {
-            Err(failure) if failure.is("UnsupportedOperation") => request.send().await?,
+    async fn output(&self, machine: &MachineId) -> Result<String, ProviderError> {
+        let request = self.connection().await.reader.get_console_output();
+        let request = request.instance_id(machine.as_str());
+        let latest = request.clone().latest(true).send().await;
+        let answer = match latest.map_err(Failure::from) {
+            Err(failure) if failure.is("UnsupportedOperation") => {
+                request.send().await.map_err(Failure::from)?
+            }
             answer => answer?,
         };
         let output = STANDARD
@@ -536,7 +528,9 @@ impl Connection {
             .unwrap_or_default();
         Ok(String::from_utf8_lossy(&output).into_owned())
     }
+}
 
+impl Connection {
     /// Reboots a machine. If its host fails, stops the machine instead: the controller starts it
     /// again, and EC2 then runs it on another host, with the same IP address and volumes.
     pub(crate) async fn reboot(&self, machine: &MachineId) -> CloudResult {

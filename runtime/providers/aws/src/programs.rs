@@ -72,7 +72,7 @@ impl Connection {
         let mut filters = vec![of_cluster, filter("instance-state-name", states)];
         let managers = spec.leader.iter().map(|group| format!("{group}.*"));
         filters.push(filter(&format!("tag:{}", tags::ADDRESS), managers));
-        let instances = self.first_instances_by(filters).await.unwrap_or_default();
+        let instances = self.instances_by(filters).await.unwrap_or_default();
         let managers = instances.iter().filter_map(|instance| {
             let address = Address::from(tags::value(instance.tags(), tags::ADDRESS)?);
             let architecture = Architecture::from_name(instance.architecture()?.as_str());

@@ -77,7 +77,7 @@ impl IdCache {
             resources
                 .iter()
                 .rev()
-                .map(|live| ((uid.clone(), live.mark.address.clone()), live.id.clone())),
+                .map(|live| ((uid.clone(), live.owner.address.clone()), live.id.clone())),
         );
     }
 

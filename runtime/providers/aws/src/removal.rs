@@ -30,7 +30,7 @@ impl Connection {
         let resources = self.resources(uid).await?;
         for resource in resources
             .iter()
-            .filter(|resource| resource.mark.address == *address)
+            .filter(|resource| resource.owner.address == *address)
         {
             if resource.is_load_balancer {
                 self.remove_load_balancer(&resource.id).await?;

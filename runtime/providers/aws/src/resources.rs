@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use aws_sdk_ec2::types::{AvailabilityMode, NatGatewayState, ResourceType, Tag, TagSpecification};
 use kit_graph::{Properties, Value};
-use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, Token};
+use kit_model::{ContentHash, OwnershipTags};
 use kit_provider::{CloudError, CloudResult};
 
 use crate::connection::Connection;
@@ -15,18 +15,15 @@ use crate::errors::not_sent;
 use crate::load_balancers::LOAD_BALANCER;
 use crate::references::{list, of_network, text};
 use crate::requests::{done, send_request, sent};
-use crate::tags::{self, ResourceTag};
+use crate::tags;
 
 /// Inputs for creating a resource.
 pub(crate) struct ResourceCreation<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) cluster: &'a str,
-    pub(crate) uid: &'a ClusterUid,
-    pub(crate) address: &'a Address,
+    pub(crate) owner: &'a OwnershipTags,
     pub(crate) kind: &'a str,
     pub(crate) fields: &'a Properties,
-    pub(crate) content: &'a ContentHash,
-    pub(crate) token: &'a Token,
     /// Instance types that the zone of a new subnet should offer.
     pub(crate) instance_types: &'a BTreeSet<String>,
 }
@@ -35,26 +32,33 @@ impl ResourceCreation<'_> {
     /// Creates the resource, finishes an earlier attempt, or changes an existing one.
     /// `changes` is true if the resource exists with another configuration.
     pub(crate) async fn run(&self, changes: bool) -> CloudResult {
-        let id = match self.connection.resource(self.uid, self.address).await? {
+        let id = match self
+            .connection
+            .resource(&self.owner.uid, &self.owner.address)
+            .await?
+        {
             // The operator corrected the file after AWS refused a part of it, such as a
             // certificate.
-            Some(existing) if existing.mark.content != *self.content && !existing.ready => {
+            Some(existing) if existing.owner.content != self.owner.content && !existing.ready => {
                 self.change(&existing.id).await?;
                 return self.mark_ready(&existing.id).await;
             }
             // Only the security groups of an interface can drift.
             Some(existing)
                 if changes
-                    && existing.mark.content == *self.content
+                    && existing.owner.content == self.owner.content
                     && self.kind == "aws.Interface" =>
             {
-                let groups = self.connection.groups_of(self.uid, self.fields).await?;
+                let groups = self
+                    .connection
+                    .groups_of(&self.owner.uid, self.fields)
+                    .await?;
                 return self.connection.set_groups(&existing.id, groups).await;
             }
             Some(existing) if changes && existing.ready => {
                 return self.change(&existing.id).await;
             }
-            Some(existing) if existing.mark.content != *self.content => {
+            Some(existing) if existing.owner.content != self.owner.content => {
                 return Err(self.is_fixed(&existing.id));
             }
             Some(existing) if existing.ready => return Ok(()),
@@ -68,9 +72,9 @@ impl ResourceCreation<'_> {
     fn is_fixed(&self, id: &str) -> CloudError {
         let why = format!(
             "{} already exists as {id}, with another configuration",
-            self.address
+            self.owner.address
         );
-        CloudError::refused(ErrorClass::Conflict, "AlreadyExists", why)
+        CloudError::conflict("AlreadyExists", why)
     }
 
     /// Changes an existing resource. Its tag is changed last, so that an interrupted change is
@@ -89,7 +93,9 @@ impl ResourceCreation<'_> {
             "aws.RouteTable" => self.finish_routes(id).await?,
             _ => return Err(self.is_fixed(id)),
         }
-        self.connection.add_tag(id, self.mark(self.content)?).await
+        self.connection
+            .add_tag(id, self.mark(&self.owner.content)?)
+            .await
     }
 
     async fn create(&self) -> CloudResult<String> {
@@ -172,8 +178,8 @@ impl ResourceCreation<'_> {
         let vpc = self.resolve(vpc, "vpc").await?;
         let request = ec2
             .create_security_group()
-            .group_name(format!("kit-{}-{}", self.cluster, self.address))
-            .description(tags::description(self.cluster, self.address))
+            .group_name(format!("kit-{}-{}", self.cluster, self.owner.address))
+            .description(tags::description(self.cluster, &self.owner.address))
             .vpc_id(vpc)
             .tag_specifications(self.tags(ResourceType::SecurityGroup)?);
         id_of(sent(request.send()).await?.group_id)
@@ -184,13 +190,16 @@ impl ResourceCreation<'_> {
         let ip = self.field("ip");
         let subnets = self
             .connection
-            .subnets_for(self.cluster, self.uid, self.fields, ip.parse().ok())
+            .subnets_for(self.cluster, &self.owner.uid, self.fields, ip.parse().ok())
             .await?;
         let subnet = subnets.first().map_or("", |subnet| &subnet.id);
-        let groups = self.connection.groups_of(self.uid, self.fields).await?;
+        let groups = self
+            .connection
+            .groups_of(&self.owner.uid, self.fields)
+            .await?;
         let request = ec2
             .create_network_interface()
-            .description(tags::description(self.cluster, self.address))
+            .description(tags::description(self.cluster, &self.owner.address))
             .client_token(self.token_in(subnet))
             .subnet_id(subnet)
             .set_groups(Some(groups))
@@ -208,7 +217,7 @@ impl ResourceCreation<'_> {
     /// resource is created in another one, and EC2 refuses a token that it knows with other
     /// parameters.
     fn token_in(&self, parent: &str) -> String {
-        format!("{}-{parent}", self.token)
+        format!("{}-{parent}", self.owner.token)
     }
 
     /// Returns the availability zone of a subnet: the one in the file, or that of the cluster's
@@ -217,7 +226,11 @@ impl ResourceCreation<'_> {
         if let Some(zone) = text(self.fields, "zone") {
             return Ok(Some(zone.to_owned()));
         }
-        let volumes = self.connection.volumes(self.uid).await.map_err(not_sent)?;
+        let volumes = self
+            .connection
+            .volumes(&self.owner.uid)
+            .await
+            .map_err(not_sent)?;
         let zones: BTreeSet<&str> = volumes
             .iter()
             .filter_map(|volume| volume.availability_zone())
@@ -233,7 +246,7 @@ impl ResourceCreation<'_> {
             (Some(one), Some(other)) => {
                 let why = format!(
                     "the cluster has volumes in {one} and {other}: set `zone` of {}",
-                    self.address
+                    self.owner.address
                 );
                 Err(CloudError::fatal("SeveralZones", why))
             }
@@ -243,7 +256,10 @@ impl ResourceCreation<'_> {
     /// Resolves duplicates, which two operators or a repeated request can create: the first one
     /// stays, and the new one, which is still empty, is deleted. Returns the ID that stays.
     async fn only_one(&self, id: String) -> CloudResult<String> {
-        let first = self.connection.resource(self.uid, self.address).await?;
+        let first = self
+            .connection
+            .resource(&self.owner.uid, &self.owner.address)
+            .await?;
         let Some(first) = first.filter(|first| first.id < id) else {
             return Ok(id);
         };
@@ -361,11 +377,7 @@ impl ResourceCreation<'_> {
                 let why = format!(
                     "Elastic IP {elastic_ip} is in use by {holder}: disassociate it there, or choose another one"
                 );
-                Err(CloudError::refused(
-                    ErrorClass::Conflict,
-                    "ElasticIpInUse",
-                    why,
-                ))
+                Err(CloudError::conflict("ElasticIpInUse", why))
             }
             Err(failure) => Err(failure.into()),
         }
@@ -376,7 +388,7 @@ impl ResourceCreation<'_> {
         if self.is_created_atomically() {
             return Ok(());
         }
-        let ready = tags::tag(tags::READY, self.uid.as_str());
+        let ready = tags::tag(tags::READY, self.owner.uid.as_str());
         self.connection.add_tag(id, ready).await
     }
 
@@ -386,28 +398,24 @@ impl ResourceCreation<'_> {
 
     /// Returns the tag with the address and the configuration.
     fn mark(&self, content: &ContentHash) -> CloudResult<Tag> {
-        let mark = ResourceTag {
-            address: self.address.clone(),
+        let owner = OwnershipTags {
             content: content.clone(),
-            token: self.token.clone(),
+            ..self.owner.clone()
         };
-        let value = mark.value(self.uid).ok_or_else(|| {
-            CloudError::fatal(
-                "AddressTooLong",
-                format!("address {} is too long for an EC2 tag", self.address),
-            )
-        })?;
-        Ok(tags::tag(tags::RESOURCE, value))
+        tags::resource_tag(&owner).ok_or_else(|| {
+            let why = format!("address {} is too long for an EC2 tag", owner.address);
+            CloudError::fatal("AddressTooLong", why)
+        })
     }
 
     fn tags(&self, kind: ResourceType) -> CloudResult<TagSpecification> {
-        let mut tags = tags::of_resource(self.cluster, self.address, self.fields);
+        let mut tags = tags::of_resource(self.cluster, &self.owner.address, self.fields);
         if self.kind == LOAD_BALANCER {
-            tags.push(tags::tag(tags::LOAD_BALANCER, self.uid.as_str()));
+            tags.push(tags::tag(tags::LOAD_BALANCER, self.owner.uid.as_str()));
         }
-        tags.push(self.mark(self.content)?);
+        tags.push(self.mark(&self.owner.content)?);
         if self.is_created_atomically() {
-            tags.push(tags::tag(tags::READY, self.uid.as_str()));
+            tags.push(tags::tag(tags::READY, self.owner.uid.as_str()));
         }
         Ok(tags::specification(kind, tags))
     }
@@ -424,7 +432,7 @@ impl ResourceCreation<'_> {
 
     /// Returns the ID of the resource that `value` refers to. `what` names the field in errors.
     pub(crate) async fn resolve(&self, value: Option<&Value>, what: &str) -> CloudResult<String> {
-        self.connection.id(self.uid, value, what).await
+        self.connection.id(&self.owner.uid, value, what).await
     }
 
     /// Waits until a NAT gateway can be used, which takes two minutes.
@@ -447,11 +455,7 @@ impl ResourceCreation<'_> {
                 let why = format!(
                     "NAT gateway {id} cannot be created: {why}. Delete it, and run the same command again"
                 );
-                Err(CloudError::refused(
-                    ErrorClass::Conflict,
-                    "NatGatewayFailed",
-                    why,
-                ))
+                Err(CloudError::conflict("NatGatewayFailed", why))
             }
             _ => Err(CloudError::not_yet(
                 "NatGatewayPending",

@@ -3,10 +3,12 @@
 //!
 //! The managers' policy allows them to read and delete the secret.
 
+use async_trait::async_trait;
 use aws_sdk_secretsmanager::primitives::Blob;
 use kit_graph::Secrets;
-use kit_model::ProviderError;
+use kit_model::{ClusterUid, ProviderError, SecretStore};
 
+use crate::cloud::Account;
 use crate::cluster_claim;
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
@@ -62,15 +64,13 @@ impl Connection {
             Err(failure) => Err(failure.into()),
         }
     }
+}
 
-    /// Returns the stored secrets of `cluster`.
-    pub(crate) async fn secrets(&self, cluster: &str) -> Result<Option<Secrets>, ProviderError> {
-        let got = self
-            .secrets
-            .get_secret_value()
-            .secret_id(name(cluster))
-            .send()
-            .await;
+#[async_trait]
+impl SecretStore for Account {
+    async fn secrets(&self, _uid: &ClusterUid) -> Result<Option<Secrets>, ProviderError> {
+        let request = self.connection().await.secrets.get_secret_value();
+        let got = request.secret_id(name(&self.cluster)).send().await;
         match got.map_err(Failure::from) {
             Ok(got) => {
                 let bytes = got.secret_binary().map(AsRef::as_ref).unwrap_or_default();
@@ -84,11 +84,10 @@ impl Connection {
     }
 
     /// Deletes the stored secrets at once. May be repeated.
-    pub(crate) async fn forget_secrets(&self, cluster: &str) -> Result<(), ProviderError> {
-        let delete = self
-            .secrets
-            .delete_secret()
-            .secret_id(name(cluster))
+    async fn forget_secrets(&self, _uid: &ClusterUid) -> Result<(), ProviderError> {
+        let request = self.connection().await.secrets.delete_secret();
+        let delete = request
+            .secret_id(name(&self.cluster))
             .force_delete_without_recovery(true);
         match delete.send().await.map_err(Failure::from) {
             Err(failure) if !is_missing(&failure) => Err(failure.into()),

@@ -11,7 +11,7 @@ use crate::references::list;
 use crate::requests::{done, send_request};
 
 /// Returns the ports that the file opens.
-fn ports(id: &str, fields: &Properties) -> Vec<IngressRule> {
+pub(crate) fn ports(id: &str, fields: &Properties) -> Vec<IngressRule> {
     let field = |name: &str| list(fields.get(name));
     let mut ports = Vec::new();
     for rule in field("allow") {
@@ -109,7 +109,7 @@ impl Connection {
 
 /// Origin of allowed connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Source {
+pub(crate) enum Source {
     /// A range of addresses.
     Addresses(String),
     /// The machines of a security group.
@@ -120,15 +120,15 @@ enum Source {
 
 /// An open port of a security group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct IngressRule {
-    protocol: String,
+pub(crate) struct IngressRule {
+    pub(crate) protocol: String,
     /// First and last port, or type and code of ICMP. None for protocols without ports.
-    ports: Option<(i32, i32)>,
-    from: Source,
+    pub(crate) ports: Option<(i32, i32)>,
+    pub(crate) from: Source,
 }
 
 /// Number of the protocol ESP.
-pub(crate) const ESP: &str = "50";
+const ESP: &str = "50";
 
 impl IngressRule {
     fn of(rule: &Value, from: Source) -> Self {

@@ -3,11 +3,15 @@
 
 use std::cmp::Reverse;
 
+use async_trait::async_trait;
 use aws_sdk_ec2::primitives::{DateTime, DateTimeFormat};
 use aws_sdk_ec2::types::{self as ec2, ResourceType, SnapshotState};
-use kit_model::{Address, ClusterUid, Snapshot, SnapshotId, Timestamp, VolumeId};
+use kit_model::{
+    Address, ClusterUid, ProviderError, Snapshot, SnapshotId, Snapshots, Timestamp, VolumeId,
+};
 use kit_provider::{CloudError, CloudResult};
 
+use crate::cloud::Account;
 use crate::connection::Connection;
 use crate::errors::{Failure, not_sent};
 use crate::listing::{filter, of_member, timestamp};
@@ -82,20 +86,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns the snapshots of a member's volumes, the newest first.
-    pub(crate) async fn snapshots(
-        &self,
-        uid: &ClusterUid,
-        address: &Address,
-    ) -> Result<Vec<Snapshot>, Failure> {
-        Ok(self
-            .tagged_snapshots(uid, address)
-            .await?
-            .iter()
-            .filter_map(snapshot)
-            .collect())
-    }
-
     /// Returns the snapshots with the tags of a member, the newest first. Those of other tools have
     /// them if they copy the tags of the volume.
     async fn tagged_snapshots(
@@ -123,6 +113,19 @@ impl Connection {
             )
         });
         Ok(found)
+    }
+}
+
+#[async_trait]
+impl Snapshots for Account {
+    async fn snapshots_of(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<Snapshot>, ProviderError> {
+        let connection = self.connection().await;
+        let tagged = connection.tagged_snapshots(uid, address).await?;
+        Ok(tagged.iter().filter_map(snapshot).collect())
     }
 }
 

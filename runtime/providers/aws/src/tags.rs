@@ -86,12 +86,14 @@ pub(crate) fn of_listed_part(cluster: &str, uid: &ClusterUid, address: &Address)
 /// Returns [`RESOURCE`] and [`READY`] for a resource that the provider does not create itself.
 /// None if its address is too long.
 pub(crate) fn of_ready_resource(uid: &ClusterUid, resource: &ResourceSpec) -> Option<[Tag; 2]> {
-    let mark = ResourceTag {
+    let owner = OwnershipTags {
+        uid: uid.clone(),
         address: resource.address.clone(),
+        generation: Generation(0),
         content: resource.content.clone(),
         token: Token::of_generation(uid, &resource.address, Generation(0)),
     };
-    Some([tag(RESOURCE, mark.value(uid)?), tag(READY, uid.as_str())])
+    Some([resource_tag(&owner)?, tag(READY, uid.as_str())])
 }
 
 /// Returns the tags of a declared resource with these fields, without [`RESOURCE`] and [`READY`].
@@ -181,46 +183,39 @@ pub(crate) fn from_labels(cluster: &str, address: &Address, labels: &Labels) -> 
 }
 
 /// Separator in the tag of a resource. It occurs in no ID, hash or address.
-const BETWEEN: char = '|';
+const BETWEEN: &str = "|";
 
-/// Value of the tag [`RESOURCE`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ResourceTag {
-    pub(crate) address: Address,
-    pub(crate) content: ContentHash,
-    pub(crate) token: Token,
+/// Returns the tag [`RESOURCE`]. None if it is too long.
+pub(crate) fn resource_tag(owner: &OwnershipTags) -> Option<Tag> {
+    let parts = [
+        owner.uid.as_str(),
+        owner.content.as_str(),
+        owner.token.as_str(),
+        owner.address.as_str(),
+    ];
+    let value = parts.join(BETWEEN);
+    (value.chars().count() <= MAX_VALUE_CHARACTERS).then(|| tag(RESOURCE, value))
 }
 
-impl ResourceTag {
-    /// Returns the value of the tag. None if it is too long.
-    pub(crate) fn value(&self, uid: &ClusterUid) -> Option<String> {
-        let parts = [
-            uid.as_str(),
-            self.content.as_str(),
-            self.token.as_str(),
-            self.address.as_str(),
-        ];
-        let value = parts.join(&BETWEEN.to_string());
-        (value.chars().count() <= MAX_VALUE_CHARACTERS).then_some(value)
+/// Reads the value of that tag. None if it is not that of a resource of `uid`.
+pub(crate) fn read_resource_tag(value: &str, uid: &ClusterUid) -> Option<OwnershipTags> {
+    let mut parts = value.splitn(4, BETWEEN);
+    if parts.next()? != uid.as_str() {
+        return None;
     }
+    let (content, token) = (ContentHash::from(parts.next()?), Token::from(parts.next()?));
+    Some(OwnershipTags {
+        uid: uid.clone(),
+        address: Address::from(parts.next()?),
+        generation: Generation(0),
+        content,
+        token,
+    })
+}
 
-    /// Returns it, if `tags` are those of a declared resource of `uid`.
-    pub(crate) fn among(tags: &[Tag], uid: &ClusterUid) -> Option<Self> {
-        Self::read(value(tags, RESOURCE)?, uid)
-    }
-
-    pub(crate) fn read(value: &str, uid: &ClusterUid) -> Option<Self> {
-        let mut parts = value.splitn(4, BETWEEN);
-        if parts.next()? != uid.as_str() {
-            return None;
-        }
-        let (content, token) = (ContentHash::from(parts.next()?), Token::from(parts.next()?));
-        Some(Self {
-            content,
-            token,
-            address: Address::from(parts.next()?),
-        })
-    }
+/// Returns the address of a declared resource of `uid` with these tags.
+pub(crate) fn resource_address(tags: &[Tag], uid: &ClusterUid) -> Option<Address> {
+    Some(read_resource_tag(value(tags, RESOURCE)?, uid)?.address)
 }
 
 #[cfg(test)]
@@ -275,21 +270,18 @@ mod tests {
     #[test]
     fn one_tag_identifies_a_resource() {
         let uid = ClusterUid::from("1b4e28ba-2fa1-11d2-883f-0016d3cca427");
-        let mark = ResourceTag {
+        let mut owner = OwnershipTags {
+            uid: uid.clone(),
             address: "a.net.lan".into(),
+            generation: Generation(0),
             content: "c".into(),
             token: "t".into(),
         };
-        let value = mark.value(&uid).unwrap();
-        assert_eq!(ResourceTag::read(&value, &uid), Some(mark.clone()));
-        assert_eq!(ResourceTag::read(&value, &"1b4e28ba".into()), None);
-        assert_eq!(
-            ResourceTag {
-                address: Address::new("x".repeat(300)),
-                ..mark
-            }
-            .value(&uid),
-            None
-        );
+        let value = resource_tag(&owner).unwrap().value.unwrap();
+        assert_eq!(value, format!("{uid}|c|t|a.net.lan"));
+        assert_eq!(read_resource_tag(&value, &uid), Some(owner.clone()));
+        assert_eq!(read_resource_tag(&value, &"1b4e28ba".into()), None);
+        owner.address = Address::new("x".repeat(300));
+        assert_eq!(resource_tag(&owner), None);
     }
 }

@@ -6,9 +6,7 @@ use aws_sdk_ec2::types::{
     self as ec2, ResourceType, VolumeAttachmentState, VolumeModificationState, VolumeType,
 };
 use kit_graph::{Properties, Value};
-use kit_model::{
-    Address, ClusterUid, Generation, MachineId, OwnershipTags, SnapshotId, Token, VolumeId,
-};
+use kit_model::{Address, ClusterUid, MachineId, SnapshotId, Token, VolumeId};
 use kit_provider::{CloudError, CloudResult, CloudVolume};
 
 use crate::connection::Connection;
@@ -38,20 +36,6 @@ pub(crate) fn zone_of<'s>(address: &Address, subnets: &'s [Subnet]) -> &'s str {
 fn gib_in(properties: &Properties) -> CloudResult<i32> {
     let size = gib(properties, "size").and_then(|size| size.try_into().ok());
     size.ok_or_else(|| CloudError::fatal("InvalidSize", "the volume has no valid size"))
-}
-
-/// Returns the ownership tags of a volume, with the hash of its request.
-pub(crate) fn ownership(
-    cluster: &str,
-    uid: &ClusterUid,
-    address: &Address,
-    generation: Generation,
-    properties: &Properties,
-    token: &Token,
-) -> Vec<ec2::Tag> {
-    let (ownership, request) =
-        OwnershipTags::of_volume(uid, address, generation, properties, token);
-    tags::of_ownership(cluster, &ownership, &request)
 }
 
 /// Returns the serial number that the machine sees: the volume's ID without the hyphen.
@@ -274,6 +258,7 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use aws_sdk_ec2::types::{InstanceState, InstanceStateName};
+    use kit_model::{Generation, OwnershipTags};
 
     use super::*;
 
@@ -304,7 +289,9 @@ mod tests {
         let uid = ClusterUid::from("u");
         let volume = |id: &str, state: &str| {
             let (address, properties, token) = ("a".into(), Properties::new(), "t".into());
-            let tags = ownership("demo", &uid, &address, Generation(0), &properties, &token);
+            let (owner, request) =
+                OwnershipTags::of_volume(&uid, &address, Generation(0), &properties, &token);
+            let tags = tags::of_ownership("demo", &owner, &request);
             ec2::Volume::builder()
                 .volume_id(id)
                 .state(state.into())

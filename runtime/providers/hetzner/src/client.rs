@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
-use crate::errors::{ApiError, TransportError};
+use crate::errors::ApiError;
 
 /// The API, unless `HCLOUD_ENDPOINT` names another one. A file cannot, because it would get the
 /// operator's token.
@@ -263,7 +263,10 @@ impl Client {
         body: Option<Value>,
     ) -> CloudResult<Value> {
         self.check_budget()?;
-        let failed = |error| TransportError::classify(&self.endpoint, error);
+        let failed = |error: reqwest::Error| {
+            let may_be_sent = !error.is_connect() && !error.is_builder();
+            CloudError::in_transport(&self.endpoint, may_be_sent, error)
+        };
         let url = Url::parse(&format!("{}/{path}", self.endpoint));
         let mut url = url.map_err(|why| {
             CloudError::fatal(
@@ -357,6 +360,11 @@ fn take<T: DeserializeOwned>(answer: &mut Value, key: &str) -> CloudResult<T> {
 
 pub(crate) fn parse_time(text: &str) -> Option<SystemTime> {
     text.parse::<jiff::Timestamp>().ok().map(Into::into)
+}
+
+/// Returns a server as the target of a firewall or a load balancer.
+pub(crate) fn server_target(id: u64) -> Value {
+    serde_json::json!({ "type": "server", "server": { "id": id } })
 }
 
 /// Reads the number in Kit's ID of an object.

@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use kit_graph::{Instance, Properties, SecretText};
 use kit_model::{
-    Address, ClusterUid, Difference, ListingPace, MachineId, MachineRequest, MonthlyCost,
-    ResourceSpec, Spec, StepLog,
+    Address, ClusterUid, Difference, ListingPace, MachineId, MachineRequest, ResourceSpec, Spec,
+    StepLog,
 };
 use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::{
@@ -16,10 +16,10 @@ use serde_json::json;
 
 use crate::Project;
 use crate::checks::parse_network;
-use crate::client::{Labelled, number_of};
+use crate::client::{Labelled, number_of, server_target};
 use crate::servers::{MAX_USER_DATA_BYTES, Server};
 
-pub(crate) const LOAD_BALANCER: &str = "hetzner.LoadBalancer";
+const LOAD_BALANCER: &str = "hetzner.LoadBalancer";
 
 fn claim_name(cluster: &str) -> String {
     format!("kit-{cluster}")
@@ -107,10 +107,19 @@ impl Cloud for Project {
         machines: &[MachineId],
         is_target: bool,
     ) -> CloudResult {
+        let action = if is_target {
+            "add_target"
+        } else {
+            "remove_target"
+        };
+        let path = format!("{}/actions/{action}", load_balancer.name);
         for machine in machines {
+            let mut target = server_target(number_of(machine.as_str())?);
+            if is_target {
+                target["use_private_ip"] = true.into();
+            }
             kit_provider::check_lease().await?;
-            self.change_target(load_balancer.name.as_str(), machine, is_target)
-                .await?;
+            self.api.post(&path, target).await?;
         }
         Ok(())
     }
@@ -253,10 +262,6 @@ impl Cloud for Project {
 
     async fn check_credentials(&self, secret: &SecretText) -> CloudResult {
         self.check_token(secret).await
-    }
-
-    async fn monthly_cost(&self, spec: &Spec) -> CloudResult<Option<MonthlyCost>> {
-        self.cost_of(spec).await.map(Some)
     }
 
     async fn warnings(&self, spec: &Spec, _is_new: bool) -> Vec<String> {

@@ -2,7 +2,6 @@
 
 use kit_model::ErrorClass;
 use kit_provider::CloudError;
-use kit_system::root_cause;
 use serde::Deserialize;
 
 /// Codes with which Hetzner refuses a server for lack of hardware, or in a closed location.
@@ -83,25 +82,6 @@ impl ApiError {
             "resource_limit_exceeded" => Some(ErrorClass::Quota),
             _ => None,
         }
-    }
-}
-
-/// A request that failed on its way.
-#[derive(Debug, thiserror::Error)]
-#[error("{context}: {}", root_cause(source))]
-pub(crate) struct TransportError {
-    context: String,
-    source: reqwest::Error,
-}
-
-impl TransportError {
-    pub(crate) fn classify(endpoint: &str, source: reqwest::Error) -> CloudError {
-        if source.is_connect() || source.is_builder() {
-            let context = format!("cannot connect to {endpoint}");
-            return CloudError::Unreachable(Self { context, source }.into());
-        }
-        let context = format!("{endpoint} did not answer");
-        CloudError::unknown(Self { context, source })
     }
 }
 

@@ -13,7 +13,6 @@ mod errors;
 mod load_balancers;
 mod metadata;
 mod networks;
-mod prices;
 mod servers;
 mod volumes;
 

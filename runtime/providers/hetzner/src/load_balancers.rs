@@ -2,9 +2,7 @@
 //! only while it is a ready node.
 
 use kit_graph::{Instance, Value};
-use kit_model::{
-    ClusterUid, Difference, LoadBalancer, MachineId, ResourceSpec, Setting, Spec, TargetState,
-};
+use kit_model::{ClusterUid, Difference, LoadBalancer, ResourceSpec, Setting, Spec, TargetState};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{CloudError, CloudResource, CloudResult, NewObject, parse_fields};
 use serde::Deserialize;
@@ -16,10 +14,10 @@ use crate::servers::PublicNet;
 
 /// Fields of a `hetzner.LoadBalancer`.
 #[derive(Deserialize)]
-pub(crate) struct Fields {
+struct Fields {
     network: Value,
     #[serde(rename = "type")]
-    pub(crate) kind: String,
+    kind: String,
     listeners: Vec<Listener>,
 }
 
@@ -257,21 +255,5 @@ impl Project {
                 .await?;
         }
         self.api.put(path, json!({ "labels": new.labels })).await
-    }
-
-    pub(crate) async fn change_target(
-        &self,
-        path: &str,
-        server: &MachineId,
-        is_target: bool,
-    ) -> CloudResult {
-        let id = number_of(server.as_str())?;
-        let mut target = json!({ "type": "server", "server": { "id": id } });
-        let mut action = "remove_target";
-        if is_target {
-            (action, target["use_private_ip"]) = ("add_target", true.into());
-        }
-        let path = format!("{path}/actions/{action}");
-        self.api.post(&path, target).await
     }
 }

@@ -7,7 +7,6 @@ use serde::Deserialize;
 
 use crate::catalog::Image;
 use crate::client::{Client, Token};
-use crate::prices::price_in;
 
 const BY: &str = "Hetzner Cloud";
 
@@ -89,8 +88,7 @@ async fn server_types(
         .provider
         .as_ref()
         .and_then(|it| it.properties.get("location")?.as_str());
-    let location =
-        location.ok_or_else(|| CloudError::invalid("the provider has no location".to_owned()))?;
+    let location = location.ok_or_else(|| CloudError::invalid("the provider has no location"))?;
     let mebibytes = wanted.memory.map_or(0, |Bytes(bytes)| bytes >> 20);
     let mebibytes = f64::from(u32::try_from(mebibytes).unwrap_or(u32::MAX));
     let mut types = api.server_types().await?;
@@ -101,7 +99,7 @@ async fn server_types(
             && it.is_offered_in(location)
             && it.end_in(location).is_none()
     });
-    types.sort_by_key(|it| price_in(&it.prices, location).unwrap_or(u64::MAX));
+    types.sort_by(|one, other| one.price_in(location).total_cmp(&other.price_in(location)));
     if types.is_empty() {
         return Ok(MetadataAnswer::absent(format!(
             "{location} has no such server type"

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::Project;
-use crate::client::{Labelled, Named, number_of};
+use crate::client::{Labelled, Named, number_of, server_target};
 
 /// Label of a firewall with the ID of its network.
 const NETWORK: &str = "kit.network";
@@ -231,7 +231,7 @@ impl Project {
         // The cluster has servers if a person has deleted the firewall.
         let servers: Vec<Named> = self.api.list_own("servers", &new.ownership.uid).await?;
         let servers = servers.iter().filter(|it| network.servers.contains(&it.id));
-        let targets = servers.map(|it| json!({ "type": "server", "server": { "id": it.id } }));
+        let targets = servers.map(|it| server_target(it.id));
         let firewall = json!({
             "name": new.name, "labels": fields.labels(new, network.id), "rules": fields.rules(),
             "apply_to": Vec::from_iter(targets),
@@ -293,9 +293,7 @@ impl Project {
         let servers = self.machines(Scope::All).await?;
         let firewall: Firewall = self.api.get(listed.name.as_str()).await?;
         let outside = firewall.lacks(&new.ownership.uid, &servers);
-        let outside = Vec::from_iter(
-            outside.map(|(_, id)| json!({ "type": "server", "server": { "id": id } })),
-        );
+        let outside = Vec::from_iter(outside.map(|(_, id)| server_target(id)));
         if !outside.is_empty() {
             let path = format!("{}/actions/apply_to_resources", listed.name);
             self.api.post(&path, json!({ "apply_to": outside })).await?;

@@ -8,7 +8,6 @@ use kit_graph::SecretText;
 use kit_model::Spec;
 use kit_provider::{CloudError, CloudResult, parse_fields};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use crate::client::{Config, Incus};
 use crate::cloud::NetworkFields;
@@ -108,12 +107,10 @@ impl Incus {
     /// Incus hides the networks that a project may not use.
     pub(crate) async fn check_network(&self, fields: &NetworkFields) -> CloudResult {
         let (name, project) = (&fields.name, &self.settings.project);
-        match self.get::<IgnoredAny>(&["networks", name]).await {
-            Err(CloudError::NotFound(_)) => fatal(format!(
-                "Incus has no network {name}, or the project's `restricted.networks.access` lacks it; `incus network list --project {project}` shows the usable ones"
-            )),
-            result => result.map(drop),
-        }
+        let why = format!(
+            "Incus has no network {name}, or the project's `restricted.networks.access` lacks it; `incus network list --project {project}` shows the usable ones"
+        );
+        self.require(&["networks", name], "Incus", why).await
     }
 
     /// Checks the managers' certificate in the trust store, because an operator may not reach their
@@ -176,15 +173,11 @@ impl Incus {
     }
 
     async fn check_exists(&self, kind: &str, path: &[&str], command: &str) -> CloudResult {
-        match self.get::<IgnoredAny>(path).await {
-            Err(CloudError::NotFound(_)) => {
-                let (name, project) = (path.last().unwrap_or(&""), &self.settings.project);
-                fatal(format!(
-                    "Incus has no {kind} {name}; `incus {command} --project {project}` shows the existing ones"
-                ))
-            }
-            result => result.map(drop),
-        }
+        let (name, project) = (path.last().unwrap_or(&""), &self.settings.project);
+        let why = format!(
+            "Incus has no {kind} {name}; `incus {command} --project {project}` shows the existing ones"
+        );
+        self.require(path, "Incus", why).await
     }
 }
 

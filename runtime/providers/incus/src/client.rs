@@ -6,7 +6,6 @@ use std::time::SystemTime;
 use kit_model::ErrorClass;
 use kit_provider::labels::Labels;
 use kit_provider::{CloudError, CloudResult};
-use kit_system::root_cause;
 use reqwest::{Method, Url};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -59,14 +58,6 @@ impl Answer {
             _ => Err(CloudError::unknown("the operation of Incus has not ended")),
         }
     }
-}
-
-/// A request that failed on its way.
-#[derive(Debug, thiserror::Error)]
-#[error("{context}: {}", root_cause(source))]
-struct TransportError {
-    context: String,
-    source: reqwest::Error,
 }
 
 impl Incus {
@@ -127,13 +118,16 @@ impl Incus {
     /// seem to be gone.
     pub(crate) async fn check_project(&self) -> CloudResult {
         let project = &self.settings.project;
-        match self.get::<IgnoredAny>(&["projects", project]).await {
-            Err(CloudError::NotFound(_)) => {
-                let why = format!(
-                    "Incus has no project {project}; `incus project list` shows the existing ones"
-                );
-                Err(CloudError::fatal("NoSuchProject", why))
-            }
+        let why =
+            format!("Incus has no project {project}; `incus project list` shows the existing ones");
+        self.require(&["projects", project], "NoSuchProject", why)
+            .await
+    }
+
+    /// Checks that an object exists. `code` and `why` are those of the error if it does not.
+    pub(crate) async fn require(&self, path: &[&str], code: &str, why: String) -> CloudResult {
+        match self.get::<IgnoredAny>(path).await {
+            Err(CloudError::NotFound(_)) => Err(CloudError::fatal(code, why)),
             result => result.map(drop),
         }
     }
@@ -193,12 +187,7 @@ impl Incus {
             ),
             _ => self.identity.url(&self.settings).to_owned(),
         };
-        if source.is_connect() {
-            let context = format!("cannot connect to Incus at {server}");
-            return CloudError::Unreachable(TransportError { context, source }.into());
-        }
-        let context = format!("Incus at {server} did not answer");
-        CloudError::unknown(TransportError { context, source })
+        CloudError::in_transport(&format!("Incus at {server}"), !source.is_connect(), source)
     }
 }
 

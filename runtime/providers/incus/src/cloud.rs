@@ -18,6 +18,7 @@ use serde_json::json;
 
 use crate::client::{Config, Incus, to_config, to_labels};
 use crate::instances::{self, STATE_DEVICE};
+use crate::volumes;
 
 /// Label of a network's profile with the addresses for machines.
 const SUBNET: &str = "kit.subnet";
@@ -161,7 +162,9 @@ impl Cloud for Incus {
     }
 
     async fn change_volume(&self, volume: &CloudVolume, fields: &Properties) -> CloudResult {
-        self.resize(volume, fields).await
+        let volumes::Fields { size } = parse_fields(fields)?;
+        self.set_keys(volume, [("size".to_owned(), size.0.to_string())].into())
+            .await
     }
 
     fn snapshots(&self) -> Option<&dyn CloudSnapshots> {

@@ -3,7 +3,6 @@
 use std::time::SystemTime;
 
 use async_trait::async_trait;
-use kit_graph::Properties;
 use kit_model::{ClusterUid, SnapshotId};
 use kit_provider::labels::{FORMED, Labels, RETIRED, UID};
 use kit_provider::{
@@ -18,8 +17,8 @@ use crate::instances;
 
 /// Fields of an `incus.Volume`.
 #[derive(Deserialize)]
-struct Fields {
-    size: Bytes,
+pub(crate) struct Fields {
+    pub(crate) size: Bytes,
 }
 
 /// A volume, or a snapshot with the name `VOLUME/SNAPSHOT`.
@@ -136,12 +135,6 @@ impl Incus {
             Some(json!({ "config": config })),
         )
         .await
-    }
-
-    pub(crate) async fn resize(&self, volume: &CloudVolume, fields: &Properties) -> CloudResult {
-        let Fields { size: Bytes(size) } = parse_fields(fields)?;
-        self.set_keys(volume, [("size".to_owned(), size.to_string())].into())
-            .await
     }
 
     pub(crate) async fn change_custom_volume(

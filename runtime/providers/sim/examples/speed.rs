@@ -6,7 +6,7 @@ mod cluster;
 
 use std::time::{Duration, Instant};
 
-use cluster::{TestCluster, member};
+use cluster::{TestCluster, member, mend_all};
 use kit_model::{Action, Batch, Generation, OperationKind};
 use kit_sim::{CloudFault, SimSettings};
 
@@ -36,10 +36,10 @@ fn many_workers(workers: u32) -> String {
     let via = member(cluster.leader());
     let cluster_state = cluster
         .cloud
-        .cluster_state(&via, cluster.now)
+        .cluster_state(&via)
         .expect("readable")
         .expect("a cluster state");
-    let mut next = cluster_state.value;
+    let mut next = std::sync::Arc::unwrap_or_clone(cluster_state.value);
     next.batches.push(Batch {
         operation: kit_model::Operation::new(
             OperationKind::Create,
@@ -55,7 +55,7 @@ fn many_workers(workers: u32) -> String {
     });
     cluster
         .cloud
-        .update_state(&via, cluster_state.version, &next, cluster.now);
+        .write_state(&via, Some(cluster_state.version), &next);
     let machine = cluster::instance(
         "sim.Machine",
         &[("network", kit_graph::Value::Ref("wide".to_owned()))],
@@ -87,7 +87,7 @@ fn many_elections() -> String {
         let leader = cluster.leader();
         cluster.inject(CloudFault::Cut(member(leader)));
         cluster.pass(Duration::from_secs(30));
-        cluster.inject(CloudFault::MendAll);
+        mend_all(&mut cluster.cloud);
         cluster.pass(Duration::from_secs(20));
     }
     format!(

@@ -1,15 +1,14 @@
 //! Simulated cloud with a Docker Swarm on its machines.
 //!
-//! [`SimCloud`] is a state machine without I/O: every request has its time, and random numbers come
+//! [`SimCloud`] is a state machine without I/O: its user advances the time, and random numbers come
 //! from a seed. With the feature `file`, [`SimFile`] keeps one in a file that several processes
 //! share, and implements the traits of `kit-model`.
 //!
 //! ```
 //! let mut cloud = kit_sim::SimCloud::new(kit_sim::SimSettings::default(), 7);
-//! let now = Default::default();
-//! cloud.claim_cluster("shop", "first".into(), now);
+//! cloud.claim_cluster("shop", "first".into());
 //! // The loser of a race gets the claim of the winner.
-//! assert_eq!(cloud.claim_cluster("shop", "second".into(), now).uid, "first".into());
+//! assert_eq!(cloud.claim_cluster("shop", "second".into()).uid, "first".into());
 //! ```
 
 mod cloud;
@@ -21,7 +20,7 @@ mod records;
 mod settings;
 mod swarm;
 
-pub use cloud::{CallStep, CloudFault, CloudFaultError, ServiceDisk, SimCloud, SimNode, Violation};
+pub use cloud::{CallStep, CloudFault, ServiceDisk, SimCloud, SimNode, Violation};
 pub use metadata::SimSource;
 pub use random::Random;
 pub use records::{Disk, Engine, Sender, SimMachine, SimVolume, SimVolumeState};
@@ -29,4 +28,4 @@ pub use settings::{SimSettings, Span};
 
 #[cfg(feature = "file")]
 pub use file::{SimClock, SimFile, SimFileError, SimMember, SimProvider};
-pub use swarm::{NodeChange, RaftView};
+pub use swarm::{NodeChange, RaftView, refusal};

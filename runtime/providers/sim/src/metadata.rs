@@ -29,41 +29,24 @@ impl MetadataSource for SimSource {
             Some(provider) => SimSettings::from_provider(provider).map_err(MetadataError::new)?,
             None => SimSettings::default(),
         };
-        match look_up(&settings, &question.path, &question.arguments) {
-            Some(value) => Ok(MetadataAnswer::data(value, "the simulated cloud")),
-            None => Ok(MetadataAnswer::absent(match question.arguments.first() {
-                Some((_, Value::String(pattern))) => {
-                    format!("the simulated cloud has no image named \"{pattern}\"")
-                }
-                _ => format!("unknown data source `meta.sim.{}`", question.path),
-            })),
-        }
-    }
-}
-
-/// Returns the value of `meta.sim.PATH`, or `None` if it does not exist.
-fn look_up(settings: &SimSettings, path: &str, arguments: &[(String, Value)]) -> Option<Value> {
-    match path {
-        "region" => Some(Value::from(settings.region.as_str())),
-        "zones" => Some(Value::List(
-            settings
-                .zones
-                .iter()
-                .map(|zone| Value::from(zone.as_str()))
-                .collect(),
-        )),
-        "image" => {
-            let pattern = arguments
-                .iter()
-                .find(|(name, _)| name == "name")?
-                .1
-                .as_str()?;
-            IMAGES
-                .iter()
-                .rfind(|name| fits(pattern, name))
-                .map(|name| Value::from(*name))
-        }
-        _ => None,
+        let value = match (question.path.as_str(), question.arguments.first()) {
+            ("region", _) => settings.region.as_str(),
+            ("image", Some((_, Value::String(pattern)))) => {
+                let Some(image) = IMAGES.iter().rfind(|name| fits(pattern, name)) else {
+                    let why = format!("the simulated cloud has no image named \"{pattern}\"");
+                    return Ok(MetadataAnswer::absent(why));
+                };
+                image
+            }
+            (path, _) => {
+                let why = format!("unknown data source `meta.sim.{path}`");
+                return Ok(MetadataAnswer::absent(why));
+            }
+        };
+        Ok(MetadataAnswer::data(
+            Value::from(value),
+            "the simulated cloud",
+        ))
     }
 }
 

@@ -87,7 +87,7 @@ pub struct SimMachine {
     /// Creation time.
     #[serde(rename = "made_ms")]
     pub created_at: Timestamp,
-    pub(crate) boot: Arc<BootDocument>,
+    pub boot: Arc<BootDocument>,
     /// Number of boots.
     pub(crate) boots: u32,
     /// True once the boot is complete and the controller runs.
@@ -234,12 +234,10 @@ pub(crate) enum IpHolder {
     UnmanagedResource(String),
 }
 
-/// Request and result of an idempotency token.
+/// Request of an idempotency token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TokenUse {
     pub(crate) request: ContentHash,
-    /// ID of the created resource.
-    pub(crate) made: String,
 }
 
 /// Expiry time of a token.

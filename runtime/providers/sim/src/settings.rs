@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kit_graph::{Instance, parse_duration};
+use kit_graph::{Instance, Value, parse_duration};
 use kit_model::{millis, serde_millis};
 use serde::{Deserialize, Serialize};
 
@@ -34,38 +34,28 @@ impl Span {
     }
 }
 
-/// Settings of the simulated cloud. Times are in milliseconds.
+/// Settings of the simulated cloud.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SimSettings {
     /// Region, as returned by data sources.
     pub region: String,
-    /// Zones of the region.
-    pub zones: Vec<String>,
     /// Time from the creation or start of a machine until it runs.
-    #[serde(rename = "pending_ms", with = "serde_millis")]
     pub pending_time: Duration,
     /// Time from running with its volume attached until Docker and the controller are up.
-    #[serde(rename = "boot_ms", with = "serde_millis")]
     pub boot_time: Duration,
     /// Time to stop a machine.
-    #[serde(rename = "stop_ms", with = "serde_millis")]
     pub stop_time: Duration,
     /// Time to terminate a machine and release its IP address.
-    #[serde(rename = "shutdown_ms", with = "serde_millis")]
     pub shutdown_time: Duration,
     /// Time that a terminated machine stays listed. On EC2, about an hour.
-    #[serde(rename = "forget_ms", with = "serde_millis")]
     pub forget_after: Duration,
-    #[serde(rename = "volume_ms", with = "serde_millis")]
     pub volume_time: Duration,
     /// Time to attach a volume.
-    #[serde(rename = "attach_ms", with = "serde_millis")]
     pub attach_time: Duration,
     /// Time to detach a volume.
-    #[serde(rename = "detach_ms", with = "serde_millis")]
     pub detach_time: Duration,
     /// Time to create a network.
-    #[serde(rename = "resource_ms", with = "serde_millis")]
     pub resource_time: Duration,
     /// Permille of terminated machines that release their volume. The other ones keep it until a
     /// forced detach.
@@ -75,21 +65,17 @@ pub struct SimSettings {
     /// True if machines without a fixed IP address get a random free one, as on EC2, instead of the
     /// next one. Addresses that another machine requested before are preferred, because this rare
     /// case on EC2 causes conflicts.
-    #[serde(default)]
     pub random_addresses: bool,
     /// Maximum number of machines.
     pub capacity: u32,
     /// Maximum delay of listings: new resources may be missing, and changed ones may show their
     /// previous state. At most half a minute, so that two listings a minute apart prove absence.
-    #[serde(rename = "listing_lag_ms", with = "serde_millis")]
     pub listing_lag: Duration,
     /// True if listings are strongly consistent. Faults then cannot delay them.
     pub strong_listings: bool,
     /// Lifetime of idempotency tokens. On EC2, at least a day.
-    #[serde(rename = "token_ms", with = "serde_millis")]
     pub token_lifetime: Duration,
     /// True for a cloud without idempotency tokens; see [`Self::remove_tokens`].
-    #[serde(default)]
     pub creates_in_steps: bool,
     /// Time from the loss of the leader to the next election. Measured on Docker Engines: 10 to 20
     /// s.
@@ -101,34 +87,26 @@ pub struct SimSettings {
     /// Time that a thawed leader, or a partitioned follower, uses its outdated state.
     pub belief: Span,
     /// Time after an election until a responding node is no longer unknown.
-    #[serde(rename = "unknown_ms", with = "serde_millis")]
     pub unknown_for: Duration,
     /// Time after an election in which the reachability of managers is unknown. 0 by default.
-    #[serde(rename = "reachability_unknown_ms", with = "serde_millis")]
     pub reachability_unknown_for: Duration,
     /// Time from a node's first heartbeat until it is ready.
-    #[serde(rename = "ready_ms", with = "serde_millis")]
     pub ready_after: Duration,
     /// Time without heartbeats until a node is down.
     pub down: Span,
     /// Time until the leader reports a manager as unreachable.
-    #[serde(rename = "unreachable_ms", with = "serde_millis")]
     pub unreachable_after: Duration,
     /// Time until a changed role takes effect in the Raft group.
-    #[serde(rename = "role_ms", with = "serde_millis")]
     pub role_time: Duration,
     /// Time until a new node tries to join again.
-    #[serde(rename = "join_ms", with = "serde_millis")]
     pub join_time: Duration,
     /// Lifetime of a join ticket, from the commit of its operation.
-    #[serde(rename = "ticket_ms", with = "serde_millis")]
     pub ticket_lifetime: Duration,
     /// Permille of uncommitted writes of a partitioned leader that the next leader commits.
     pub late_commit_permille: u32,
     /// Tasks on each active node.
     pub tasks_per_node: u32,
     /// Time until the last task has left a drained node.
-    #[serde(rename = "task_stop_ms", with = "serde_millis")]
     pub task_stop_time: Duration,
 }
 
@@ -136,7 +114,6 @@ impl Default for SimSettings {
     fn default() -> Self {
         Self {
             region: "sim-1".to_owned(),
-            zones: ["sim-1a", "sim-1b", "sim-1c"].map(str::to_owned).to_vec(),
             pending_time: Duration::from_secs(2),
             boot_time: Duration::from_secs(1),
             stop_time: Duration::from_secs(2),
@@ -185,21 +162,16 @@ impl SimSettings {
     pub fn from_provider(provider: &Instance) -> Result<Self, String> {
         let mut settings = Self::default();
         let fields = &provider.properties;
-        let duration = |name: &str, into: &mut Duration| -> Result<(), String> {
-            match fields.get(name) {
-                None | Some(kit_graph::Value::Null) => Ok(()),
-                Some(value) => {
-                    let text = value
-                        .as_str()
-                        .ok_or_else(|| format!("{name}: expected a duration"))?;
-                    *into = parse_duration(text).map_err(|error| format!("{name}: {error}"))?;
-                    Ok(())
-                }
+        for (name, time) in [
+            ("pending", &mut settings.pending_time),
+            ("shutdown", &mut settings.shutdown_time),
+            ("listing_lag", &mut settings.listing_lag),
+        ] {
+            if let Some(value) = fields.get(name).filter(|value| **value != Value::Null) {
+                let text = value.as_str().unwrap_or_default();
+                *time = parse_duration(text).map_err(|error| format!("{name}: {error}"))?;
             }
-        };
-        duration("pending", &mut settings.pending_time)?;
-        duration("shutdown", &mut settings.shutdown_time)?;
-        duration("listing_lag", &mut settings.listing_lag)?;
+        }
         if settings.listing_lag > MAX_LISTING_LAG {
             return Err(format!(
                 "listing_lag: the maximum is {} s",
@@ -208,9 +180,6 @@ impl SimSettings {
         }
         settings.strong_listings = settings.listing_lag.is_zero();
         if let Some(region) = fields.get("region").and_then(|value| value.as_str()) {
-            settings.zones = ["a", "b", "c"]
-                .map(|zone| format!("{region}{zone}"))
-                .to_vec();
             region.clone_into(&mut settings.region);
         }
         if let Some(capacity) = fields.get("capacity").and_then(|value| value.as_int()) {
@@ -227,19 +196,10 @@ impl SimSettings {
         [self.token_lifetime, self.forget_after, self.listing_lag] = [Duration::ZERO; 3];
     }
 
-    /// Returns the default settings with all times divided by 100, for tests on a real clock.
-    #[must_use]
-    pub fn fast() -> Self {
-        let mut settings = Self::default();
-        settings.scale(1, 100);
-        settings
-    }
-
-    /// Scales all times except the lifetimes of tickets, tokens and terminated machines.
-    pub fn scale(&mut self, times: u64, divided_by: u64) {
-        let divided_by = divided_by.max(1);
-        let scaled = |time: &mut Duration| {
-            *time = Duration::from_millis((millis(*time) * times / divided_by).max(1));
+    /// Divides all times by `pace`, except lifetimes: of tickets, tokens and terminated machines.
+    pub fn speed_up(&mut self, pace: u32) {
+        let shorten = |time: &mut Duration| {
+            *time = Duration::from_millis(millis(*time / pace).max(1));
         };
         for time in [
             &mut self.pending_time,
@@ -257,7 +217,7 @@ impl SimSettings {
             &mut self.join_time,
             &mut self.task_stop_time,
         ] {
-            scaled(time);
+            shorten(time);
         }
         for span in [
             &mut self.election,
@@ -266,8 +226,8 @@ impl SimSettings {
             &mut self.belief,
             &mut self.down,
         ] {
-            scaled(&mut span.min);
-            scaled(&mut span.max);
+            shorten(&mut span.min);
+            shorten(&mut span.max);
         }
     }
 }

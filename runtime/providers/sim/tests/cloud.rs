@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Action, ErrorClass, MachineState, Now, Outcome, Timestamp, Token, VolumeState};
+use kit_model::{Action, ErrorClass, MachineState, Now, Outcome, Token, VolumeState};
 use kit_sim::{CloudFault, Engine, Sender, SimCloud, SimSettings};
 
 use crate::cluster::{MINUTE, TestCluster, exact, ip, member};
@@ -307,28 +307,10 @@ fn unmanaged_resource_blocks_an_ip_address() {
 #[test]
 fn first_claim_of_a_cluster_name_wins() {
     let mut cloud = SimCloud::new(exact(), 1);
-    assert_eq!(
-        cloud
-            .claim_cluster("demo", "a".into(), Timestamp::from_millis(1))
-            .uid,
-        "a".into()
-    );
-    assert_eq!(
-        cloud
-            .claim_cluster("demo", "b".into(), Timestamp::from_millis(2))
-            .uid,
-        "a".into()
-    );
-    assert!(
-        cloud
-            .release_cluster("demo", &"b".into(), Timestamp::from_millis(3))
-            .is_err()
-    );
-    assert!(
-        cloud
-            .release_cluster("demo", &"a".into(), Timestamp::from_millis(4))
-            .is_ok()
-    );
+    assert_eq!(cloud.claim_cluster("demo", "a".into()).uid, "a".into());
+    assert_eq!(cloud.claim_cluster("demo", "b".into()).uid, "a".into());
+    assert!(cloud.release_cluster("demo", &"b".into()).is_err());
+    assert!(cloud.release_cluster("demo", &"a".into()).is_ok());
     assert_eq!(cloud.cluster_claim("demo"), None);
 }
 
@@ -398,13 +380,9 @@ fn only_an_isolated_machine_cannot_reach_the_cloud() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let list = |cluster: &mut TestCluster| {
         let uid = cluster.uid.clone();
-        cluster.cloud.list(
-            &Sender::Member(member(1)),
-            &uid,
-            &[],
-            Now::default(),
-            cluster.now,
-        )
+        cluster
+            .cloud
+            .list(&Sender::Member(member(1)), &uid, &[], Now::default())
     };
     cluster.inject(CloudFault::Isolate(member(1)));
     assert_eq!(list(&mut cluster).unwrap_err().code, "EndpointUnreachable");

@@ -5,13 +5,17 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use kit_sim::{CloudFault, SimFile, SimFileError, SimSettings};
+use kit_sim::{CloudFault, SimClock, SimFile, SimFileError, SimSettings};
 
 /// Set in the processes that write until they are killed.
 const WRITER: &str = "KIT_SIM_TEST_WRITER";
 
 fn open(directory: &Path) -> SimFile {
-    SimFile::open(directory, SimSettings::fast(), 1).expect("a simulated cloud")
+    SimFile::open(directory, SimSettings::default(), 1, clock()).expect("a simulated cloud")
+}
+
+fn clock() -> SimClock {
+    std::sync::Arc::new(kit_model::Now::default)
 }
 
 /// Process of `file_survives_killed_writers`.
@@ -23,7 +27,7 @@ fn writer_process() {
     let file = open(Path::new(&directory));
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_secs(20) {
-        file.with(|cloud| cloud.inject(&CloudFault::Capacity, cloud.now()))
+        file.with(|cloud| cloud.inject(&CloudFault::Capacity))
             .expect("writable")
             .expect("possible");
     }
@@ -54,7 +58,7 @@ fn file_survives_killed_writers() {
             writer.kill().expect("killed");
             writer.wait().expect("ended");
         }
-        let fresh = SimFile::open_existing(directory.path()).expect("a valid file");
+        let fresh = SimFile::open_existing(directory.path(), clock()).expect("a valid file");
         assert_eq!(
             fresh.with(|cloud| cloud.changes()).expect("readable"),
             file.with(|c| c.changes()).expect("readable")
@@ -73,7 +77,7 @@ fn changes_are_visible_to_other_processes() {
     for number in 0..20 {
         let cluster = format!("c{number}");
         let claimed = one
-            .with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now()))
+            .with(|cloud| cloud.claim_cluster(&cluster, "a".into()))
             .expect("written");
         assert_eq!(
             other
@@ -98,7 +102,7 @@ fn threads_do_not_lose_changes() {
             scope.spawn(move || {
                 for number in 0..25 {
                     let cluster = format!("c{thread}.{number}");
-                    file.with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now()))
+                    file.with(|cloud| cloud.claim_cluster(&cluster, "a".into()))
                         .expect("written");
                 }
             });
@@ -119,17 +123,17 @@ fn threads_do_not_lose_changes() {
 fn reading_does_not_write() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = open(directory.path());
-    let before = fs::metadata(file.path())
+    let before = fs::metadata(directory.path().join("cloud.json"))
         .expect("there")
         .modified()
         .expect("known");
     for _ in 0..50 {
-        file.with(|cloud| cloud.leadership(&"managers.m1".into(), cloud.now()))
+        file.with(|cloud| cloud.leadership(&"managers.m1".into()))
             .expect("readable");
     }
     open(directory.path());
     assert_eq!(
-        fs::metadata(file.path())
+        fs::metadata(directory.path().join("cloud.json"))
             .expect("there")
             .modified()
             .expect("known"),
@@ -140,7 +144,8 @@ fn reading_does_not_write() {
 #[test]
 fn damaged_and_foreign_files_are_not_changed() {
     let directory = tempfile::tempdir().expect("a directory");
-    let path = open(directory.path()).path().to_owned();
+    open(directory.path());
+    let path = directory.path().join("cloud.json");
     let valid = fs::read(&path).expect("readable");
     let cut = &valid[..valid.len() / 2];
     let newer = String::from_utf8(valid.clone())
@@ -149,7 +154,9 @@ fn damaged_and_foreign_files_are_not_changed() {
         .into_bytes();
     for content in [&b""[..], b"notes", b"{}", b"[1, 2]", cut, &newer] {
         fs::write(&path, content).expect("written");
-        let error = SimFile::open(directory.path(), SimSettings::fast(), 1).expect_err("a refusal");
+        let error = SimFile::open(directory.path(), SimSettings::default(), 1, clock())
+            .err()
+            .expect("a refusal");
         let fits = match &error {
             SimFileError::Damaged(..) => content == cut,
             SimFileError::Newer(_, format) => content == newer && *format == 2,
@@ -161,14 +168,14 @@ fn damaged_and_foreign_files_are_not_changed() {
         assert_eq!(fs::read(&path).expect("readable"), content);
     }
     fs::write(&path, valid).expect("written");
-    SimFile::open_existing(directory.path()).expect("a valid file");
+    SimFile::open_existing(directory.path(), clock()).expect("a valid file");
 }
 
 #[test]
 fn missing_cloud_is_not_created() {
     let directory = tempfile::tempdir().expect("a directory");
     assert!(matches!(
-        SimFile::open_existing(directory.path()),
+        SimFile::open_existing(directory.path(), clock()),
         Err(SimFileError::Missing(_))
     ));
     assert_eq!(fs::read_dir(directory.path()).expect("readable").count(), 0);

@@ -1,5 +1,6 @@
 //! Rules of the simulated Swarm, as measured on real Docker Engines.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kit_graph::Value;
@@ -9,7 +10,7 @@ use kit_model::{
 };
 use kit_sim::{CloudFault, Sender, SimSettings};
 
-use crate::cluster::{MINUTE, TestCluster, exact, instance, ip, member};
+use crate::cluster::{MINUTE, TestCluster, exact, instance, ip, member, mend_all};
 
 #[test]
 fn three_managers_elect_one_leader() {
@@ -36,11 +37,11 @@ fn new_leader_is_elected_after_a_delay() {
     assert_eq!(cluster.cloud.leader(), None);
     let other = member(if first == 1 { 2 } else { 1 });
     assert!(matches!(
-        cluster.cloud.leadership(&other, cluster.now),
+        cluster.cloud.leadership(&other),
         Leadership::NoLeader(_)
     ));
     assert!(matches!(
-        cluster.cloud.cluster_state(&other, cluster.now),
+        cluster.cloud.cluster_state(&other),
         Err(StoreError::Unavailable(_))
     ));
     cluster.pass(Duration::from_secs(2));
@@ -61,50 +62,36 @@ fn new_leader_is_elected_after_a_delay() {
 fn partitioned_leader_reads_old_state_only() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let old = cluster.leader();
-    let cluster_state = cluster
-        .cloud
-        .cluster_state(&member(old), cluster.now)
-        .unwrap()
-        .unwrap();
+    let cluster_state = cluster.cloud.cluster_state(&member(old)).unwrap().unwrap();
     cluster.inject(CloudFault::Cut(member(old)));
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(
-        cluster.cloud.leadership(&member(old), cluster.now),
-        Leadership::Leader
-    );
+    assert_eq!(cluster.cloud.leadership(&member(old)), Leadership::Leader);
     cluster.pass(Duration::from_secs(15));
     // For a while, two managers report themselves as leader.
     let new = cluster.leader();
     assert_ne!(new, old);
-    assert_eq!(
-        cluster.cloud.leadership(&member(old), cluster.now),
-        Leadership::Leader
-    );
-    assert_eq!(
-        cluster.cloud.leadership(&member(new), cluster.now),
-        Leadership::Leader
-    );
+    assert_eq!(cluster.cloud.leadership(&member(old)), Leadership::Leader);
+    assert_eq!(cluster.cloud.leadership(&member(new)), Leadership::Leader);
     cluster.commit_creation(&member(9), 77);
     assert_ne!(cluster.epoch_at(new), cluster.epoch_at(old));
     assert!(matches!(
-        cluster.cloud.update_state(
+        cluster.cloud.write_state(
             &member(old),
-            cluster_state.version,
-            &cluster_state.value,
-            cluster.now
+            Some(cluster_state.version),
+            &cluster_state.value
         ),
         CommitResult::Unknown(_)
     ));
     assert_eq!(cluster.epoch_at(new), 77);
     cluster.pass(Duration::from_secs(3));
     assert!(matches!(
-        cluster.cloud.leadership(&member(old), cluster.now),
+        cluster.cloud.leadership(&member(old)),
         Leadership::NoLeader(_)
     ));
-    cluster.inject(CloudFault::MendAll);
+    mend_all(&mut cluster.cloud);
     cluster.pass(Duration::from_secs(5));
     assert_eq!(
-        cluster.cloud.leadership(&member(old), cluster.now),
+        cluster.cloud.leadership(&member(old)),
         Leadership::Follower(Some(member(new)))
     );
     assert_eq!(cluster.epoch_at(old), 77);
@@ -117,18 +104,13 @@ fn next_leader_may_commit_a_timed_out_write() {
     let mut cluster = TestCluster::with_managers(settings, 3);
     let old = cluster.leader();
     cluster.inject(CloudFault::Cut(member(old)));
-    let mut cluster_state = cluster
-        .cloud
-        .cluster_state(&member(old), cluster.now)
-        .unwrap()
-        .unwrap();
-    cluster_state.value.epoch.0 = 500;
+    let mut cluster_state = cluster.cloud.cluster_state(&member(old)).unwrap().unwrap();
+    Arc::make_mut(&mut cluster_state.value).epoch.0 = 500;
     assert!(matches!(
-        cluster.cloud.update_state(
+        cluster.cloud.write_state(
             &member(old),
-            cluster_state.version,
-            &cluster_state.value,
-            cluster.now
+            Some(cluster_state.version),
+            &cluster_state.value
         ),
         CommitResult::Unknown(_)
     ));
@@ -149,12 +131,8 @@ fn engine_retries_a_timed_out_write_for_a_while() {
         let mut cluster = TestCluster::with_managers(settings, 3);
         let old = cluster.leader();
         cluster.inject(CloudFault::Cut(member(old)));
-        let mut cluster_state = cluster
-            .cloud
-            .cluster_state(&member(old), cluster.now)
-            .unwrap()
-            .unwrap();
-        cluster_state.value.epoch.0 = 500;
+        let mut cluster_state = cluster.cloud.cluster_state(&member(old)).unwrap().unwrap();
+        Arc::make_mut(&mut cluster_state.value).epoch.0 = 500;
         while cluster
             .cloud
             .leader()
@@ -162,11 +140,10 @@ fn engine_retries_a_timed_out_write_for_a_while() {
         {
             cluster.pass(Duration::from_millis(500));
         }
-        let result = cluster.cloud.update_state(
+        let result = cluster.cloud.write_state(
             &member(old),
-            cluster_state.version,
+            Some(cluster_state.version),
             &cluster_state.value,
-            cluster.now,
         );
         assert!(
             matches!(result, CommitResult::Unknown(_)),
@@ -175,7 +152,7 @@ fn engine_retries_a_timed_out_write_for_a_while() {
         cluster.pass(Duration::from_millis(wait));
         let new = cluster.leader();
         assert_ne!(cluster.epoch_at(new), 500);
-        cluster.inject(CloudFault::MendAll);
+        mend_all(&mut cluster.cloud);
         cluster.pass(Duration::from_secs(5));
         let seen = cluster.epoch_at(cluster.leader());
         assert_eq!(
@@ -190,33 +167,23 @@ fn engine_retries_a_timed_out_write_for_a_while() {
 fn stale_version_is_refused() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let via = member(cluster.leader());
-    let cluster_state = cluster
-        .cloud
-        .cluster_state(&via, cluster.now)
-        .unwrap()
-        .unwrap();
-    let CommitResult::Committed(next) = cluster.cloud.update_state(
-        &via,
-        cluster_state.version,
-        &cluster_state.value,
-        cluster.now,
-    ) else {
+    let cluster_state = cluster.cloud.cluster_state(&via).unwrap().unwrap();
+    let CommitResult::Committed(next) =
+        cluster
+            .cloud
+            .write_state(&via, Some(cluster_state.version), &cluster_state.value)
+    else {
         panic!("refused")
     };
     assert!(next > cluster_state.version);
     assert_eq!(
-        cluster.cloud.update_state(
-            &via,
-            cluster_state.version,
-            &cluster_state.value,
-            cluster.now
-        ),
+        cluster
+            .cloud
+            .write_state(&via, Some(cluster_state.version), &cluster_state.value),
         CommitResult::Stale
     );
     assert_eq!(
-        cluster
-            .cloud
-            .create_state(&via, &cluster_state.value, cluster.now),
+        cluster.cloud.write_state(&via, None, &cluster_state.value),
         CommitResult::Stale
     );
 }
@@ -229,14 +196,14 @@ fn no_leader_without_a_majority() {
         cluster.inject(CloudFault::Stop(member(number)));
     }
     assert_eq!(
-        cluster.cloud.leadership(&member(last), cluster.now),
+        cluster.cloud.leadership(&member(last)),
         Leadership::Leader,
         "it does not know the loss yet"
     );
     cluster.pass(5 * MINUTE);
     assert_eq!(cluster.cloud.leader(), None);
     assert!(matches!(
-        cluster.cloud.leadership(&member(last), cluster.now),
+        cluster.cloud.leadership(&member(last)),
         Leadership::NoLeader(_)
     ));
     let other = (1..=3).find(|number| *number != last).unwrap();
@@ -299,7 +266,7 @@ fn erased_volume_with_state_is_not_formatted() {
     cluster.pass(MINUTE);
     assert_eq!(cluster.node(number).state, NodeState::Down);
     let leader = member(cluster.leader());
-    let findings = cluster.cloud.boot_reports(&leader, cluster.now);
+    let findings = cluster.cloud.boot_reports(&leader);
     let found = findings
         .iter()
         .find(|(address, _)| *address == member(number))
@@ -484,13 +451,10 @@ fn thawed_leader_reports_itself_for_a_moment() {
     cluster.pass(MINUTE);
     assert_ne!(cluster.leader(), old);
     cluster.inject(CloudFault::Thaw(member(old)));
-    assert_eq!(
-        cluster.cloud.leadership(&member(old), cluster.now),
-        Leadership::Leader
-    );
+    assert_eq!(cluster.cloud.leadership(&member(old)), Leadership::Leader);
     cluster.pass(Duration::from_secs(2));
     assert!(matches!(
-        cluster.cloud.leadership(&member(old), cluster.now),
+        cluster.cloud.leadership(&member(old)),
         Leadership::Follower(Some(_))
     ));
 }
@@ -505,7 +469,7 @@ fn expired_certificate_makes_a_new_node() {
     cluster.inject(CloudFault::Reboot(member(number)));
     cluster.pass(MINUTE);
     let leader = member(cluster.leader());
-    let findings = cluster.cloud.boot_reports(&leader, cluster.now);
+    let findings = cluster.cloud.boot_reports(&leader);
     assert!(findings.contains(&(
         member(number),
         BootReport::NewNode(NewNodeReason::CertificateExpired)
@@ -516,13 +480,10 @@ fn expired_certificate_makes_a_new_node() {
 fn machine_runs_without_docker() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let leader = cluster.leader();
-    cluster
-        .cloud
-        .stop_engine(&member(leader), cluster.now)
-        .unwrap();
+    cluster.inject(CloudFault::FailDocker(member(leader)));
     assert!(cluster.cloud.machine_runs(&member(leader)));
     assert!(matches!(
-        cluster.cloud.leadership(&member(leader), cluster.now),
+        cluster.cloud.leadership(&member(leader)),
         Leadership::Unknown(_)
     ));
     cluster.pass(MINUTE);
@@ -555,10 +516,9 @@ fn swarm_survives_a_stop_of_all_managers() {
 fn old_revisions_are_deleted_unless_referenced() {
     let mut cluster = TestCluster::with_managers(exact(), 1);
     let put = |cluster: &mut TestCluster, name: &str| {
-        let now = cluster.now;
         cluster
             .cloud
-            .put_revision(&member(1), &name.into(), name.as_bytes(), now)
+            .put_revision(&member(1), &name.into(), name.as_bytes())
             .expect("kept");
     };
     put(&mut cluster, "sha256:1");
@@ -566,7 +526,7 @@ fn old_revisions_are_deleted_unless_referenced() {
         put(&mut cluster, &format!("sha256:{number}"));
         cluster.pass(10 * MINUTE);
     }
-    let kept = cluster.cloud.revisions(&member(1), cluster.now).unwrap();
+    let kept = cluster.cloud.revisions(&member(1)).unwrap();
     assert!(
         kept.contains(&"sha256:1".into()),
         "the cluster state names it"
@@ -599,13 +559,7 @@ fn docker_does_not_start_without_its_disk() {
     assert!(
         cluster
             .cloud
-            .start_engine(&member(number), cluster.now)
-            .is_ok()
-    );
-    assert!(
-        cluster
-            .cloud
-            .leadership(&member(number), cluster.now)
+            .leadership(&member(number))
             .why_no_leader()
             .is_some()
     );
@@ -674,7 +628,7 @@ fn ip_address_of_a_terminated_member_is_reserved() {
         Outcome::Done
     );
     request = cluster.worker(2, 61);
-    request.reserved_ips = std::sync::Arc::default();
+    request.reserved_ips = Arc::default();
     assert_eq!(
         cluster.call("workers.2", Action::CreateMachine(request.into())),
         Outcome::Done

@@ -162,10 +162,14 @@ impl Agent<'_> {
         }))
     }
 
+    /// Returns the errors of this manager's logins to the other hosts.
     async fn check_logins(&self) -> Result<BTreeMap<IpAddr, String>, HostError> {
-        SshProvider::on_manager(&self.host.paths.document)?
-            .login_errors()
-            .await
+        let provider = SshProvider::on_manager(&self.host.paths.document)?;
+        let observed = provider.observe().await?;
+        let reports = observed.into_iter().flat_map(|(_, reports)| reports);
+        Ok(reports
+            .filter_map(|(ip, report)| Some((ip, report.err()?)))
+            .collect())
     }
 
     async fn collect_reports(&self) -> Result<Reports, HostError> {
@@ -522,10 +526,25 @@ mod tests {
     use super::*;
     use crate::host_list::tests::ip;
 
+    fn paths_in(directory: &std::path::Path) -> BootPaths {
+        let at = |name: &str| directory.join(name);
+        BootPaths {
+            document: at("boot.json"),
+            state: at("data"),
+            engine_config: at("daemon.json"),
+            ssh: at("ssh"),
+            console: at("console"),
+            units: at("units"),
+            run: at("run"),
+            socket: at("docker.sock"),
+            program: at("kitc"),
+        }
+    }
+
     #[tokio::test]
     async fn late_request_leaves_the_next_volume_alone() {
         let directory = tempfile::tempdir().unwrap();
-        let paths = BootPaths::in_directory(directory.path());
+        let paths = paths_in(directory.path());
         let agent = Agent {
             host: Installation { paths: &paths },
         };
@@ -576,7 +595,7 @@ mod tests {
     #[tokio::test]
     async fn running_setup_is_reported_and_not_interrupted() {
         let directory = tempfile::tempdir().unwrap();
-        let paths = BootPaths::in_directory(directory.path());
+        let paths = paths_in(directory.path());
         let agent = Agent {
             host: Installation { paths: &paths },
         };

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use kit_agent::HOST_RECORD;
-use kit_model::CallError;
+use kit_model::{CallError, ClusterUid};
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::own_program::KITC;
 use kit_system::process::{MAX_FILE_BYTES, MAX_STDERR_BYTES, all_of, last_error_line};
@@ -22,8 +22,9 @@ use tokio::runtime::Runtime;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
 
+use super::error::HostError;
 use super::host_list::HostEntry;
-use super::protocol::{NOT_ENROLLED, PREFIX, READY, Report, Request};
+use super::protocol::{Change, NOT_ENROLLED, PREFIX, READY, Report, Request};
 
 /// File with a manager's private key, in the directory of the boot document. It never leaves its
 /// host.
@@ -140,6 +141,22 @@ impl Route {
         ];
         let login = SshLogin::direct(&ip.to_string(), Some(&host.user), Some(host.port))?;
         Ok(Self::Manager(login, options))
+    }
+
+    /// Logs in to an enrolled host for one request, and returns the answer.
+    pub(super) async fn request<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+    ) -> Result<T, HostError> {
+        let session = Session::open(self, false).await?;
+        let mut session = session.ok_or(HostError::NotInstalled)?;
+        Ok(session.request(request).await?)
+    }
+
+    /// Sends a change that needs no lease.
+    pub(super) async fn change(&self, uid: &ClusterUid, change: Change) -> Result<(), HostError> {
+        self.request(&Request::Change(uid.clone(), Box::new(change)))
+            .await
     }
 
     /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record
@@ -360,12 +377,7 @@ impl Connection {
         };
         runtime.spawn(async move {
             let _alone = self.background.try_lock().ok()?;
-            Session::open(&self.route, false)
-                .await
-                .ok()??
-                .send_request::<()>(&request)
-                .await
-                .ok()
+            self.route.request::<()>(&request).await.ok()
         });
     }
 

@@ -369,8 +369,7 @@ impl SshProvider {
         }
         if let Some(machine) = host.removed_machine() {
             for change in [Change::Terminate(machine), Change::Leave] {
-                self.change(&Route::Operator(login.clone()), uid, change)
-                    .await?;
+                Route::Operator(login.clone()).change(uid, change).await?;
             }
             // Its node is gone.
             return self
@@ -429,10 +428,7 @@ impl SshProvider {
                 }) => Route::Operator(self.login(ip)?),
                 _ => self.connection(ip)?.route.clone(),
             };
-            match (
-                self.change(&route, &list.uid, change).await,
-                &list.hosts[&ip],
-            ) {
+            match (route.change(&list.uid, change).await, &list.hosts[&ip]) {
                 (Err(error), host) if host.is_manager() => Err(error.on_member(&host.address, ip)),
                 _ => Ok(()),
             }

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kit_graph::{Cluster, Graph, Secrets};
-use kit_model::{Address, Provider, Spec, StepLog};
+use kit_graph::{Graph, Secrets};
+use kit_model::{Address, Spec, StepLog};
 use kit_provider::{
-    AccessError, Bootstrap, Credentials, MachineAccess, OperatorProvider, ProviderDefinition,
-    Revision, Transport,
+    AccessError, Bootstrap, MachineAccess, OperatorProvider, ProviderDefinition, Revision,
+    Transport,
 };
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::process::RootCommand;
@@ -30,8 +30,14 @@ use crate::provider::{SshProvider, Via, targets_of};
 pub const DEFINITION: ProviderDefinition = ProviderDefinition {
     name: "ssh",
     has_tokens: true,
-    for_manager,
-    for_operator,
+    for_manager: |_cluster, _credentials| {
+        let provider = SshProvider::on_manager(Path::new(BOOT_DOCUMENT));
+        Ok(Arc::new(provider.map_err(unreadable)?))
+    },
+    for_operator: |cluster, hosts| {
+        let targets = BTreeMap::deserialize(hosts).map_err(unreadable)?;
+        Ok(operator_provider(SshProvider::new(cluster, targets)))
+    },
     hosts: Some(hosts),
     data_source: None,
     rebalance_recommendation: None,
@@ -46,20 +52,6 @@ fn hosts(spec: &Spec) -> Result<Map<String, Value>, OperatorError> {
         .into_iter()
         .map(|(ip, target)| (ip.to_string(), json!(target)))
         .collect())
-}
-
-fn for_manager(
-    _cluster: &Cluster,
-    _credentials: Credentials,
-) -> Result<Arc<dyn Provider>, OperatorError> {
-    Ok(Arc::new(
-        SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?,
-    ))
-}
-
-fn for_operator(cluster: &str, hosts: &Value) -> Result<OperatorProvider, OperatorError> {
-    let targets = BTreeMap::deserialize(hosts).map_err(unreadable)?;
-    Ok(operator_provider(SshProvider::new(cluster, targets)))
 }
 
 /// Returns the name and the provider of the cluster whose manager has the login `via`. That needs

@@ -133,6 +133,12 @@ impl SshProvider {
         self.list.lock().clone()
     }
 
+    fn listed_members(&self, is_wanted: fn(&HostEntry) -> bool) -> Vec<Address> {
+        let list = self.known_list();
+        let hosts = list.into_iter().flat_map(|list| list.hosts.into_values());
+        hosts.filter(is_wanted).map(|host| host.address).collect()
+    }
+
     pub(super) fn save_list(&self, list: Option<HostList>) {
         *self.list.lock() = list;
     }
@@ -256,12 +262,8 @@ impl SshProvider {
         let list = list.ok_or(HostError::NoListOn(ip))?;
         if let Some((own, _)) = &self.manager {
             // Its file `known_hosts` needs the new hosts.
-            self.change(
-                &Route::Local,
-                &list.uid,
-                Change::SetList(list.copy_for(*own)),
-            )
-            .await?;
+            let change = Change::SetList(list.copy_for(*own));
+            Route::Local.change(&list.uid, change).await?;
         }
         self.save_list(Some(list));
         Ok(true)
@@ -286,28 +288,12 @@ impl SshProvider {
         }
     }
 
-    /// Returns the errors of this manager's logins to the other hosts.
-    pub(super) async fn login_errors(&self) -> Result<BTreeMap<IpAddr, String>, HostError> {
-        let reports = self
-            .observe()
-            .await?
-            .map(|(_, reports)| reports)
-            .unwrap_or_default();
-        Ok(reports
-            .into_iter()
-            .filter_map(|(ip, report)| Some((ip, report.err()?)))
-            .collect())
-    }
-
     /// Returns the errors of the logins of `manager` to the other hosts.
     pub(super) async fn login_errors_of(
         &self,
         manager: IpAddr,
     ) -> Result<BTreeMap<IpAddr, String>, HostError> {
-        let mut session = Session::open(&self.route(manager)?, false)
-            .await?
-            .ok_or(HostError::NoKitc)?;
-        Ok(session.request(&Request::CheckLogins).await?)
+        self.route(manager)?.request(&Request::CheckLogins).await
     }
 
     /// Checks that the managers that do not answer this process do not answer another manager
@@ -338,20 +324,6 @@ impl SshProvider {
         Ok(())
     }
 
-    /// Sends a change that needs no lease.
-    pub(super) async fn change(
-        &self,
-        route: &Route,
-        uid: &ClusterUid,
-        change: Change,
-    ) -> Result<(), HostError> {
-        let mut session = Session::open(route, false)
-            .await?
-            .ok_or(HostError::NotInstalled)?;
-        let request = Request::Change(uid.clone(), Box::new(change));
-        Ok(session.request(&request).await?)
-    }
-
     /// Sends a change to the host at `ip`. The error names the host.
     pub(super) async fn change_host(
         &self,
@@ -359,7 +331,8 @@ impl SshProvider {
         uid: &ClusterUid,
         change: Change,
     ) -> Result<(), HostError> {
-        self.change(&self.route(ip)?, uid, change)
+        self.route(ip)?
+            .change(uid, change)
             .await
             .map_err(|error| HostError::OnHost(ip, Box::new(error)))
     }
@@ -776,14 +749,7 @@ impl Hosts for SshProvider {
     }
 
     fn managers(&self) -> Vec<Address> {
-        let hosts = self
-            .known_list()
-            .into_iter()
-            .flat_map(|list| list.hosts.into_values());
-        hosts
-            .filter(HostEntry::is_manager)
-            .map(|host| host.address)
-            .collect()
+        self.listed_members(HostEntry::is_manager)
     }
 
     async fn expect_cluster(&self, spec: &Spec, uid: &ClusterUid) -> Result<(), ProviderError> {
@@ -791,14 +757,7 @@ impl Hosts for SshProvider {
     }
 
     fn removed_hosts(&self) -> Vec<Address> {
-        let hosts = self
-            .known_list()
-            .into_iter()
-            .flat_map(|list| list.hosts.into_values());
-        hosts
-            .filter(|host| host.is_removed)
-            .map(|host| host.address)
-            .collect()
+        self.listed_members(|host| host.is_removed)
     }
 
     async fn prune_hosts(

@@ -8,7 +8,6 @@ use futures_util::future::join_all;
 use kit_system::{atomic_file, private_directory};
 
 use super::agent;
-use super::connection::Session;
 use super::error::HostError;
 use super::host_list::HostList;
 use super::protocol::Request;
@@ -74,12 +73,8 @@ impl SshProvider {
         }
         // The Swarm has no leader, or this computer cannot log in to it.
         let connection = self.connection(*managers.first()?).ok()?;
-        let mut session = Session::open(&connection.route, false).await.ok()??;
-        merge(
-            list,
-            own,
-            session.request(&Request::CollectReports).await.ok()?,
-        )
+        let collected = connection.route.request(&Request::CollectReports).await;
+        merge(list, own, collected.ok()?)
     }
 }
 

@@ -2,28 +2,13 @@
 
 use serde_json::{Map, Value};
 
-use super::variables::{VariableError, Variables};
-
-/// Reason why a text is no Compose file.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum DocumentError {
-    #[error(transparent)]
-    Unreadable(#[from] std::io::Error),
-    #[error("{0}")]
-    Malformed(String),
-    #[error("`docker stack deploy` does not know the key {0}")]
-    UnknownKey(String),
-    #[error("`docker stack deploy` does not know the key {0}: did you mean `{1}`?")]
-    MisspeltKey(String, &'static str),
-    #[error("{0}: {1}")]
-    Variable(String, VariableError),
-}
+use super::variables::Variables;
 
 /// Parses a file. In the result, all scalars are strings without variables, and labels are maps.
-pub(super) fn parse(text: &str, variables: &mut Variables) -> Result<Value, DocumentError> {
+pub(super) fn parse(text: &str, variables: &mut Variables) -> Result<Value, String> {
     let file: Map<String, Value> = serde_saphyr::from_str(text).map_err(|error| {
         let message = error.to_string();
-        DocumentError::Malformed(message.lines().next().unwrap_or_default().to_owned())
+        message.lines().next().unwrap_or_default().to_owned()
     })?;
     let mut file = Value::Object(file);
     normalize(&mut file, &[], variables)?;
@@ -52,18 +37,14 @@ fn merge(base: &mut Value, other: Value) {
     }
 }
 
-fn normalize(
-    value: &mut Value,
-    path: &[&str],
-    variables: &mut Variables,
-) -> Result<(), DocumentError> {
+fn normalize(value: &mut Value, path: &[&str], variables: &mut Variables) -> Result<(), String> {
     match value {
         Value::Null => {}
         Value::Bool(_) | Value::Number(_) => *value = value.to_string().into(),
         Value::String(text) => {
             *text = variables
                 .interpolate(text)
-                .map_err(|error| DocumentError::Variable(path.join("."), error))?;
+                .map_err(|error| format!("{}: {error}", path.join(".")))?;
         }
         Value::Array(items) => {
             for item in items.iter_mut() {
@@ -84,7 +65,7 @@ fn normalize(
     Ok(())
 }
 
-fn check_key(path: &[&str], key: &str) -> Result<(), DocumentError> {
+fn check_key(path: &[&str], key: &str) -> Result<(), String> {
     let Some(known) = known_keys(path) else {
         return Ok(());
     };
@@ -94,9 +75,10 @@ fn check_key(path: &[&str], key: &str) -> Result<(), DocumentError> {
     }
     let path = [path, &[key]].concat().join(".");
     let distance = |known| (strsim::damerau_levenshtein(key, known), known);
+    let message = format!("`docker stack deploy` does not know the key {path}");
     Err(match known.split(' ').map(distance).min() {
-        Some((..=2, nearest)) => DocumentError::MisspeltKey(path, nearest),
-        _ => DocumentError::UnknownKey(path),
+        Some((..=2, nearest)) => format!("{message}: did you mean `{nearest}`?"),
+        _ => message,
     })
 }
 

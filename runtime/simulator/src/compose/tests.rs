@@ -1,5 +1,3 @@
-use kit_model::LocalData;
-
 use super::*;
 
 fn variables() -> Variables {
@@ -25,9 +23,7 @@ fn parse(files: &[(&str, &str)]) -> Result<Stacks, String> {
 }
 
 fn data_of(service: &StackService) -> String {
-    LocalData::from_mounts(&service.mounts, None)
-        .iter()
-        .join(", ")
+    service.listed.data.iter().join(", ")
 }
 
 #[test]
@@ -52,15 +48,15 @@ services:
     let [db, web] = &stacks.services[..] else {
         panic!("expected two services")
     };
-    assert_eq!(db.hazard, Some(DrainHazard::NoRestart));
-    assert_eq!(db.constraints, ["node.labels.disk == ssd"]);
-    assert_eq!(db.budget_label.as_deref(), Some("100%"));
-    assert_eq!(db.order_label.as_deref(), Some("start-first"));
-    assert_eq!(db.data_label.as_deref(), Some("shared"));
-    assert_eq!(web.mode, ServiceMode::Replicated(2));
-    assert_eq!(web.hazard, Some(DrainHazard::RestartLimit));
+    assert_eq!(db.listed.hazard, Some(DrainHazard::NoRestart));
+    assert_eq!(db.listed.constraints, ["node.labels.disk == ssd"]);
+    assert_eq!(db.listed.budget_label.as_deref(), Some("100%"));
+    assert_eq!(db.listed.order_label.as_deref(), Some("start-first"));
+    assert_eq!(db.listed.data_label.as_deref(), Some("shared"));
+    assert_eq!(web.listed.mode, ServiceMode::Replicated(2));
+    assert_eq!(web.listed.hazard, Some(DrainHazard::RestartLimit));
     assert_eq!(web.start_time, Duration::from_secs(90));
-    assert_eq!(web.budget_label.as_deref(), Some("2"));
+    assert_eq!(web.listed.budget_label.as_deref(), Some("2"));
     assert!(stacks.notes[0].ends_with("count as empty: VERSION"));
 }
 
@@ -108,7 +104,7 @@ fn later_file_overrides_only_its_own_stack() {
   db:
     volumes: [old:/data, kept:/kept]
     ports: [{ published: 80, mode: host }, { published: 81, mode: host }]
-    deploy: { labels: [kit.data=shared], placement: { constraints: [node.role == worker] } }";
+    deploy: { labels: [kit.max-unavailable=2], placement: { constraints: [node.role == worker] } }";
     let other = "services:
   db:
     volumes: [new:/data]
@@ -119,14 +115,14 @@ fn later_file_overrides_only_its_own_stack() {
         panic!("expected two services")
     };
     assert_eq!(
-        (db.mode, db.constraints.len()),
+        (db.listed.mode, db.listed.constraints.len()),
         (ServiceMode::Replicated(3), 2)
     );
     assert_eq!(db.host_ports, ["81/tcp"]);
     assert_eq!(data_of(db), "volume kept, volume new");
-    assert_eq!(db.data_label.as_deref(), Some("shared"));
+    assert_eq!(db.listed.budget_label.as_deref(), Some("2"));
     assert_eq!(
-        (&*shop.name, shop.mode),
+        (&*shop.listed.name, shop.listed.mode),
         ("shop_db", ServiceMode::Replicated(1))
     );
     assert!(stacks.notes[0].starts_with("b.yml overrides db;"));
@@ -176,7 +172,7 @@ fn reads_reservations_in_the_units_of_docker() {
         let file = format!(
             "services: {{ web: {{ deploy: {{ resources: {{ reservations: {{ {fields} }} }} }} }} }}"
         );
-        parse(&[("app.yml", &file)]).map(|stacks| stacks.services[0].reserved.to_string())
+        parse(&[("app.yml", &file)]).map(|stacks| stacks.services[0].listed.reserved.to_string())
     };
     assert_eq!(
         reserved("cpus: 0.5, memory: 1.5G").unwrap(),

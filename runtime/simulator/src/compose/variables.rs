@@ -14,22 +14,16 @@ pub(super) struct Variables {
     pub(super) unset: BTreeSet<String>,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub(super) enum VariableError {
-    #[error("the variable {0} needs a value: {1}")]
-    Required(String, String),
-    #[error("expected a variable such as ${{NAME:-default}}; write $$ for a dollar sign")]
-    Malformed,
-}
+const MALFORMED: &str = "expected a variable such as ${NAME:-default}; write $$ for a dollar sign";
 
 impl Variables {
     /// Replaces the variables in `text`.
-    pub(super) fn interpolate(&mut self, mut text: &str) -> Result<String, VariableError> {
+    pub(super) fn interpolate(&mut self, mut text: &str) -> Result<String, String> {
         let mut result = String::new();
         while let Some((before, after)) = text.split_once('$') {
             let (value, rest) = match split_name(after) {
                 _ if after.starts_with('{') => {
-                    let end = closing_brace(after).ok_or(VariableError::Malformed)?;
+                    let end = closing_brace(after).ok_or(MALFORMED)?;
                     (self.evaluate(&after[1..end])?, &after[end + 1..])
                 }
                 ("", rest) => ("$".to_owned(), rest.strip_prefix('$').unwrap_or(rest)),
@@ -42,10 +36,10 @@ impl Variables {
     }
 
     /// Returns the value of the text between `${` and `}`.
-    fn evaluate(&mut self, expression: &str) -> Result<String, VariableError> {
+    fn evaluate(&mut self, expression: &str) -> Result<String, String> {
         let (name, rest) = split_name(expression);
         if name.is_empty() {
-            return Err(VariableError::Malformed);
+            return Err(MALFORMED.to_owned());
         }
         let value = self.values.get(name).cloned();
         if rest.is_empty() {
@@ -60,8 +54,8 @@ impl Variables {
             (Some(("-" | "?", _)), Some(value)) => Ok(value),
             (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => self.interpolate(text),
             (Some(("+", _)), None) => Ok(String::new()),
-            (Some(("?", why)), None) => Err(VariableError::Required(name.into(), why.into())),
-            _ => Err(VariableError::Malformed),
+            (Some(("?", why)), None) => Err(format!("the variable {name} needs a value: {why}")),
+            _ => Err(MALFORMED.to_owned()),
         }
     }
 }

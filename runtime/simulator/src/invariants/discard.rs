@@ -2,7 +2,6 @@
 
 use kit_model::{Action, Approval, ClusterState};
 
-use super::ownership::reported;
 use super::{CheckInput, CheckResult};
 use crate::history::Event;
 
@@ -31,7 +30,7 @@ pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
             new,
         } => check_new_orders(input, old, new),
         // The cloud reports the loss of a node that the Swarm still lists.
-        _ => reported(input, "I23"),
+        _ => Ok(()),
     }
 }
 

@@ -7,7 +7,7 @@ use kit_model::{
     MachineRequest, NodeRole, Timestamp, Token,
 };
 
-use super::ownership::reported;
+use super::quorum::disruption;
 use super::{CheckInput, CheckResult};
 use crate::history::{Actor, Event, Purpose, SentCall, Span};
 
@@ -266,19 +266,8 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
             node,
             role: NodeRole::Worker,
             ..
-        } if operation.is_none() => {
-            let voters = input.cloud.voters();
-            let voter = voters.iter().find(|voter| voter.id == *node);
-            let is_stale = voter.is_none_or(|voter| {
-                voters
-                    .iter()
-                    .any(|other| other.id != *node && other.address == voter.address)
-            });
-            if is_stale {
-                Ok(())
-            } else {
-                Err(format!("does not have the demotion of {node}"))
-            }
+        } if operation.is_none() && disruption(input).is_some() => {
+            Err(format!("does not have the demotion of {node}"))
         }
         _ => Ok(()),
     }
@@ -286,7 +275,7 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
 
 pub(super) fn i12(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
-        return reported(input, "I12");
+        return Ok(());
     };
     let Some((token, request)) = token_of(&sent.call.action) else {
         return Ok(());

@@ -12,7 +12,7 @@ mod services;
 use std::sync::Arc;
 
 use kit_model::{Action, Address, ClusterState, ClusterUid, MachineId, Phase, Spec, Timestamp};
-use kit_sim::{SimCloud, SimNode};
+use kit_sim::{SimCloud, SimNode, Violation};
 
 use crate::history::{Event, History, SentCall};
 
@@ -57,7 +57,7 @@ pub struct InvariantViolation {
 
 macro_rules! invariants {
     ($($name:literal $never:literal $check:path;)*) => {
-        /// All invariants. The simulation itself checks I14, and the end of a run for I21.
+        /// All invariants. The simulation also checks the end of a run for I21.
         pub const INVARIANTS: &[Invariant] = &[$(Invariant { name: $name, never: $never, check: $check },)*];
     };
 }
@@ -69,13 +69,14 @@ invariants! {
     "I4" "two live machines of one member, or of one slot and generation" ownership::i4;
     "I5" "a member's IP address given to another machine, or its unmanaged user terminated" ownership::i5;
     "I6" "a volume deleted or retired without approval" ownership::i6;
-    "I7" "a disk formatted that has data or belongs to another member" ownership::i7;
+    "I7" "a disk formatted that has data or belongs to another member" elsewhere;
     "I8" "a request sent without the lease that recorded it" lease::i8;
     "I9" "a request for a resource without this cluster's tags" ownership::i9;
     "I10" "an incomplete or failed listing treated as absence" observations::i10;
     "I11" "a request sent before its operation is committed" lease::i11;
     "I12" "one idempotency token for two different requests" lease::i12;
     "I13" "a machine created from a revision that the cluster state does not name" lease::i13;
+    "I14" "different plans for the same observation" elsewhere;
     "I15" "more machines than the revision wants, or more disruptions than the budget" limits::i15;
     "I16" "a fourth replacement after three failures" limits::i16;
     "I17" "a node removed while a machine may return as it" observations::i17;
@@ -85,66 +86,47 @@ invariants! {
     "I21" "the same request more than three times without an effect" limits::i21;
     "I22" "an unknown state treated as dead" observations::i22;
     "I23" "Swarm state erased or a volume retired without an order" discard::i23;
-    "I24" "a promised repair that does not start in time, or a healthy status of a cluster that is not" i24;
+    "I24" "a promised repair that does not start in time, or a healthy status of a cluster that is not" elsewhere;
     "I25" "the repair of a manager waits for workers" quorum::i25;
-    "I26" "a drain by Kit that takes more tasks of a service than its budget" i26;
+    "I26" "a drain by Kit that takes more tasks of a service than its budget" elsewhere;
     "I27" "a worker that Kit made a voter" quorum::i27;
     "I28" "a stateful service split in two, or stopped by Kit" services::i28;
-    "I29" "the data of a service deleted or left behind by Kit without consent" i29;
-    "I30" "a command of an operator that no fault justifies" i30;
+    "I29" "the data of a service deleted or left behind by Kit without consent" elsewhere;
+    "I30" "a command of an operator that no fault justifies" elsewhere;
     "I31" "a paused member stopped, or a voter stopped while another one is paused" quorum::i31;
 }
 
-/// Condition that I14 forbids.
-pub(crate) const I14: &str = "different plans for the same observation";
-/// Condition that I21 forbids at the end of a run.
-pub(crate) const I21_END: &str = "a cluster that does not converge after the last fault";
-
-/// Returns all invariants that are broken now.
-pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
-    let broken = INVARIANTS
-        .iter()
-        .filter_map(|invariant| Some((invariant, (invariant.check)(input).err()?)));
-    broken
-        .map(|(invariant, what)| InvariantViolation {
-            invariant: invariant.name,
-            never: invariant.never,
-            at: input.at,
+impl InvariantViolation {
+    pub(crate) fn new(invariant: &'static str, at: Timestamp, what: String) -> Self {
+        let known = INVARIANTS.iter().find(|known| known.name == invariant);
+        Self {
+            invariant,
+            never: known.expect("a known invariant").never,
+            at,
             what,
-        })
-        .collect()
-}
-
-/// `simulation/status.rs` compares the status with the simulated world.
-fn i24(input: &CheckInput<'_>) -> CheckResult {
-    match input.event {
-        Event::FalseStatus(what) => Err(what.to_owned()),
-        _ => Ok(()),
+        }
     }
 }
 
-/// `simulation/scheduler.rs` counts the tasks that each drain takes.
-fn i26(input: &CheckInput<'_>) -> CheckResult {
-    match input.event {
-        Event::BudgetExceeded(what) => Err(what.to_owned()),
-        _ => Ok(()),
+/// Returns all invariants that are broken now. The simulated cloud detects some violations itself.
+pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
+    let mut broken = Vec::new();
+    for Invariant { name, check, .. } in INVARIANTS {
+        if let Err(what) = check(input) {
+            broken.push(InvariantViolation::new(name, input.at, what));
+        }
     }
+    for Violation { invariant, what } in input.cloud.violations() {
+        broken.push(InvariantViolation::new(invariant, input.at, what.clone()));
+    }
+    broken
 }
 
-/// `simulation/scheduler/data.rs` follows the data of services.
-fn i29(input: &CheckInput<'_>) -> CheckResult {
-    match input.event {
-        Event::DataLost(what) => Err(what.to_owned()),
-        _ => Ok(()),
-    }
-}
-
-/// `simulation/justification.rs` knows which faults need an operator.
-fn i30(input: &CheckInput<'_>) -> CheckResult {
-    match input.event {
-        Event::NeedlessCommand(what) => Err(what.to_owned()),
-        _ => Ok(()),
-    }
+/// Check of an invariant that needs more than an event: `simulation/` reports it from `idle.rs`
+/// and `controller.rs` (I14), `status.rs` (I24), `scheduler.rs` (I26, I29) and `justification.rs`
+/// (I30). Simulated machines follow I7 by construction.
+const fn elsewhere(_: &CheckInput<'_>) -> CheckResult {
+    Ok(())
 }
 
 /// True if this is not an ID of the simulated cloud, but the description of an unmanaged resource.

@@ -9,7 +9,6 @@ use kit_model::{
 };
 use kit_sim::SimMachine;
 
-use super::ownership::reported;
 use super::{CheckInput, CheckResult};
 use crate::history::{Event, SentCall, View, Write};
 
@@ -146,7 +145,7 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> CheckResult {
 
 pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
     let Some((sent, Action::RemoveNode { node, .. })) = input.request() else {
-        return reported(input, "I17");
+        return Ok(());
     };
     let Some(found) = input.cloud.node(node) else {
         return Ok(());
@@ -217,7 +216,6 @@ pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
 }
 
 pub(super) fn i19(input: &CheckInput<'_>) -> CheckResult {
-    reported(input, "I19")?;
     let Event::Executed {
         sent,
         outcome: Outcome::Done,

@@ -1,4 +1,4 @@
-//! Machines, volumes and IP addresses belong to their members: I3 to I7, I9, I18.
+//! Machines, volumes and IP addresses belong to their members: I3 to I6, I9, I18.
 
 use kit_model::{Action, Approval, MachineId};
 
@@ -7,7 +7,7 @@ use crate::history::Event;
 
 pub(super) fn i3(input: &CheckInput<'_>) -> CheckResult {
     let Some((_, Action::ForceDetach { volume, machine })) = input.request() else {
-        return reported(input, "I3");
+        return Ok(());
     };
     match input
         .cloud
@@ -20,17 +20,6 @@ pub(super) fn i3(input: &CheckInput<'_>) -> CheckResult {
         )),
         None => Ok(()),
     }
-}
-
-/// Returns what the simulated cloud itself reported about this invariant.
-pub(super) fn reported(input: &CheckInput<'_>, invariant: &str) -> CheckResult {
-    if matches!(input.event, Event::Committed { .. } | Event::Sending(_)) {
-        return Ok(());
-    }
-    let mut violations = input.cloud.violations().iter();
-    violations
-        .find(|violation| violation.invariant == invariant)
-        .map_or(Ok(()), |found| Err(found.what.clone()))
 }
 
 pub(super) fn i4(input: &CheckInput<'_>) -> CheckResult {
@@ -136,10 +125,6 @@ pub(super) fn i6(input: &CheckInput<'_>) -> CheckResult {
     Ok(())
 }
 
-pub(super) fn i7(input: &CheckInput<'_>) -> CheckResult {
-    reported(input, "I7")
-}
-
 pub(super) fn i18(input: &CheckInput<'_>) -> CheckResult {
     if let Some((_, Action::AttachVolume { volume, machine })) = input.request()
         && let Some(owner) = input
@@ -152,12 +137,12 @@ pub(super) fn i18(input: &CheckInput<'_>) -> CheckResult {
             "{volume} of {owner} is attached to {machine} of {holder}"
         ));
     }
-    reported(input, "I18")
+    Ok(())
 }
 
 pub(super) fn i9(input: &CheckInput<'_>) -> CheckResult {
     let Some((_, action)) = input.request() else {
-        return reported(input, "I9");
+        return Ok(());
     };
     let error = |id: &str| {
         Err(format!(
@@ -167,6 +152,8 @@ pub(super) fn i9(input: &CheckInput<'_>) -> CheckResult {
     };
     if let Action::AttachVolume { volume, .. }
     | Action::ForceDetach { volume, .. }
+    | Action::TakeSnapshot { volume, .. }
+    | Action::ChangeVolume { volume, .. }
     | Action::MarkFormed { volume }
     | Action::RetireVolume { volume }
     | Action::ReturnVolume { volume } = action

@@ -30,12 +30,9 @@ pub(crate) fn disruption(input: &CheckInput<'_>) -> Option<(Address, &'static st
 }
 
 fn disrupted(input: &CheckInput<'_>, sent: &SentCall) -> Option<(Address, &'static str)> {
-    let voters = input.cloud.voters();
     let of_machine = |machine: &MachineId, what| {
         let found = input.cloud.machine(machine)?;
-        let votes = voters
-            .iter()
-            .any(|voter| voter.machine.as_ref() == Some(machine));
+        let votes = input.cloud.node_of_machine(found)?.votes;
         (!found.state.is_terminal() && votes).then(|| (found.ownership.address.clone(), what))
     };
     match &sent.call.action {
@@ -46,6 +43,7 @@ fn disrupted(input: &CheckInput<'_>, sent: &SentCall) -> Option<(Address, &'stat
             role: NodeRole::Worker,
             ..
         } => {
+            let voters = input.cloud.voters();
             let voter = voters.iter().find(|voter| voter.id == *node)?;
             // The demotion of a stale voter disrupts nothing.
             let is_stale = voters
@@ -177,9 +175,8 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
     }
     // The disruption of a manager that is down stops nothing. It waits only for another one that is
     // being repaired.
-    let is_down = input
-        .cloud
-        .voters()
+    let voters = input.cloud.voters();
+    let is_down = voters
         .iter()
         .all(|voter| voter.address != address || !voter.healthy)
         || has_just_returned(input, &address);
@@ -195,11 +192,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
         input
             .planned_spec()
             .is_some_and(|spec| spec.members.contains_key(other))
-            || input
-                .cloud
-                .voters()
-                .iter()
-                .any(|voter| voter.address == *other)
+            || voters.iter().any(|voter| voter.address == *other)
     };
     let is_other = |other: &Address| {
         *other != address && leader == Some(other.group()) && is_manager(other) && must_wait(other)
@@ -327,16 +320,12 @@ pub(super) fn i25(input: &CheckInput<'_>) -> CheckResult {
 }
 
 pub(super) fn i27(input: &CheckInput<'_>) -> CheckResult {
-    let Some(leader) = input.history.spec().and_then(|spec| spec.leader.as_deref()) else {
+    let leader = input.history.spec().and_then(|spec| spec.leader.as_deref());
+    let (Event::Changed(voters), Some(leader)) = (input.event, leader) else {
         return Ok(());
     };
-    if !matches!(input.event, Event::Changed) {
-        return Ok(());
-    }
     let is_worker = |voter: &SimNode| voter.address.group() != leader;
-    match input
-        .cloud
-        .voters()
+    match voters
         .iter()
         .find(|voter| is_worker(voter) && !input.history.promoted.contains(&voter.address))
     {

@@ -2,7 +2,6 @@
 
 use kit_model::{Action, Address};
 
-use super::ownership::reported;
 use super::{CheckInput, CheckResult};
 
 /// A volume with data is retired only if the operator gave up this very volume.
@@ -23,11 +22,11 @@ pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
 
 /// A member may only be stopped if the others have a majority, as far as the leader knew.
 pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
-    reported(input, "I28")?;
-    let Some((sent, action)) = input.request() else {
-        return Ok(());
-    };
-    let (Action::TerminateMachine { machine } | Action::RebootMachine { machine }) = action else {
+    let Some((
+        sent,
+        action @ (Action::TerminateMachine { machine } | Action::RebootMachine { machine }),
+    )) = input.request()
+    else {
         return Ok(());
     };
     let Some(address) = input.member_of(machine) else {

@@ -8,7 +8,7 @@ use kit_model::{
     Address, BootId, BootInstant, Call, ClusterState, ControllerIdentity, Effect, Event, Inventory,
     MachineId, Now, RevisionId, ServiceReport, SwarmView, Timestamp, Versioned, millis,
 };
-use kit_planner::{LeaseGuard, Reconciler, Specs, identify_nodes, identify_observed, plan};
+use kit_planner::{Reconciler, Specs, identify_nodes, identify_observed, plan};
 
 use super::idle::Polling;
 use crate::fault::FaultKind;
@@ -66,7 +66,7 @@ pub(super) struct Controller {
     pub(super) boot: u32,
     pub(super) boot_id: BootId,
     pub(super) clocks: Clocks,
-    /// Number of the current process. Tasks of earlier ones are ignored.
+    /// Number of the current process. Answers to earlier ones are dropped.
     pub(super) process: u64,
     /// None until the supervisor has started it.
     pub(super) running: Option<Running>,
@@ -88,7 +88,6 @@ pub(super) struct ListedNodes {
 #[derive(Debug, Clone)]
 pub(super) struct Running {
     pub(super) reconciler: Reconciler,
-    pub(super) lease_guard: LeaseGuard,
     /// Last observation without its nodes. [`Self::view`] returns all of it.
     pub(super) listings: View,
     pub(super) nodes: Option<ListedNodes>,
@@ -103,10 +102,8 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) fn new(reconciler: Reconciler) -> Self {
-        let lease_guard = reconciler.lease_guard();
         Self {
             reconciler,
-            lease_guard,
             listings: View::default(),
             calls: VecDeque::new(),
             in_flight: 0,

@@ -33,7 +33,7 @@ impl Simulation {
 
     /// Returns a report of trouble, if the node of `liar` has none.
     fn false_boot_report(&self, liar: &Address, turn: usize) -> Option<BootReport> {
-        let machine = self.cloud.live_machines_at(liar).last()?;
+        let machine = self.cloud.newest_machine(liar)?;
         self.cloud
             .node_of_machine(machine)
             .filter(|node| node.healthy)?;

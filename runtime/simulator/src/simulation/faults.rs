@@ -6,7 +6,7 @@ use std::time::Duration;
 use kit_model::{Action, Address, Level, Now, Role, SnapshotId, Timestamp, millis};
 use kit_sim::{CloudFault, Engine, NodeChange};
 
-use super::operator::{Change, ResumeOptions};
+use super::operator::Change;
 use super::{ControllerTask, Simulation};
 use crate::fault::{Fault, FaultKind, Target};
 use crate::run::TimelineActor;
@@ -69,29 +69,34 @@ impl Simulation {
         if self.keeps_majority(fault.kind, &target) {
             self.start_member_fault(&fault, &target);
         } else {
-            return self.log(TimelineActor::Fault, "spared", None, || {
-                format!("{fault}: skipped, because the Swarm could lose its quorum permanently")
-            });
+            return self.log(
+                TimelineActor::Fault,
+                "spared",
+                None,
+                format!("{fault}: skipped, because the Swarm could lose its quorum permanently"),
+            );
         }
+        let leads = if leader.as_ref() == Some(&target) {
+            " (the leader)"
+        } else {
+            ""
+        };
+        let what = format!("{target}{leads}: {}", fault.kind.info().about);
         self.log(
             TimelineActor::Fault,
             fault.kind.info().name,
             Some(&target),
-            || {
-                let leads = if leader.as_ref() == Some(&target) {
-                    " (the leader)"
-                } else {
-                    ""
-                };
-                format!("{target}{leads}: {}", fault.kind.info().about)
-            },
+            what,
         );
     }
 
     fn log_missed(&mut self, fault: &Fault, why: &str) {
-        self.log(TimelineActor::Fault, "missed", None, || {
-            format!("{fault}: {why}")
-        });
+        self.log(
+            TimelineActor::Fault,
+            "missed",
+            None,
+            format!("{fault}: {why}"),
+        );
     }
 
     /// Returns why a fault can never hit a machine of this group.
@@ -160,9 +165,12 @@ impl Simulation {
         if !self.operator.changes.is_empty() {
             self.check_as_operator(Duration::ZERO);
         }
-        self.log(TimelineActor::Fault, fault.kind.info().name, None, || {
-            fault.kind.info().about.to_owned()
-        });
+        self.log(
+            TimelineActor::Fault,
+            fault.kind.info().name,
+            None,
+            fault.kind.info().about,
+        );
     }
 
     fn start_member_fault(&mut self, fault: &Fault, target: &Address) {
@@ -200,15 +208,12 @@ impl Simulation {
                 self.inject(&CloudFault::WipeDisk(member.clone()));
                 self.inject(&CloudFault::Reboot(member));
             }
-            FaultKind::Replace => self.order(member, None),
-            FaultKind::PauseMember => {
-                self.operator.changes.push_back(Change::PauseMember(member));
-                self.check_as_operator(Duration::ZERO);
-            }
+            FaultKind::Replace => self.ask_operator(Change::Order(member, None)),
+            FaultKind::PauseMember => self.ask_operator(Change::PauseMember(member)),
             FaultKind::Restore => {
                 self.volumes.remove(target);
                 if let Some(snapshot) = self.take_snapshot(target) {
-                    self.order(member, Some(snapshot));
+                    self.ask_operator(Change::Order(member, Some(snapshot)));
                 }
             }
             FaultKind::UnmanagedResource => {
@@ -265,10 +270,9 @@ impl Simulation {
         self.cloud.set_settings(settings);
     }
 
-    fn order(&mut self, member: Address, snapshot: Option<SnapshotId>) {
-        self.operator
-            .changes
-            .push_back(Change::Order(member, snapshot));
+    /// Lets the operator commit a change now.
+    fn ask_operator(&mut self, change: Change) {
+        self.operator.changes.push_back(change);
         self.check_as_operator(Duration::ZERO);
     }
 
@@ -293,15 +297,8 @@ impl Simulation {
     /// Injects a fault into the cloud. Nothing happens if its target is missing or in the wrong
     /// state.
     fn inject(&mut self, fault: &CloudFault) {
-        if let Err(error) = self.cloud.inject(fault, self.at) {
-            self.timeline.add(
-                self.at,
-                TimelineActor::Fault,
-                "spared",
-                Level::Debug,
-                None,
-                || error.to_string(),
-            );
+        if let Err(why) = self.cloud.inject(fault) {
+            self.add_line(TimelineActor::Fault, "spared", Level::Debug, None, why);
         }
         self.watch.note_disturbance(self.at);
         self.touch();
@@ -390,13 +387,16 @@ impl Simulation {
             // Fails while the member's machine uses the address.
             if self
                 .cloud
-                .inject(&CloudFault::UnmanagedResource(ip), self.at)
+                .inject(&CloudFault::UnmanagedResource(ip))
                 .is_ok()
             {
                 self.unmanaged_ips.remove(&ip);
-                self.log(TimelineActor::Fault, "unmanaged-resource", None, || {
-                    format!("an unmanaged resource uses {ip}")
-                });
+                self.log(
+                    TimelineActor::Fault,
+                    "unmanaged-resource",
+                    None,
+                    format!("an unmanaged resource uses {ip}"),
+                );
             }
         }
     }
@@ -440,10 +440,7 @@ impl Simulation {
             (FaultKind::Load, _) => self.change_load(-1),
             (FaultKind::PartialListing, _) => self.has_partial_listings = false,
             (FaultKind::Pause | FaultKind::PauseMember, member) => {
-                self.operator
-                    .changes
-                    .push_back(Change::Resume(ResumeOptions::from(member)));
-                self.check_as_operator(Duration::ZERO);
+                self.ask_operator(Change::Resume(member.into()));
             }
             (FaultKind::Cut | FaultKind::Isolate, Some(target)) => {
                 self.inject(&CloudFault::Mend(target))
@@ -463,9 +460,12 @@ impl Simulation {
             (FaultKind::Throttle | FaultKind::Lag | FaultKind::Freeze, _) => {}
             _ => return,
         }
-        self.log(TimelineActor::Fault, "over", target.as_ref(), || {
-            format!("end of {}", kind.info().name)
-        });
+        self.log(
+            TimelineActor::Fault,
+            "over",
+            target.as_ref(),
+            format!("end of {}", kind.info().name),
+        );
     }
 
     /// Freezes a controller.
@@ -476,28 +476,34 @@ impl Simulation {
         controller.frozen_until = controller.frozen_until.max(self.at + duration);
         self.watch.note_disturbance(self.at + duration);
         if !when.is_empty() {
-            self.log(TimelineActor::Fault, "freeze", Some(member), || {
-                format!("kitc is frozen {when} for {} s", duration.as_secs())
-            });
+            self.log(
+                TimelineActor::Fault,
+                "freeze",
+                Some(member),
+                format!("kitc is frozen {when} for {} s", duration.as_secs()),
+            );
         }
     }
 
     /// Kills a controller. Its supervisor restarts it.
     pub(super) fn crash(&mut self, member: &Address, when: &str) {
         self.processes += 1;
-        let process = self.processes;
         let Some(controller) = self.controllers.get_mut(member) else {
             return;
         };
-        controller.process = process;
+        controller.process = self.processes;
         controller.running = None;
         controller.frozen_until = Timestamp::ZERO;
+        self.cancel_tasks_of(member);
         if !when.is_empty() {
-            self.log(TimelineActor::Fault, "crash", Some(member), || {
-                format!("kitc is killed {when}")
-            });
+            self.log(
+                TimelineActor::Fault,
+                "crash",
+                Some(member),
+                format!("kitc is killed {when}"),
+            );
         }
         let start = self.at + self.random.latency(RESTART_TIME);
-        self.schedule_for(member, process, start, ControllerTask::Start);
+        self.schedule_for(member, start, ControllerTask::Start);
     }
 }

@@ -15,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Attachment, Call, CallError, ContentHash, ErrorClass, Generation, HostProblem,
-    Inventory, Machine, MachineId, MachineState, MaintenanceReport, MemberSpec, Outcome,
-    OwnershipTags, Timestamp, Token, Volume, VolumeId, VolumeState,
+    Action, Address, Attachment, Call, ContentHash, ErrorClass, Generation, HostProblem, Inventory,
+    Machine, MachineId, MachineState, MaintenanceReport, MemberSpec, Outcome, OwnershipTags,
+    Timestamp, Token, Volume, VolumeId, VolumeState,
 };
-use kit_sim::{CloudFault, Sender, SimSettings, SimVolumeState};
+use kit_sim::{CloudFault, Sender, SimSettings, SimVolumeState, refusal};
 
 use super::{Simulation, Task};
 use crate::fault::{Fault, FaultKind};
@@ -100,14 +100,6 @@ fn has_power(member: &MemberSpec) -> bool {
         .is_some_and(|power| *power != kit_graph::Value::Null)
 }
 
-pub(super) fn refused(class: ErrorClass, code: &str, message: &str) -> Outcome {
-    Outcome::Refused(CallError {
-        class,
-        code: code.to_owned(),
-        message: message.to_owned(),
-    })
-}
-
 impl Simulation {
     /// Starts a fault that has another effect on a host than in a cloud. Returns false for all
     /// others.
@@ -133,7 +125,7 @@ impl Simulation {
                     .insert(target.clone(), self.at + fault.duration)
             }
             // Hosts have no API that could stay reachable.
-            FaultKind::Isolate => _ = self.cloud.inject(&CloudFault::Cut(target.clone()), self.at),
+            FaultKind::Isolate => _ = self.cloud.inject(&CloudFault::Cut(target.clone())),
             _ => return false,
         }
         self.touch();
@@ -145,7 +137,7 @@ impl Simulation {
         let Some(hosts) = &self.hosts else { return };
         let (cluster, hosts) = (Arc::clone(&self.cluster), hosts.clone());
         for address in cluster.spec().members.keys() {
-            let Some(machine) = self.cloud.live_machines_at(address).last() else {
+            let Some(machine) = self.cloud.newest_machine(address) else {
                 continue;
             };
             let volume = self
@@ -155,14 +147,10 @@ impl Simulation {
             // The states are right for each of these, so none fails.
             match (machine.state, hosts.is_off(address, self.at), volume) {
                 (MachineState::Running, true, _) => {
-                    _ = self
-                        .cloud
-                        .inject(&CloudFault::Stop(address.clone()), self.at)
+                    _ = self.cloud.inject(&CloudFault::Stop(address.clone()))
                 }
                 (MachineState::Stopped, false, _) => {
-                    _ = self
-                        .cloud
-                        .inject(&CloudFault::Start(address.clone()), self.at)
+                    _ = self.cloud.inject(&CloudFault::Start(address.clone()))
                 }
                 (MachineState::Running, false, Some(volume)) => {
                     let action = Action::AttachVolume {
@@ -295,16 +283,15 @@ impl Simulation {
             .as_ref()
             .filter(|_| !call.action.is_for_swarm())?;
         let address = &call.address;
+        let refused = |class, why: &str| Outcome::Refused(refusal(class, "Host", why));
         match &call.action {
             Action::RebootMachine { machine } if *machine == unreachable_machine(address) => {
                 self.run_power_command(address);
                 Some(Outcome::Done)
             }
-            _ if !self.host_answers(from, address) => Some(refused(
-                ErrorClass::NotYet,
-                "Host",
-                "the host does not answer",
-            )),
+            _ if !self.host_answers(from, address) => {
+                Some(refused(ErrorClass::NotYet, "the host does not answer"))
+            }
             Action::CreateMachine(request) => {
                 let last = self.cloud.machines_at(address).last()?;
                 let is_taken =
@@ -316,7 +303,7 @@ impl Simulation {
                     self.schedule(reboot.1, Task::EndReboot);
                 }
                 (is_taken && is_new)
-                    .then(|| refused(ErrorClass::Conflict, "Host", "the host has another machine"))
+                    .then(|| refused(ErrorClass::Conflict, "the host has another machine"))
             }
             _ => None,
         }
@@ -330,9 +317,7 @@ impl Simulation {
             .off
             .retain(|other, off| other != address || off.is_broken);
         // Fails for a host that was off, which starts instead.
-        let _ = self
-            .cloud
-            .inject(&CloudFault::Reboot(address.clone()), self.at);
+        let _ = self.cloud.inject(&CloudFault::Reboot(address.clone()));
         self.touch();
         self.wake_controllers();
     }
@@ -361,26 +346,19 @@ impl Simulation {
                 || !wanted.members.contains_key(address)
                 || own.any(|blocked| blocked.reason.needs_action() || is_overdue)
         };
+        let is_switched_on = |address: &Address, off: &mut HostOff| {
+            is_asked(address, off) && at >= *off.asked_at.get_or_insert(at) + PERSON_DELAY
+        };
         let hosts = self.hosts.as_mut()?;
-        let mut switched_on = Vec::new();
-        for (address, off) in hosts
-            .off
-            .iter_mut()
-            .filter(|(address, off)| is_asked(address, off))
-        {
-            if at >= *off.asked_at.get_or_insert(at) + PERSON_DELAY {
-                switched_on.push(address.clone());
-            }
-        }
-        hosts
-            .off
-            .retain(|address, _| !switched_on.contains(address));
-        for address in switched_on {
+        for (address, _) in Vec::from_iter(hosts.off.extract_if(.., is_switched_on)) {
             self.touch();
             self.wake_controllers();
-            self.log(TimelineActor::Operator, "power", Some(&address), || {
-                "switches the host on".to_owned()
-            });
+            self.log(
+                TimelineActor::Operator,
+                "power",
+                Some(&address),
+                "switches the host on",
+            );
         }
         Some(needs_recovery)
     }

@@ -57,11 +57,6 @@ impl Polling {
     }
 }
 
-/// True if the run of a seed skips the observations of idle controllers.
-pub(super) const fn skips_observations(seed: u64) -> bool {
-    seed == 0 || !seed.is_multiple_of(CHECK_EVERY)
-}
-
 impl Simulation {
     /// Records that a controller starts an observation.
     pub(super) fn begin_observation(&mut self, member: &Address, is_full: bool) {
@@ -93,7 +88,8 @@ impl Simulation {
             self.next_change = (self.cloud.changes(), self.cloud.next_change_at());
         }
         let changes = |task: &Task| match task {
-            Task::StartFault(_) | Task::EndFault(_) => self.foresees_faults,
+            // With seed 0, a fault has no effect on the run before it. The search relies on that.
+            Task::StartFault(_) | Task::EndFault(_) => self.seed != 0,
             _ => matches!(task, Task::Execute { .. }),
         };
         let login = self
@@ -133,7 +129,7 @@ impl Simulation {
             .when(timer.min(controller.clocks.now(horizon).boot), self.at);
         // Two milliseconds of virtual time can be one of a slow clock.
         let until = (timer - Duration::from_millis(1)).min(polling.unchanged_until);
-        if !self.skips_observations {
+        if self.seed != 0 && self.seed.is_multiple_of(CHECK_EVERY) {
             polling.idle_until = until;
             return wake_time;
         }
@@ -172,28 +168,20 @@ impl Simulation {
             };
             (running.polling.unchanged_until, running.polling.idle_until) =
                 (Timestamp::ZERO, Timestamp::ZERO);
-            woken.extend(
-                controller
-                    .end_skipping(self.at)
-                    .map(|next| (member.clone(), controller.process, next)),
-            );
+            let next = controller.end_skipping(self.at);
+            woken.extend(next.map(|next| (member.clone(), next)));
         }
-        for (member, process, next) in woken {
-            self.wake_at(&member, process, next);
+        for (member, next) in woken {
+            self.wake_at(&member, next);
         }
     }
 
     /// Replaces the time at which a controller is woken.
-    pub(super) fn wake_at(&mut self, member: &Address, process: u64, at: Timestamp) {
-        self.tasks.cancel(|task| match task {
-            Task::Controller {
-                process: other,
-                task: ControllerTask::Wake,
-                ..
-            } => *other == process,
-            _ => false,
-        });
-        self.schedule_for(member, process, at, ControllerTask::Wake);
+    pub(super) fn wake_at(&mut self, member: &Address, at: Timestamp) {
+        self.tasks.cancel(
+            |task| matches!(task, Task::Controller(other, ControllerTask::Wake) if other == member),
+        );
+        self.schedule_for(member, at, ControllerTask::Wake);
     }
 }
 

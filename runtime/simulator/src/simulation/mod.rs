@@ -14,22 +14,23 @@ mod status;
 mod tracker;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, BlockedCondition, CallId, ClusterState, ClusterUid, Effect, EffectId, Event,
-    Level, Observation, Outcome, Policy, Spec, StateVersion, Timestamp,
+    Action, Address, BlockedCondition, CallId, ClusterState, ClusterUid, EffectId, Event, Level,
+    Observation, Outcome, Policy, Spec, StateVersion, Timestamp,
 };
 use kit_sim::{Sender, SimCloud, SimSettings, Span};
 
 use crate::cluster::SimulatedCluster;
-use crate::fault::{Fault, Origin, Shape};
+use crate::fault::{Fault, Origin};
 use crate::history::{self, History, SentCall};
 use crate::invariants::{self, CheckInput, InvariantViolation};
 use crate::random::{Random, Stream};
-use crate::run::{CONVERGENCE_BOUND, Timeline, TimelineActor};
+use crate::run::{CONVERGENCE_BOUND, Line, TimelineActor};
 use crate::search::Moment;
 use controller::{Controller, Running, StateVolume};
 use hosts::{Hosts, use_host_settings};
@@ -41,6 +42,9 @@ use tracker::Tracker;
 
 /// Maximum number of events in one run. An hour with five managers has about 20,000.
 const MAX_STEPS: u64 = 5_000_000;
+
+/// Maximum number of lines in a timeline.
+const MAX_LINES: usize = 10_000;
 
 /// One of so many events is handled twice, to check that the decision is the same (I14).
 const CHECK_DETERMINISM_EVERY: u64 = 16;
@@ -54,12 +58,8 @@ enum Task {
     EndFault(usize),
     /// The planned reboot of a host ends.
     EndReboot,
-    /// Work for one process of a controller. It is dropped if that process has ended.
-    Controller {
-        member: Address,
-        process: u64,
-        task: ControllerTask,
-    },
+    /// Work for the controller of a member. It is cancelled if the process ends.
+    Controller(Address, ControllerTask),
     /// A write of the cluster state arrives at the store.
     Write(PendingWrite),
     /// A request arrives. If its answer is lost, the sender knows nothing until `timeout`.
@@ -69,9 +69,7 @@ enum Task {
         timeout: Option<Timestamp>,
     },
     /// The operator checks the cluster.
-    Operator {
-        check: u64,
-    },
+    Operator,
     /// Docker starts and stops the tasks of services.
     ScheduleTasks,
     /// Ends the minimum duration of a run.
@@ -125,11 +123,11 @@ enum Part {
 /// State of one run.
 #[derive(Debug, Clone)]
 pub(crate) struct Simulation {
-    cluster: Arc<SimulatedCluster>,
-    policy: Policy,
+    pub(crate) cluster: Arc<SimulatedCluster>,
+    pub(crate) policy: Policy,
     cloud: SimCloud,
     uid: ClusterUid,
-    pub(crate) at: Timestamp,
+    at: Timestamp,
     tasks: Queue<Task>,
     steps: u64,
     random: Random,
@@ -151,17 +149,15 @@ pub(crate) struct Simulation {
     scheduler: Scheduler,
     /// None in a cloud.
     hosts: Option<Hosts>,
-    pub(crate) violation: Option<InvariantViolation>,
-    also_broken: Vec<InvariantViolation>,
-    pub(crate) timeline: Timeline,
+    violation: Option<InvariantViolation>,
+    /// `None` if it is not requested.
+    pub(crate) timeline: Option<Vec<Line>>,
     /// Number of events that controllers handled.
     decisions: u64,
     /// Number of requests that have not arrived yet.
     requests_in_flight: usize,
     has_partial_listings: bool,
-    skips_observations: bool,
-    /// False for seed 0. A fault then has no effect on the run before it, which the search relies on.
-    foresees_faults: bool,
+    seed: u64,
     moments: Vec<Moment>,
     /// [`SimCloud::changes`], and [`SimCloud::next_change_at`] after them.
     next_change: (u64, Timestamp),
@@ -178,12 +174,7 @@ pub(crate) struct Simulation {
 
 impl Simulation {
     /// Creates a run without any machines.
-    pub(crate) fn new(
-        cluster: Arc<SimulatedCluster>,
-        policy: Policy,
-        seed: u64,
-        timeline: Timeline,
-    ) -> Self {
+    pub(crate) fn new(cluster: Arc<SimulatedCluster>, policy: Policy, seed: u64) -> Self {
         let spec = Arc::clone(cluster.spec());
         let history = History {
             policy: policy.clone(),
@@ -218,13 +209,11 @@ impl Simulation {
             watch: StatusWatch::default(),
             scheduler: Scheduler::default(),
             violation: None,
-            also_broken: Vec::new(),
-            timeline,
+            timeline: None,
             decisions: 0,
             requests_in_flight: 0,
             has_partial_listings: false,
-            skips_observations: idle::skips_observations(seed),
-            foresees_faults: seed != 0,
+            seed,
             moments: Vec::new(),
             next_change: (0, Timestamp::ZERO),
             services_ordered: None,
@@ -240,8 +229,7 @@ impl Simulation {
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.random = Random::new(seed, Stream::Latencies);
         self.cloud.reseed(seed);
-        self.skips_observations = idle::skips_observations(seed);
-        self.foresees_faults = seed != 0;
+        self.seed = seed;
     }
 
     /// Chooses the settings of the cloud for a seed. Seed 0 has those of the file.
@@ -300,25 +288,31 @@ impl Simulation {
             let start = self.at + fault.at;
             let end = start + fault.duration;
             self.schedule(start, Task::StartFault(index));
-            if !fault.duration.is_zero() && fault.kind.info().shape != Shape::At {
+            if !fault.duration.is_zero() {
                 self.schedule(end, Task::EndFault(index));
             }
             self.faults_over_at = self.faults_over_at.max(end);
         }
     }
 
-    /// Continues the run at least until this time.
-    pub(crate) fn continue_until(&mut self, at: Timestamp) {
-        self.faults_over_at = self.faults_over_at.max(at);
-        self.schedule(at, Task::Continue);
+    /// Creates the cluster, and deploys its services.
+    pub(crate) fn run_until_ready(&mut self) {
+        self.run_until_converged();
+        self.deploy_stack();
+        if self.violation.is_none() {
+            self.ready_at = Some(self.at);
+            self.log(TimelineActor::Swarm, "ready", None, "the cluster is ready");
+        }
     }
 
-    /// Records that the cluster is ready for the first time.
-    pub(crate) fn note_ready(&mut self) {
-        self.ready_at = Some(self.at);
-        self.log(TimelineActor::Swarm, "ready", None, || {
-            "the cluster is ready".to_owned()
-        });
+    /// Runs a ready cluster with `faults` until it is healthy again, and for at least `at_least`.
+    pub(crate) fn run_with(&mut self, faults: &[Fault], at_least: Duration) {
+        if self.violation.is_none() {
+            self.schedule_faults(Origin::Ready, faults);
+            self.faults_over_at = self.faults_over_at.max(self.at + at_least);
+            self.schedule(self.at + at_least, Task::Continue);
+            self.run_until_converged();
+        }
     }
 
     fn log(
@@ -326,37 +320,58 @@ impl Simulation {
         who: TimelineActor,
         kind: &str,
         address: Option<&Address>,
-        what: impl FnOnce() -> String,
+        what: impl Display,
     ) {
         // Faults, an operator's actions, and elections, after which the new leader starts its
         // timers again.
         if matches!(who, TimelineActor::Fault | TimelineActor::Operator) || kind == "leader" {
             self.watch.note_disturbance(self.at);
         }
-        self.timeline
-            .add(self.at, who, kind, Level::Info, address, what);
+        self.add_line(who, kind, Level::Info, address, what);
+    }
+
+    fn add_line(
+        &mut self,
+        who: TimelineActor,
+        kind: &str,
+        level: Level,
+        address: Option<&Address>,
+        what: impl Display,
+    ) {
+        if let Some(lines) = self
+            .timeline
+            .as_mut()
+            .filter(|lines| lines.len() < MAX_LINES)
+        {
+            lines.push(Line {
+                at: self.at,
+                who,
+                kind: kind.to_owned(),
+                level,
+                address: address.cloned(),
+                what: what.to_string(),
+            });
+        }
     }
 
     fn schedule(&mut self, at: Timestamp, task: Task) {
         self.tasks.add(at.max(self.at), task);
     }
 
-    fn schedule_for(
-        &mut self,
-        member: &Address,
-        process: u64,
-        at: Timestamp,
-        task: ControllerTask,
-    ) {
-        let member = member.clone();
-        self.schedule(
-            at,
-            Task::Controller {
-                member,
-                process,
-                task,
-            },
-        );
+    fn schedule_for(&mut self, member: &Address, at: Timestamp, task: ControllerTask) {
+        self.schedule(at, Task::Controller(member.clone(), task));
+    }
+
+    /// Cancels the work of a controller whose process has ended.
+    fn cancel_tasks_of(&mut self, member: &Address) {
+        self.tasks
+            .cancel(|task| matches!(task, Task::Controller(other, _) if other == member));
+    }
+
+    /// True if this process of a member's controller has not ended.
+    fn is_current(&self, member: &Address, process: u64) -> bool {
+        let controller = self.controllers.get(member);
+        controller.is_some_and(|controller| controller.process == process)
     }
 
     /// Returns the process of a member's controller, if it runs.
@@ -371,13 +386,12 @@ impl Simulation {
     /// Executes a request of a person, which no invariant checks.
     fn execute_by_hand(&mut self, address: &Address, action: Action) {
         let call = operator_call(CallId(0), address.clone(), action);
-        self.cloud
-            .execute(&Sender::Operator, &self.uid, &call, self.at);
+        self.cloud.execute(&Sender::Operator, &self.uid, &call);
     }
 
     /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster
     /// that stays unhealthy breaks I21.
-    pub(crate) fn run_until_converged(&mut self) {
+    fn run_until_converged(&mut self) {
         // An update may wait for the slowest task on each node.
         let (spec, services) = (self.cluster.spec(), self.cluster.stack().iter());
         let slowest = services
@@ -425,7 +439,10 @@ impl Simulation {
                 "{minutes} min after the last fault: {}",
                 self.describe_missing()
             );
-            self.report_violation("I21", invariants::I21_END, what);
+            self.record_violation(InvariantViolation {
+                never: "a cluster that does not converge after the last fault",
+                ..InvariantViolation::new("I21", self.at, what)
+            });
         }
     }
 
@@ -450,24 +467,17 @@ impl Simulation {
         });
     }
 
-    fn execute_in_controller(&mut self, member: &Address, process: u64, task: ControllerTask) {
-        let Some(controller) = self
-            .controllers
-            .get(member)
-            .filter(|it| it.process == process)
-        else {
-            return;
-        };
-        let frozen_until = controller.frozen_until;
+    fn execute_in_controller(&mut self, member: &Address, task: ControllerTask) {
+        let frozen_until = self.controllers[member].frozen_until;
         match task {
             ControllerTask::Start => self.start_controller(member),
             // A frozen process handles everything at once when it continues.
-            _ if frozen_until > self.at => self.schedule_for(member, process, frozen_until, task),
+            _ if frozen_until > self.at => self.schedule_for(member, frozen_until, task),
             ControllerTask::Wake => self.handle(member, Event::Tick),
-            ControllerTask::Observe(observation) => self.observe(member, process, observation),
+            ControllerTask::Observe(observation) => self.observe(member, observation),
             ControllerTask::Receive(event) => self.receive(member, *event),
-            ControllerTask::Send => self.send_next(member, process),
-            ControllerTask::Answer(id, outcome) => self.answer(member, process, id, outcome),
+            ControllerTask::Send => self.send_next(member),
+            ControllerTask::Answer(id, outcome) => self.answer(member, id, outcome),
         }
     }
 
@@ -481,8 +491,8 @@ impl Simulation {
         match task {
             Task::StartFault(index) => self.start_fault(index),
             Task::EndFault(index) => self.end_fault(index),
-            Task::EndReboot => self.touch(),
-            Task::Operator { check } => self.operate(check),
+            Task::EndReboot | Task::Continue => self.touch(),
+            Task::Operator => self.operate(),
             Task::ScheduleTasks => self.schedule_tasks(),
             Task::Execute {
                 sent,
@@ -490,12 +500,7 @@ impl Simulation {
                 timeout,
             } => self.execute_call(*sent, process, timeout),
             Task::Write(write) => self.execute_write(write),
-            Task::Controller {
-                member,
-                process,
-                task,
-            } => self.execute_in_controller(&member, process, task),
-            Task::Continue => self.touch(),
+            Task::Controller(member, task) => self.execute_in_controller(&member, task),
         }
     }
 
@@ -505,7 +510,6 @@ impl Simulation {
             return;
         };
         let now = controller.clocks.now(self.at);
-        let process = controller.process;
         controller.end_skipping(self.at);
         let Some(running) = &mut controller.running else {
             return;
@@ -514,17 +518,13 @@ impl Simulation {
         let is_checked = matches!(&event, Event::Observed(_, seen) if seen.inventory.is_some())
             && self.decisions.is_multiple_of(CHECK_DETERMINISM_EVERY)
             && self.cluster.managers().len() <= MAX_MANAGERS_TO_CHECK;
-        let former = is_checked.then(|| Box::new((running.reconciler.clone(), event.clone())));
-        let lacks_manager = match &event {
-            Event::Observed(_, seen) => {
-                matches!(&seen.inventory, Some(Ok(listed)) if self.cluster.lacks_manager_in(listed))
-            }
-            _ => false,
+        let former = is_checked.then(|| (running.reconciler.clone(), event.clone()));
+        let inventory = match &event {
+            Event::Observed(_, seen) => seen.inventory.clone().and_then(Result::ok),
+            _ => None,
         };
-        let effects: Vec<Effect> = running.reconciler.handle(event, now);
-        running.lease_guard = running.reconciler.lease_guard();
-        let differs = former.and_then(|former| {
-            let (former, event) = *former;
+        let effects = running.reconciler.handle(event, now);
+        let differs = former.and_then(|(former, event)| {
             controller::check_determinism(
                 former,
                 event,
@@ -547,7 +547,8 @@ impl Simulation {
         // A plan cannot react to a loss that its listing does not show. While a new revision is
         // loaded, the conditions are still those of an earlier listing.
         let is_new_plan = || running.reconciler.status().planned_at == Some(now.wall);
-        let waits = waits.filter(|_| lacks_manager && is_new_plan());
+        let lacks_manager = |listed: &Arc<_>| self.cluster.lacks_manager_in(listed);
+        let waits = waits.filter(|_| inventory.iter().any(lacks_manager) && is_new_plan());
         let waits: Vec<BlockedCondition> = waits.cloned().collect();
         // The driver caches the cluster state on the state volume.
         if let Some(state) = running.reconciler.cluster_state() {
@@ -560,13 +561,13 @@ impl Simulation {
             }
         }
         if let Some(what) = differs {
-            self.report_violation("I14", invariants::I14, what);
+            self.report_violation("I14", what);
         }
         for blocked in &waits {
             self.check_invariants(history::Event::Waits(blocked));
         }
         for effect in effects {
-            self.perform(member, process, effect);
+            self.perform(member, effect);
         }
     }
 
@@ -584,28 +585,22 @@ impl Simulation {
     fn check_invariants(&mut self, event: history::Event<'_>) {
         if self.violation.is_none() {
             for violation in invariants::check(&self.check_input(event)) {
-                self.report_violation(violation.invariant, violation.never, violation.what);
+                self.record_violation(violation);
             }
         }
     }
 
-    fn report_violation(&mut self, invariant: &'static str, never: &'static str, what: String) {
-        let violation = InvariantViolation {
-            invariant,
-            never,
-            at: self.at,
-            what,
-        };
-        let who = TimelineActor::Invariant(invariant);
-        self.timeline
-            .add(self.at, who, "broken", Level::Error, None, || {
-                violation.to_string()
-            });
+    /// Reports a broken invariant that [`invariants::check`] cannot see.
+    fn report_violation(&mut self, invariant: &'static str, what: String) {
         if self.violation.is_none() {
-            self.violation = Some(violation);
-        } else {
-            self.also_broken.push(violation);
+            self.record_violation(InvariantViolation::new(invariant, self.at, what));
         }
+    }
+
+    fn record_violation(&mut self, violation: InvariantViolation) {
+        let who = TimelineActor::Invariant(violation.invariant);
+        self.add_line(who, "broken", Level::Error, None, &violation);
+        self.violation.get_or_insert(violation);
     }
 }
 

@@ -13,13 +13,13 @@ use kit_planner::{
     OperatorPlanner, Resume, RetryTracker, Specs, commit_revision, order, pause, resume,
     rollback_target,
 };
-use kit_sim::{NodeChange, Sender};
+use kit_sim::{CloudFault, NodeChange, Sender};
 
 use super::{Simulation, Task};
 use crate::cluster::ClusterChanges;
 use crate::fault::FaultKind;
-use crate::history::{Actor, Event, Purpose, SentCall, View};
-use crate::run::TimelineActor;
+use crate::history::{Actor, Purpose, SentCall, View};
+use crate::run::{CONVERGENCE_BOUND, TimelineActor};
 
 /// Interval of the checks while the cluster is created.
 const BOOTSTRAP_EVERY: Duration = Duration::from_secs(2);
@@ -51,21 +51,27 @@ pub(super) enum Change {
 }
 
 /// Options of `kitc resume`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ResumeOptions {
     address: Option<Address>,
-    replace_volume: bool,
-    outage: bool,
-    rejoin: bool,
-    /// Services whose data the operator gives up.
-    data_loss: BTreeSet<String>,
+    permission: Option<Permission>,
+}
+
+/// Harm that the operator allows with `kitc resume`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Permission {
+    /// The loss of the data of these services.
+    DataLoss(BTreeSet<String>),
+    Rejoin,
+    Outage,
+    ReplaceVolume,
 }
 
 impl From<Option<Address>> for ResumeOptions {
     fn from(address: Option<Address>) -> Self {
         Self {
             address,
-            ..Self::default()
+            permission: None,
         }
     }
 }
@@ -83,13 +89,11 @@ pub(super) struct Operator {
     is_recovering: bool,
     has_reason_to_recover: bool,
     /// Last cluster state with the only manager's machine as pending termination.
-    outage: Option<Box<ClusterState>>,
+    outage: Option<Arc<ClusterState>>,
     /// Promoted worker on which Docker is being restarted.
     stopped_engine: Option<Address>,
     calls: u64,
     retries: RetryTracker,
-    /// Number of scheduled checks. Only the last one is executed.
-    checks: u64,
     is_formed: bool,
     requests_in_flight: usize,
 }
@@ -113,16 +117,12 @@ impl Operator {
 impl Simulation {
     /// Schedules the operator's next check, and cancels an earlier one.
     pub(super) fn check_as_operator(&mut self, wait: Duration) {
-        self.operator.checks += 1;
-        let check = self.operator.checks;
-        self.schedule(self.at + wait, Task::Operator { check });
+        self.tasks.cancel(|task| matches!(task, Task::Operator));
+        self.schedule(self.at + wait, Task::Operator);
     }
 
     /// Lets the operator check the cluster and act.
-    pub(super) fn operate(&mut self, check: u64) {
-        if check != self.operator.checks {
-            return;
-        }
+    pub(super) fn operate(&mut self) {
         self.note_check();
         if !self.operator.is_formed {
             self.attend_to_hosts(false);
@@ -144,7 +144,7 @@ impl Simulation {
         let operator = &self.operator;
         let is_busy =
             !operator.changes.is_empty() || operator.is_recovering || operator.outage.is_some();
-        let is_waiting = self.at > self.faults_over_at + crate::CONVERGENCE_BOUND
+        let is_waiting = self.at > self.faults_over_at + CONVERGENCE_BOUND
             && self
                 .blocked()
                 .iter()
@@ -161,34 +161,40 @@ impl Simulation {
     fn create_cluster(&mut self) {
         let cluster = self.cluster.spec().cluster.clone();
         if self.cloud.cluster_claim(&cluster).is_none() {
-            self.uid = self
-                .cloud
-                .claim_cluster(&cluster, self.uid.clone(), self.at)
-                .uid;
-            self.log(TimelineActor::Operator, "claim", None, || {
-                format!("claims the cluster name {cluster}")
-            });
+            self.cloud.claim_cluster(&cluster, self.uid.clone());
+            self.log(
+                TimelineActor::Operator,
+                "claim",
+                None,
+                format!("claims the cluster name {cluster}"),
+            );
         }
         let Some(inventory) = self.list_as_operator() else {
             return;
         };
         if inventory.complete && kit_planner::is_formed(&inventory) {
             self.operator.is_formed = true;
-            return self.log(TimelineActor::Operator, "formed", None, || {
-                "the Swarm leader continues".to_owned()
-            });
+            return self.log(
+                TimelineActor::Operator,
+                "formed",
+                None,
+                "the Swarm leader continues",
+            );
         }
         if self.operator.requests_in_flight == 0 {
-            let now = self.operator_now();
-            let plan = OperatorPlanner {
-                spec: self.cluster.spec(),
-                uid: &self.uid,
-                inventory: &inventory,
-                retries: &mut self.operator.retries,
-                now,
-            }
-            .bootstrap();
+            let spec = Arc::clone(self.cluster.spec());
+            let plan = self.planner(&spec, &inventory).bootstrap();
             self.send_as_operator(plan, &inventory, Purpose::Bootstrap);
+        }
+    }
+
+    fn planner<'a>(&'a mut self, spec: &'a Spec, inventory: &'a Inventory) -> OperatorPlanner<'a> {
+        OperatorPlanner {
+            now: self.operator_now(),
+            spec,
+            uid: &self.uid,
+            inventory,
+            retries: &mut self.operator.retries,
         }
     }
 
@@ -218,9 +224,12 @@ impl Simulation {
             }
             arrival += self.random.latency(CALL_LATENCY);
             self.operator.calls += 1;
-            self.log(TimelineActor::Operator, "step", Some(&step.address), || {
-                format!("{}: {}", step.action.verb_in(inventory.wording()), step.why)
-            });
+            self.log(
+                TimelineActor::Operator,
+                "step",
+                Some(&step.address),
+                format!("{}: {}", step.action.verb_in(inventory.wording()), step.why),
+            );
             let call = operator_call(CallId(self.operator.calls), step.address, step.action);
             self.operator.retries.sent(&call, now, &self.policy);
             let view = View {
@@ -230,7 +239,7 @@ impl Simulation {
             let sent = SentCall {
                 at: self.at,
                 by: Actor::Operator(purpose),
-                step: self.cloud.next_step(&call.action, self.at),
+                step: self.cloud.next_step(&call.action),
                 call,
                 view,
             };
@@ -253,32 +262,24 @@ impl Simulation {
                 TimelineActor::Operator,
                 "refused",
                 Some(&call.address),
-                || format!("{verb} was refused: {error}"),
+                format!("{verb} was refused: {error}"),
             );
         }
     }
 
     /// Reads the cluster state through a manager that reports itself as leader.
-    fn read_state(&mut self) -> Option<(Address, Versioned<ClusterState>)> {
+    fn read_state(&self) -> Option<(Address, Versioned<Arc<ClusterState>>)> {
         let mut managers = self.cluster.managers().iter();
-        let via =
-            managers.find(|member| self.cloud.leadership(member, self.at) == Leadership::Leader)?;
-        Some((via.clone(), self.cloud.cluster_state(via, self.at).ok()??))
+        let via = managers.find(|member| self.cloud.leadership(member) == Leadership::Leader)?;
+        Some((via.clone(), self.cloud.cluster_state(via).ok()??))
     }
 
     fn commit_change(&mut self, change: &Change) {
         self.touch();
-        let Some((
-            via,
-            Versioned {
-                version,
-                value: state,
-            },
-        )) = self.read_state()
-        else {
+        let Some((via, state)) = self.read_state() else {
             return;
         };
-        let Some((next, wanted, what)) = self.changed_state(change, &state) else {
+        let Some((next, what)) = self.changed_state(change, &state.value) else {
             // It is already committed, or no longer possible. The operator notices if a former
             // leader has shown an old state.
             if self.cloud.leader().as_ref() == Some(&via) {
@@ -290,8 +291,7 @@ impl Simulation {
         if let Change::Order(member, Some(_))
         | Change::Resume(ResumeOptions {
             address: Some(member),
-            replace_volume: true,
-            ..
+            permission: Some(Permission::ReplaceVolume),
         }) = change
         {
             self.history.released_volumes.extend(
@@ -300,32 +300,33 @@ impl Simulation {
                     .map(|volume| volume.id.clone()),
             );
         }
-        if let CommitResult::Committed(_) = self.cloud.update_state(&via, version, &next, self.at) {
+        if let CommitResult::Committed(_) = self.cloud.write_state(&via, Some(state.version), &next)
+        {
             self.operator.changes.pop_front();
-            if let Some(wanted) = wanted {
-                self.wanted = wanted;
-            }
             match change {
+                Change::Commit(_) | Change::Rollback => {
+                    self.wanted = Arc::clone(&self.history.specs[&next.revision]);
+                }
                 Change::Resume(ResumeOptions {
                     address: Some(address),
                     ..
                 }) => _ = self.history.creations.remove(address),
-                Change::Resume(resumed) if resumed.data_loss.is_empty() => {
-                    self.history.creations.clear()
-                }
+                Change::Resume(ResumeOptions {
+                    permission: None, ..
+                }) => self.history.creations.clear(),
                 _ => {}
             }
-            self.log(TimelineActor::Operator, "commit", None, || what);
+            self.log(TimelineActor::Operator, "commit", None, what);
         }
         self.track_commits();
     }
 
-    /// Returns the changed cluster state, the new revision if there is one, and a description.
+    /// Returns the changed cluster state, and a description.
     fn changed_state(
         &mut self,
         change: &Change,
         state: &ClusterState,
-    ) -> Option<(ClusterState, Option<Arc<Spec>>, String)> {
+    ) -> Option<(ClusterState, String)> {
         let committed = self.history.specs.get(&state.revision).cloned()?;
         match change {
             Change::Commit(edition) => {
@@ -347,23 +348,22 @@ impl Simulation {
                     }
                     false => describe(&committed, &new),
                 };
-                Some((next, Some(new), what))
+                Some((next, what))
             }
             Change::Rollback => {
                 let revision = rollback_target(state, None).ok()?;
                 let new = self.history.specs.get(&revision).cloned()?;
                 let next = commit_revision(state, &state.revision, &committed, &new).ok()?;
-                Some((next, Some(new), "commits the previous revision".to_owned()))
+                Some((next, "commits the previous revision".to_owned()))
             }
             Change::Pause if state.paused.is_none() => Some((
                 pause(state, "maintenance").ok()?,
-                None,
                 "pauses the cluster".to_owned(),
             )),
             Change::Pause => None,
             Change::PauseMember(member) => {
                 let next = kit_planner::pause_member(state, &committed, member, "maintenance");
-                Some((next.ok()?, None, format!("pauses {member}")))
+                Some((next.ok()?, format!("pauses {member}")))
             }
             Change::Reboot => {
                 let work = Some(kit_model::Maintenance {
@@ -375,7 +375,7 @@ impl Simulation {
                     kit_planner::order_maintenance(&state, &committed, &group.as_str().into(), work)
                         .unwrap_or(state)
                 });
-                (next != *state).then(|| (next, None, "orders a reboot of all hosts".to_owned()))
+                (next != *state).then(|| (next, "orders a reboot of all hosts".to_owned()))
             }
             Change::Order(member, snapshot) => {
                 let next = order(
@@ -391,45 +391,46 @@ impl Simulation {
                 let what = snapshot.as_ref().map_or("machine".to_owned(), |snapshot| {
                     format!("volume from {snapshot}")
                 });
-                Some((next, None, format!("orders a new {what} for {member}")))
+                Some((next, format!("orders a new {what} for {member}")))
             }
-            Change::Resume(ResumeOptions { data_loss, .. }) if !data_loss.is_empty() => {
+            Change::Resume(ResumeOptions {
+                permission: Some(Permission::DataLoss(data_loss)),
+                ..
+            }) => {
                 let mut next = state.clone();
                 next.guard.allow(&Consent {
                     outage: false,
                     data_loss: data_loss.clone(),
                 });
                 let names = Vec::from_iter(data_loss.iter().cloned()).join(", ");
-                (next != *state).then(|| (next, None, format!("gives up the data of {names}")))
+                (next != *state).then(|| (next, format!("gives up the data of {names}")))
             }
-            Change::Resume(resumed) => {
-                let ResumeOptions {
-                    address,
-                    replace_volume,
-                    outage,
-                    rejoin,
-                    ..
-                } = resumed;
-                let chosen =
-                    |is_chosen: bool| address.iter().filter(|_| is_chosen).cloned().collect();
+            Change::Resume(ResumeOptions {
+                address,
+                permission,
+            }) => {
+                let chosen = |kind| {
+                    let is_chosen = *permission == Some(kind);
+                    address.iter().filter(|_| is_chosen).cloned().collect()
+                };
                 let what = Resume {
                     address: address.clone(),
-                    replace_volumes: chosen(*replace_volume),
-                    outages: chosen(*outage),
-                    rejoins: chosen(*rejoin),
+                    replace_volumes: chosen(Permission::ReplaceVolume),
+                    outages: chosen(Permission::Outage),
+                    rejoins: chosen(Permission::Rejoin),
                 };
                 let next = resume(state, &committed, &what).ok()?;
                 self.history.may_rejoin.extend(what.rejoins);
                 let target = address
                     .as_ref()
                     .map_or("the cluster".to_owned(), ToString::to_string);
-                let option = match (replace_volume, outage, rejoin) {
-                    (true, ..) => " with an empty volume",
-                    (_, true, _) => " and allows an outage",
-                    (.., true) => " as a new node",
+                let option = match permission {
+                    Some(Permission::ReplaceVolume) => " with an empty volume",
+                    Some(Permission::Outage) => " and allows an outage",
+                    Some(Permission::Rejoin) => " as a new node",
                     _ => "",
                 };
-                (next != *state).then(|| (next, None, format!("resumes {target}{option}")))
+                (next != *state).then(|| (next, format!("resumes {target}{option}")))
             }
         }
     }
@@ -463,35 +464,33 @@ impl Simulation {
             && image(&self.wanted) != image(self.cluster.spec());
         let problem = |blocked: &BlockedCondition| {
             let resume = |address: Option<&Address>| ResumeOptions::from(address.cloned());
-            let again = resume(blocked.address.as_ref());
+            let allow = |permission| {
+                Some(ResumeOptions {
+                    address: blocked.address.clone(),
+                    permission: Some(permission),
+                })
+            };
             match &blocked.reason {
                 Condition::NewNode {
                     keeps_disk: true, ..
-                } => Some(ResumeOptions {
-                    rejoin: true,
-                    ..again
-                }),
+                } => allow(Permission::Rejoin),
                 Condition::VolumeDeleted { .. } | Condition::NewNode { .. } => {
-                    Some(ResumeOptions {
-                        replace_volume: true,
-                        ..again
-                    })
+                    allow(Permission::ReplaceVolume)
                 }
-                Condition::NeedsOutage | Condition::ServiceWouldEnd { .. } => Some(ResumeOptions {
-                    outage: true,
-                    ..again
-                }),
+                Condition::NeedsOutage | Condition::ServiceWouldEnd { .. } => {
+                    allow(Permission::Outage)
+                }
                 Condition::DataAtRisk { owners } | Condition::DataKept { owners, .. } => {
                     Some(ResumeOptions {
-                        data_loss: owners.iter().cloned().collect(),
-                        ..resume(None)
+                        address: None,
+                        permission: Some(Permission::DataLoss(owners.iter().cloned().collect())),
                     })
                 }
                 _ if !is_over => None,
                 Condition::PausedAfterFailures { failures: 0, .. }
                 | Condition::StateFull { .. }
                 | Condition::Paused { .. } => Some(resume(None)),
-                Condition::PausedAfterFailures { .. } => Some(again),
+                Condition::PausedAfterFailures { .. } => Some(resume(blocked.address.as_ref())),
                 Condition::UpdateStopped { because, .. } if !is_harmful => {
                     Some(resume(Some(because)))
                 }
@@ -530,7 +529,7 @@ impl Simulation {
                 .as_ref()
                 .map_or("the cluster", Address::as_str);
             let what = format!("{subject} needs an operator: {}", blocked.reason);
-            return self.check_invariants(Event::NeedlessCommand(&what));
+            return self.report_violation("I30", what);
         }
         let operator = &mut self.operator;
         if has_stopped && is_harmful && operator.changes.is_empty() {
@@ -558,8 +557,10 @@ impl Simulation {
     /// Demotes a promoted worker that has been the Swarm leader for several checks. It has no
     /// controller.
     fn demote_leading_worker(&mut self) {
-        if let Some(worker) = self.operator.stopped_engine.take() {
-            let _may_be_gone = self.cloud.start_engine(&worker, self.at);
+        if let Some(worker) = self.operator.stopped_engine.take()
+            && self.cloud.machine_runs(&worker)
+        {
+            let _it_runs = self.cloud.inject(&CloudFault::StartDocker(worker));
         }
         let waited = self.at - self.cloud.elected_at();
         let Some(worker) = self
@@ -570,17 +571,28 @@ impl Simulation {
             return;
         };
         let patience = CHECKS_BEFORE_ACTING * WATCH_EVERY;
-        if waited >= 3 * patience && self.cloud.stop_engine(&worker, self.at).is_ok() {
+        if waited >= 3 * patience
+            && self
+                .cloud
+                .inject(&CloudFault::FailDocker(worker.clone()))
+                .is_ok()
+        {
             // Docker refuses the demotion while the quorum needs its vote.
-            self.log(TimelineActor::Operator, "restart", Some(&worker), || {
-                "restarts Docker".to_owned()
-            });
+            self.log(
+                TimelineActor::Operator,
+                "restart",
+                Some(&worker),
+                "restarts Docker",
+            );
             self.operator.stopped_engine = Some(worker);
         } else if waited >= patience {
             self.change_by_hand(&worker, NodeChange::Demote);
-            self.log(TimelineActor::Operator, "demote", Some(&worker), || {
-                "runs `docker node demote`".to_owned()
-            });
+            self.log(
+                TimelineActor::Operator,
+                "demote",
+                Some(&worker),
+                "runs `docker node demote`",
+            );
         }
     }
 
@@ -595,7 +607,7 @@ impl Simulation {
         else {
             return;
         };
-        let Ok(swarm) = self.cloud.nodes(&leader, self.at) else {
+        let Ok(swarm) = self.cloud.nodes(&leader) else {
             return;
         };
         let is_lost = |node: &Node| {
@@ -623,9 +635,12 @@ impl Simulation {
             return;
         };
         self.cloud.remove_node_by_hand(&node.id);
-        self.log(TimelineActor::Operator, "remove-node", None, || {
-            format!("runs `docker node rm {}`", node.id)
-        });
+        self.log(
+            TimelineActor::Operator,
+            "remove-node",
+            None,
+            format!("runs `docker node rm {}`", node.id),
+        );
     }
 
     /// Continues `kitc apply --allow-outage`: terminates the only manager's machine and creates it
@@ -640,7 +655,7 @@ impl Simulation {
             return;
         }
         if let Some((_, state)) = self.read_state() {
-            self.operator.outage = Some(Box::new(state.value));
+            self.operator.outage = Some(state.value);
         }
         let Some(state) = self.operator.outage.clone() else {
             return;
@@ -652,15 +667,7 @@ impl Simulation {
             return;
         };
         let absent = self.absent_managers(&inventory);
-        let now = self.operator_now();
-        let planner = OperatorPlanner {
-            spec: &spec,
-            uid: &self.uid,
-            inventory: &inventory,
-            retries: &mut self.operator.retries,
-            now,
-        };
-        match planner.outage(&state, &absent) {
+        match self.planner(&spec, &inventory).outage(&state, &absent) {
             None => self.operator.outage = None,
             Some(plan) if self.operator.requests_in_flight == 0 => {
                 self.send_as_operator(plan, &inventory, Purpose::Outage);
@@ -705,9 +712,12 @@ impl Simulation {
         if is_asked.unwrap_or(self.operator.leaderless >= needed) && !self.operator.is_recovering {
             self.operator.is_recovering = true;
             self.operator.has_reason_to_recover = self.needs_recovery_by_hand();
-            self.log(TimelineActor::Operator, "recover", None, || {
-                "runs `kitc recover`, because the Swarm has no leader".to_owned()
-            });
+            self.log(
+                TimelineActor::Operator,
+                "recover",
+                None,
+                "runs `kitc recover`, because the Swarm has no leader",
+            );
         }
         if !self.operator.is_recovering || self.operator.requests_in_flight > 0 {
             return;
@@ -725,15 +735,7 @@ impl Simulation {
         let spec = voting.unwrap_or_else(|| {
             Arc::clone(self.history.spec().unwrap_or_else(|| self.cluster.spec()))
         });
-        let now = self.operator_now();
-        let plan = OperatorPlanner {
-            spec: &spec,
-            uid: &self.uid,
-            inventory: &inventory,
-            retries: &mut self.operator.retries,
-            now,
-        }
-        .recover(&absent);
+        let plan = self.planner(&spec, &inventory).recover(&absent);
         // The command also creates managers that never joined, which does not restore the quorum.
         let voters = self.cloud.voters();
         if let Some(step) = plan
@@ -747,7 +749,7 @@ impl Simulation {
                 step.action.verb(),
                 step.address
             );
-            self.check_invariants(Event::NeedlessCommand(&what));
+            self.report_violation("I30", what);
         }
         self.send_as_operator(plan, &inventory, Purpose::Recover);
     }

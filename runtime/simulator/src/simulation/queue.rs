@@ -40,10 +40,8 @@ impl<T> Queue<T> {
         self.tasks.pop().map(|(_, task)| task)
     }
 
-    /// Removes the latest matching task, if any.
+    /// Removes all matching tasks.
     pub(super) fn cancel(&mut self, matches: impl Fn(&T) -> bool) {
-        if let Some(index) = self.tasks.iter().position(|(_, task)| matches(task)) {
-            self.tasks.remove(index);
-        }
+        self.tasks.retain(|(_, task)| !matches(task));
     }
 }

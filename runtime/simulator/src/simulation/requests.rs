@@ -1,6 +1,5 @@
 //! Effects of controllers: observations, writes and requests, with latencies and lost answers.
 
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -25,6 +24,8 @@ const MAX_IN_FLIGHT: usize = 10;
 
 /// Usual latency of Docker on the same machine.
 const LOCAL_LATENCY: Duration = Duration::from_millis(8);
+/// Usual time to stop or start Docker.
+const ENGINE_LATENCY: Duration = Duration::from_millis(500);
 /// Usual latency of the provider.
 const PROVIDER_LATENCY: Duration = Duration::from_millis(120);
 /// Usual latency of a committed write.
@@ -53,29 +54,27 @@ const ROLE_CHANGE_TIME: Duration = Duration::from_secs(5);
 
 impl Simulation {
     /// Executes an effect of a controller.
-    pub(super) fn perform(&mut self, member: &Address, process: u64, effect: Effect) {
+    pub(super) fn perform(&mut self, member: &Address, effect: Effect) {
         match effect {
             Effect::Observe { id, full, tasks } => {
-                self.schedule_observation(member, process, id, full, tasks)
+                self.schedule_observation(member, id, full, tasks)
             }
-            Effect::LoadRevision { id, revision } => {
-                self.load_revision(member, process, id, revision)
-            }
+            Effect::LoadRevision { id, revision } => self.load_revision(member, id, revision),
             Effect::CreateState {
                 id, cluster_state, ..
-            } => self.start_write(member, process, id, None, cluster_state),
+            } => self.start_write(member, id, None, cluster_state),
             Effect::CommitState {
                 id,
                 base,
                 cluster_state,
-            } => self.start_write(member, process, id, Some(base), cluster_state),
+            } => self.start_write(member, id, Some(base), cluster_state),
             Effect::Mutate(call) => {
                 self.watch.note_step(&call.address);
                 if call.authority == Authority::Recovery {
                     // The other controllers see its effects only in their next listing.
                     self.watch.note_disturbance(self.at);
                 }
-                self.queue_call(member, process, call);
+                self.queue_call(member, call);
             }
             Effect::StopLocalEngine { id } => {
                 self.watch.note_step(member);
@@ -85,61 +84,37 @@ impl Simulation {
                     view: &view,
                 });
                 self.note_disruption(member, "stopped");
-                let result = self.cloud.stop_engine(member, self.at);
-                self.reply(
-                    member,
-                    process,
-                    Duration::from_millis(500),
-                    Event::EngineStopped(id, result.map_err(EffectError::new)),
-                );
+                let result = self.cloud.inject(&CloudFault::FailDocker(member.clone()));
+                let event = Event::EngineStopped(id, result.map_err(EffectError::new));
+                self.reply(member, ENGINE_LATENCY, event);
             }
             Effect::StartLocalEngine { id } => {
-                let result = self.cloud.start_engine(member, self.at);
-                self.reply(
-                    member,
-                    process,
-                    Duration::from_millis(500),
-                    Event::EngineStarted(id, result.map_err(EffectError::new)),
-                );
+                let result = self.cloud.inject(&CloudFault::StartDocker(member.clone()));
+                let event = Event::EngineStarted(id, result.map_err(EffectError::new));
+                self.reply(member, ENGINE_LATENCY, event);
             }
             // Simulated clusters have fixed counts.
             Effect::RunHook { .. } => {}
             Effect::Report(report) => {
                 let who = TimelineActor::Controller(member.clone());
                 let address = report.address.as_ref();
-                let message = || report.message.clone();
-                self.timeline
-                    .add(self.at, who, &report.kind, report.level, address, message);
+                self.add_line(who, &report.kind, report.level, address, &report.message);
             }
             Effect::WakeAt { at } => {
-                let Some(controller) = self.controllers.get(member) else {
-                    return;
-                };
-                let when = controller.clocks.when(at, self.at);
+                let when = self.controllers[member].clocks.when(at, self.at);
                 let when = self.skip_observations(member, when);
-                self.wake_at(member, process, when);
+                self.wake_at(member, when);
             }
         }
     }
 
-    fn schedule_observation(
-        &mut self,
-        member: &Address,
-        process: u64,
-        id: EffectId,
-        full: bool,
-        tasks: bool,
-    ) {
+    fn schedule_observation(&mut self, member: &Address, id: EffectId, full: bool, tasks: bool) {
         self.begin_observation(member, full);
-        let Some(controller) = self.controllers.get_mut(member) else {
-            return;
-        };
-        controller
-            .running
-            .iter_mut()
-            .for_each(|running| running.reads_tasks = tasks);
+        if let Some(running) = self.running_mut(member) {
+            running.reads_tasks = tasks;
+        }
         let seen = Box::new(Observation {
-            begun: controller.clocks.now(self.at),
+            begun: self.controllers[member].clocks.now(self.at),
             leadership: Leadership::Unknown(String::new()),
             cluster_state: Err(StoreError::Unavailable(String::new())),
             inventory: None,
@@ -154,22 +129,16 @@ impl Simulation {
             full,
             seen,
         };
-        self.schedule_for(member, process, at, ControllerTask::Observe(observation));
+        self.schedule_for(member, at, ControllerTask::Observe(observation));
     }
 
-    fn load_revision(
-        &mut self,
-        member: &Address,
-        process: u64,
-        id: EffectId,
-        revision: RevisionId,
-    ) {
+    fn load_revision(&mut self, member: &Address, id: EffectId, revision: RevisionId) {
         let is_cached = self
             .volumes
             .get(member)
             .is_some_and(|volume| volume.revisions.contains(&revision));
         let result = match self.history.specs.get(&revision).cloned() {
-            Some(spec) if is_cached || self.cloud.state_version(member, self.at).is_ok() => {
+            Some(spec) if is_cached || self.cloud.cluster_state(member).is_ok() => {
                 self.volumes
                     .entry(member.clone())
                     .or_default()
@@ -180,37 +149,22 @@ impl Simulation {
             Some(_) => Err(EffectError::new("the store does not answer")),
             None => Err(format!("the store has no revision {revision}").into()),
         };
-        self.reply(
-            member,
-            process,
-            LOCAL_LATENCY,
-            Event::Revision(id, revision, result),
-        );
+        self.reply(member, LOCAL_LATENCY, Event::Revision(id, revision, result));
     }
 
     /// Sends an event to a controller.
-    fn reply(&mut self, member: &Address, process: u64, latency: Duration, event: Event) {
+    fn reply(&mut self, member: &Address, latency: Duration, event: Event) {
         let at = self.at + self.random.latency(latency);
-        self.schedule_for(
-            member,
-            process,
-            at,
-            ControllerTask::Receive(Box::new(event)),
-        );
+        self.schedule_for(member, at, ControllerTask::Receive(Box::new(event)));
     }
 
     /// Answers one part of an observation, and requests the next one.
-    pub(super) fn observe(
-        &mut self,
-        member: &Address,
-        process: u64,
-        mut pending: PendingObservation,
-    ) {
-        let (at, seen) = (self.at, &mut pending.seen);
+    pub(super) fn observe(&mut self, member: &Address, mut pending: PendingObservation) {
+        let seen = &mut pending.seen;
         let next = match pending.part {
             Part::ClusterState => {
-                seen.leadership = self.cloud.leadership(member, at);
-                seen.cluster_state = self.cloud.shared_state(member, at);
+                seen.leadership = self.cloud.leadership(member);
+                seen.cluster_state = self.cloud.cluster_state(member);
                 pending.full.then_some((Part::Inventory, PROVIDER_LATENCY))
             }
             Part::Inventory => {
@@ -222,7 +176,7 @@ impl Simulation {
                 let reads_tasks = self
                     .running(member)
                     .is_some_and(|running| running.reads_tasks);
-                let mut swarm = self.cloud.nodes(member, at);
+                let mut swarm = self.cloud.nodes(member);
                 if reads_tasks {
                     self.relist_services();
                 }
@@ -231,7 +185,7 @@ impl Simulation {
                     self.add_traffic(swarm);
                 }
                 seen.swarm = Some(swarm.map(Arc::new).map_err(EffectError::new));
-                seen.boot_reports = self.cloud.boot_reports(member, at);
+                seen.boot_reports = self.cloud.boot_reports(member);
                 self.order_services(seen);
                 self.falsify_reports(seen);
                 None
@@ -239,13 +193,12 @@ impl Simulation {
         };
         match next {
             Some((part, latency)) => {
-                let next_at = at + self.random.latency(latency);
+                let next_at = self.at + self.random.latency(latency);
                 pending.part = part;
-                self.schedule_for(member, process, next_at, ControllerTask::Observe(pending));
+                self.schedule_for(member, next_at, ControllerTask::Observe(pending));
             }
             None => self.reply(
                 member,
-                process,
                 LOCAL_LATENCY / 2,
                 Event::Observed(pending.id, pending.seen),
             ),
@@ -264,10 +217,11 @@ impl Simulation {
         let inputs = Some((state.version, self.cloud.changes()));
         if !seen.boot_reports.is_empty() && self.services_ordered != inputs {
             self.services_ordered = inputs;
-            self.cloud.order_services(
-                &kit_planner::memberships(&state.value, spec, &seen.boot_reports),
-                self.at,
-            );
+            self.cloud.order_services(&kit_planner::memberships(
+                &state.value,
+                spec,
+                &seen.boot_reports,
+            ));
         }
     }
 
@@ -277,18 +231,13 @@ impl Simulation {
         from: &Sender,
         started: Now,
     ) -> Result<Arc<Inventory>, EffectError> {
-        let ips: Vec<IpAddr> = self
-            .wanted
-            .members
-            .values()
-            .filter_map(|member| member.ip)
-            .collect();
+        let ips = Vec::from_iter(self.wanted.members.values().filter_map(|member| member.ip));
         if self.has_partial_listings && self.random.percent(PARTIAL_PERCENT) {
-            let _always_possible = self.cloud.inject(&CloudFault::PartialListings(1), self.at);
+            let _always_possible = self.cloud.inject(&CloudFault::PartialListings(1));
         }
         let inventory = self
             .cloud
-            .list(from, &self.uid, &ips, started, self.at)
+            .list(from, &self.uid, &ips, started)
             .map_err(|error| error.to_string())?;
         Ok(Arc::new(self.list_hosts(from, inventory)))
     }
@@ -321,30 +270,23 @@ impl Simulation {
     fn start_write(
         &mut self,
         member: &Address,
-        process: u64,
         id: EffectId,
         base: Option<StateVersion>,
         state: Box<ClusterState>,
     ) {
         let started_at = self.at;
-        if self.controllers.contains_key(member) {
-            let view = self.view_of(member);
-            self.history.note_write(
-                member,
-                &state,
-                Write {
-                    started_at,
-                    view,
-                    committed: false,
-                },
-            );
-        }
+        let write = Write {
+            started_at,
+            view: self.view_of(member),
+            committed: false,
+        };
+        self.history.note_write(member, &state, write);
         let at = started_at + self.random.slow_latency(WRITE_LATENCY, SLOWEST_WRITE);
         self.schedule(
             at,
             Task::Write(PendingWrite {
                 member: member.clone(),
-                process,
+                process: self.controllers[member].process,
                 id,
                 base,
                 state,
@@ -357,10 +299,7 @@ impl Simulation {
     pub(super) fn execute_write(&mut self, write: PendingWrite) {
         let PendingWrite { member, state, .. } = &write;
         self.note_moment(member, None);
-        let mut result = match write.base {
-            None => self.cloud.create_state(member, state, self.at),
-            Some(base) => self.cloud.update_state(member, base, state, self.at),
-        };
+        let mut result = self.cloud.write_state(member, write.base, state);
         self.track_commits();
         let controller = self.controllers.get_mut(member);
         if controller.is_some_and(|it| {
@@ -376,38 +315,35 @@ impl Simulation {
                 self.at + self.random.latency(WRITE_LATENCY)
             }
         };
-        let event = Box::new(Event::Committed(write.id, result));
-        self.schedule_for(
-            member,
-            write.process,
-            answer_at,
-            ControllerTask::Receive(event),
-        );
+        if self.is_current(member, write.process) {
+            let event = Box::new(Event::Committed(write.id, result));
+            self.schedule_for(member, answer_at, ControllerTask::Receive(event));
+        }
     }
 
-    fn queue_call(&mut self, member: &Address, process: u64, call: Call) {
+    fn queue_call(&mut self, member: &Address, call: Call) {
         let Some(running) = self.running_mut(member) else {
             return;
         };
         running.calls.push_back(call);
         if running.in_flight < MAX_IN_FLIGHT {
             running.in_flight += 1;
-            self.sign_next(member, process);
+            self.sign_next(member);
         }
     }
 
-    fn sign_next(&mut self, member: &Address, process: u64) {
+    fn sign_next(&mut self, member: &Address) {
         let at = self.at + self.random.slow_latency(SIGN_LATENCY, SLOWEST_SIGN);
-        self.schedule_for(member, process, at, ControllerTask::Send);
+        self.schedule_for(member, at, ControllerTask::Send);
     }
 
     /// Sends the next request after the final lease check.
-    pub(super) fn send_next(&mut self, member: &Address, process: u64) {
+    pub(super) fn send_next(&mut self, member: &Address) {
         let at = self.at;
         let Some(controller) = self.controllers.get_mut(member) else {
             return;
         };
-        let now = controller.clocks.now(at);
+        let (now, process) = (controller.clocks.now(at), controller.process);
         let Some(running) = &mut controller.running else {
             return;
         };
@@ -416,12 +352,13 @@ impl Simulation {
             return;
         };
         let id = call.id;
-        let answer = |outcome| Task::Controller {
-            member: member.clone(),
-            process,
-            task: ControllerTask::Answer(id, outcome),
-        };
-        if let Err(refusal) = running.lease_guard.admit(&call, &self.policy, now) {
+        let answer =
+            |outcome| Task::Controller(member.clone(), ControllerTask::Answer(id, outcome));
+        if let Err(refusal) = running
+            .reconciler
+            .lease_guard()
+            .admit(&call, &self.policy, now)
+        {
             return self.schedule(at, answer(Outcome::NotSent(refusal.to_string())));
         }
         let by = Actor::Controller {
@@ -440,7 +377,8 @@ impl Simulation {
 
         let timeout = at + self.policy.call_timeout;
         let is_for_swarm = sent.call.action.is_for_swarm();
-        if !is_for_swarm && !self.reaches_provider(member) {
+        let machine = self.cloud.newest_machine(member);
+        if !is_for_swarm && machine.is_none_or(|machine| machine.cloud_cut) {
             return self.schedule(
                 timeout,
                 answer(Outcome::Unknown(
@@ -455,7 +393,7 @@ impl Simulation {
         };
         let mut arrival = at + self.random.latency(latency / 2);
         let mut lost = None;
-        sent.step = self.cloud.next_step(&sent.call.action, at);
+        sent.step = self.cloud.next_step(&sent.call.action);
         match self.take_send_fault(member, sent.step == CallStep::Create) {
             Some((FaultKind::FreezeOnSend, duration)) => {
                 self.freeze(member, duration, "between the lease check and the send");
@@ -504,11 +442,6 @@ impl Simulation {
                 timeout,
             },
         );
-    }
-
-    fn reaches_provider(&self, member: &Address) -> bool {
-        let machine = self.cloud.live_machines_at(member).last();
-        machine.is_some_and(|machine| !machine.cloud_cut)
     }
 
     /// Takes the pending fault of a controller that hits its next request.
@@ -613,19 +546,16 @@ impl Simulation {
             .or_else(|| self.change_service(&from, &sent.call.action))
             .or_else(|| {
                 self.cloud
-                    .execute_step(&self.uid, &sent.call.action, &sent.step, at)
+                    .execute_step(&self.uid, &sent.call.action, &sent.step)
             });
         let mut outcome =
-            on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at));
+            on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call));
         if lost.is_some() {
             // The fault that delayed it, or lost its answer, takes effect only now.
             self.watch.note_disturbance(at);
         }
         let has_sender = match &from {
-            Sender::Member(member) => self
-                .controllers
-                .get(member)
-                .is_some_and(|controller| controller.process == process),
+            Sender::Member(member) => self.is_current(member, process),
             Sender::Operator => true,
         };
         if lost.is_none() && has_sender && at < sent.at + self.policy.call_timeout {
@@ -665,12 +595,13 @@ impl Simulation {
             (None, outcome @ Outcome::Unknown(_)) => (sent.at + self.policy.call_timeout, outcome),
             (None, outcome) => (at + self.random.latency(PROVIDER_LATENCY / 2), outcome),
         };
-        self.schedule_for(
-            &member,
-            process,
-            answer_at,
-            ControllerTask::Answer(sent.call.id, outcome),
-        );
+        if has_sender {
+            self.schedule_for(
+                &member,
+                answer_at,
+                ControllerTask::Answer(sent.call.id, outcome),
+            );
+        }
     }
 
     /// Lets the sender of an unfinished creation send its next request. A controller checks its
@@ -678,23 +609,23 @@ impl Simulation {
     fn continue_creation(&mut self, mut sent: SentCall, process: u64) {
         let at = self.at + self.random.slow_latency(CREATION_LATENCY, SLOWEST_CREATION);
         let Actor::Controller { member, .. } = sent.by.clone() else {
-            sent.step = self.cloud.next_step(&sent.call.action, self.at);
+            sent.step = self.cloud.next_step(&sent.call.action);
             sent.at = at;
             return self.deliver(at, sent, process, None);
         };
         if let Some(running) = self.running_mut(&member) {
             running.calls.push_front(sent.call);
-            self.schedule_for(&member, process, at, ControllerTask::Send);
+            self.schedule_for(&member, at, ControllerTask::Send);
         }
     }
 
     /// Gives the result of a request to its controller, which then sends the next one.
-    pub(super) fn answer(&mut self, member: &Address, process: u64, id: CallId, outcome: Outcome) {
+    pub(super) fn answer(&mut self, member: &Address, id: CallId, outcome: Outcome) {
         if let Some(running) = self.running_mut(member) {
             if running.calls.is_empty() {
                 running.in_flight = running.in_flight.saturating_sub(1);
             } else {
-                self.sign_next(member, process);
+                self.sign_next(member);
             }
         }
         self.handle(member, Event::Called(id, outcome));

@@ -13,15 +13,13 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Amount, Availability, Constraint, DrainHazard, ErrorClass, NODE_LABELS, Node,
-    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, Phase, PublishedPort,
-    Resources, ServiceChange, ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, Workload,
+    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, Phase, Resources,
+    ServiceChange, ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, Workload,
 };
-use kit_sim::{Sender, SimCloud, SimNode};
+use kit_sim::{Sender, SimCloud, SimNode, refusal};
 
-use super::hosts::refused;
 use super::{Simulation, Task};
 use crate::SimulatedCluster;
-use crate::history::Event;
 use crate::stack::{ServiceOutage, StackService};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -77,7 +75,7 @@ struct Offer {
     fits: Arc<[bool]>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct RunningService {
     /// Its position in the stack.
     index: usize,
@@ -131,16 +129,8 @@ impl Scheduler {
         let running = |(index, settings): (usize, &StackService)| RunningService {
             index,
             settings: settings.clone(),
-            listed: service_of(settings),
-            leaving: BTreeMap::new(),
-            tasks: Vec::new(),
-            data: data::WrittenData::default(),
-            ports_in_use: BTreeSet::new(),
-            free: BTreeMap::new(),
-            outage: None,
-            down_since: None,
-            started: Vec::new(),
-            failures: Vec::new(),
+            listed: settings.listed.clone(),
+            ..RunningService::default()
         };
         Self {
             services: stack.iter().enumerate().map(running).collect(),
@@ -184,7 +174,7 @@ impl Scheduler {
         self.services
             .iter()
             .find(starts)
-            .map(|service| service.settings.name.as_str())
+            .map(|service| service.listed.name.as_str())
     }
 
     /// Returns a service that has Kit's temporary settings.
@@ -203,7 +193,7 @@ impl Scheduler {
             .find(|service| {
                 !service.leaving.is_empty() || (service.listed.pin.is_some() && has_node(service))
             })
-            .map(|service| service.settings.name.as_str())
+            .map(|service| service.listed.name.as_str())
     }
 
     /// Returns the number of tasks that run, start or stop on a node.
@@ -246,7 +236,7 @@ impl Scheduler {
 
 impl Simulation {
     /// Deploys the services, once the cluster has all its nodes.
-    pub(crate) fn deploy_stack(&mut self) {
+    pub(super) fn deploy_stack(&mut self) {
         if self.cluster.stack().is_empty() || !self.scheduler.is_empty() || self.violation.is_some()
         {
             return;
@@ -294,7 +284,7 @@ impl Simulation {
             let mut load = self.history.tasks.clone().unwrap_or_default();
             for index in 0..self.scheduler.services.len() {
                 let ports_in_use = self.scheduler.ports_in_use(index);
-                if self.scheduler.services[index].settings.reserved != Resources::NONE {
+                if self.scheduler.services[index].listed.reserved != Resources::NONE {
                     self.scheduler.services[index].free =
                         self.scheduler.free_resources(hosts.keys());
                 }
@@ -357,13 +347,10 @@ impl Simulation {
         }
         let mut services = self.scheduler.services.iter_mut();
         let Some(service) =
-            services.find(|it| it.settings.name == *service && it.listed.version == *version)
+            services.find(|it| it.listed.name == *service && it.listed.version == *version)
         else {
-            return Some(refused(
-                ErrorClass::NotYet,
-                "Unknown",
-                "update out of sequence",
-            ));
+            let error = refusal(ErrorClass::NotYet, "Unknown", "update out of sequence");
+            return Some(Outcome::Refused(error));
         };
         service.listed.version += 1;
         let swarm = self.cloud.true_nodes();
@@ -385,9 +372,9 @@ impl Simulation {
                 if service.tasks.iter().filter(runs).count() < before {
                     let what = format!(
                         "{} loses a healthy task when its move ends",
-                        service.settings.name
+                        service.listed.name
                     );
-                    self.check_invariants(Event::BudgetExceeded(&what));
+                    self.report_violation("I26", what);
                 }
             }
         }
@@ -399,9 +386,10 @@ impl Simulation {
     pub(super) fn add_traffic(&self, swarm: &mut SwarmView) {
         let services = &self.scheduler.services;
         let published = || {
-            services
-                .iter()
-                .filter_map(|it| Some((it.settings.ingress_port?, it)))
+            services.iter().flat_map(|service| {
+                let ports = service.listed.ports.iter().filter(|port| port.is_ingress);
+                ports.map(move |port| (port.number, service))
+            })
         };
         let mut groups = self
             .history
@@ -446,7 +434,7 @@ impl Simulation {
                     let attributes = attributes_of(&listed, address);
                     let fits = |service: &RunningService| {
                         let mut constraints = service
-                            .settings
+                            .listed
                             .constraints
                             .iter()
                             .filter_map(|text| Constraint::parse(text));
@@ -563,7 +551,7 @@ impl Simulation {
             violations.extend(service.check_budget(&new, is_disturbed).err());
         }
         for what in violations {
-            self.check_invariants(Event::BudgetExceeded(&what));
+            self.report_violation("I26", what);
         }
     }
 }
@@ -578,33 +566,6 @@ fn is_new_machine(cloud: &SimCloud, cluster: &SimulatedCluster, node: &SimNode) 
     machine
         .zip(content)
         .is_some_and(|(machine, content)| machine.ownership.content != *content)
-}
-
-/// Returns a service as Docker lists it, without its tasks and eligible nodes.
-fn service_of(settings: &StackService) -> SwarmService {
-    let port = |number, protocol: &str, is_ingress| PublishedPort {
-        number,
-        protocol: protocol.to_owned(),
-        is_ingress,
-    };
-    let ingress_port = settings
-        .ingress_port
-        .map(|number| port(number, "tcp", true));
-    let host_ports = settings.host_ports.iter().filter_map(|text| {
-        let (number, protocol) = text.split_once('/')?;
-        Some(port(number.parse().ok()?, protocol, false))
-    });
-    SwarmService {
-        budget_label: settings.budget_label.clone(),
-        order_label: settings.order_label.clone(),
-        constraints: settings.constraints.clone(),
-        data: settings.data(),
-        max_per_node: settings.max_per_node,
-        reserved: settings.reserved,
-        ports: host_ports.chain(ingress_port).collect(),
-        hazard: settings.hazard,
-        ..SwarmService::new(&settings.name, settings.mode)
-    }
 }
 
 fn attributes_of(node: &Node, address: &Address) -> NodeAttributes {
@@ -675,12 +636,12 @@ impl RunningService {
             .pin
             .as_ref()
             .and_then(|pin| pin.max_per_node)
-            .or(self.settings.max_per_node)
+            .or(self.listed.max_per_node)
             .is_none_or(|max| self.wanted_on(node) < max)
             && self
                 .free
                 .get(node)
-                .is_none_or(|free| free.room_for(self.settings.reserved) > 0)
+                .is_none_or(|free| free.room_for(self.listed.reserved) > 0)
     }
 
     fn is_leaving(&self, task: &SimTask) -> bool {
@@ -724,7 +685,7 @@ impl RunningService {
         {
             return Err(format!(
                 "{} starts first, but loses a task before its successor runs",
-                self.settings.name
+                self.listed.name
             ));
         }
         Ok(())
@@ -752,13 +713,12 @@ impl RunningService {
                 .map(|host| running_on(&host.listed.id))
                 .filter(|tasks| *tasks > 0),
         );
-        let name = &self.settings.name;
-        let labelled = &self.listed;
-        if taken.is_empty() || labelled.budget() == Amount::Percent(100) || is_disturbed {
+        let name = &self.listed.name;
+        if taken.is_empty() || self.listed.budget() == Amount::Percent(100) || is_disturbed {
             return Ok(());
         }
         let wanted = count(self.tasks.iter().filter(|task| task.is_wanted()));
-        let budget = labelled.budget().of(wanted).max(1);
+        let budget = self.listed.budget().of(wanted).max(1);
         let lost = starting + taken.iter().sum::<u32>();
         // The tasks of one node cannot be taken in parts.
         if lost > budget && (starting > 0 || taken.len() > 1) {
@@ -899,13 +859,13 @@ impl RunningService {
             {
                 self.tasks.remove(oldest);
             }
-            if node.is_some() && self.settings.hazard == Some(DrainHazard::NoRestart) {
+            if node.is_some() && self.listed.hazard == Some(DrainHazard::NoRestart) {
                 self.started.push(slot.clone());
             }
             node.iter()
                 .for_each(|node| *load.entry(node.clone()).or_default() += 1);
             if let Some(free) = node.as_ref().and_then(|node| self.free.get_mut(node)) {
-                *free = free.without(self.settings.reserved);
+                *free = free.without(self.listed.reserved);
             }
             self.tasks.push(SimTask {
                 slot,
@@ -958,7 +918,6 @@ impl RunningService {
 
     /// Returns the service as Kit reads it from Docker.
     fn list(&self, hosts: &HostsById) -> SwarmService {
-        let settings = &self.settings;
         let listed = |task: &SimTask| {
             let error = match task.state {
                 TaskState::Unplaced => Some("no suitable node".to_owned()),
@@ -969,7 +928,7 @@ impl RunningService {
                 node: task.node.clone(),
                 state: task.state,
                 error,
-                reserved: settings.reserved,
+                reserved: self.listed.reserved,
             }
         };
         let eligible = || {
@@ -980,7 +939,7 @@ impl RunningService {
                 .collect()
         };
         SwarmService {
-            eligible: (!settings.constraints.is_empty()).then(eligible),
+            eligible: (!self.listed.constraints.is_empty()).then(eligible),
             leaving: (!self.leaving.is_empty()).then(|| self.leaving.keys().cloned().collect()),
             tasks: self.tasks.iter().map(listed).collect(),
             ..self.listed.clone()

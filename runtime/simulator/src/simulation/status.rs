@@ -10,7 +10,6 @@ use kit_model::{Address, Condition, Inventory, MachineState, Role, Timestamp};
 use kit_planner::{ControllerRole, DriftKind, Next, Outlook, Promise, Status, drift, outlook};
 
 use super::Simulation;
-use crate::history::Event;
 
 /// Time until a controller must have noticed an event: missed heartbeats, a delayed
 /// listing, and an observation.
@@ -129,7 +128,7 @@ impl Simulation {
             .broken_promise(&reports)
             .or_else(|| self.false_health(&next))
         {
-            return self.check_invariants(Event::FalseStatus(&what));
+            return self.report_violation("I24", what);
         }
         let Next::Acts { promises } = next else {
             return;
@@ -189,17 +188,13 @@ impl Simulation {
         let late = promises
             .iter()
             .find(|open| self.at > open.planned_at + open.promise.within + TOLERANCE);
-        let what = late.map(
-            |OpenPromise {
-                 promise,
-                 planned_at,
-             }| {
-                format!(
-                    "{} s ago, the status said \"{promise}\" Kit has taken no step since",
-                    (self.at - *planned_at).as_secs()
-                )
-            },
-        );
+        let what = late.map(|open| {
+            format!(
+                "{} s ago, the status said \"{}\" Kit has taken no step since",
+                (self.at - open.planned_at).as_secs(),
+                open.promise
+            )
+        });
         self.watch.promises = promises;
         what
     }

@@ -1,7 +1,7 @@
 //! Tracks changes of the cloud after each event: commits, boots, voters, workers, recoveries, and
 //! convergence.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ const MAX_SKEW_MS: i64 = 2_000;
 const RECOVERY_LISTS_EVERY: Duration = Duration::from_secs(5);
 
 /// Number of machines from which workers are checked only at intervals.
-const MANY_MACHINES: u64 = 100;
+const MANY_MACHINES: u32 = 100;
 
 /// Shortest such interval, and its length for each machine. An update lasts longer
 /// with more machines, so it gets about the same number of checks at each size.
@@ -52,7 +52,6 @@ pub(super) struct Tracker {
     stops: u32,
     /// True if there are so many workers that the last change was not checked for them.
     has_unchecked_workers: bool,
-    leader: Option<Address>,
     /// [`kit_sim::SimCloud::changes`] at the last check.
     changes: u64,
     /// Target of each fault that has started.
@@ -141,7 +140,7 @@ impl Simulation {
         self.track_leader();
         self.track_workers();
         self.track_recoveries();
-        self.check_invariants(history::Event::Changed);
+        self.check_invariants(history::Event::Changed(&voters));
     }
 
     /// Records new commits of the cluster state.
@@ -175,7 +174,7 @@ impl Simulation {
     fn track_boots(&mut self) {
         let cluster = Arc::clone(&self.cluster);
         for member in cluster.managers() {
-            let machine = self.cloud.live_machines_at(member).last();
+            let machine = self.cloud.newest_machine(member);
             let machine = machine.filter(|machine| machine.state == MachineState::Running);
             let booted = machine.and_then(|machine| Some((machine, machine.completed_boot()?)));
             let known = self
@@ -185,13 +184,14 @@ impl Simulation {
             if booted.map(|(machine, boot)| (&machine.id, boot)) == known {
                 continue;
             }
+            let booted =
+                booted.map(|(machine, boot)| (machine.id.clone(), boot, machine.boot_id()));
             self.controllers.remove(member);
-            let Some((machine, boot)) = booted else {
+            self.cancel_tasks_of(member);
+            let Some((machine, boot, boot_id)) = booted else {
                 continue;
             };
-            let (machine, boot_id) = (machine.id.clone(), machine.boot_id());
             self.processes += 1;
-            let process = self.processes;
             let mut error =
                 |max: i64| self.random.below(2 * max.unsigned_abs() + 1).cast_signed() - max;
             let drift_ppm = error(MAX_DRIFT_PPM);
@@ -205,14 +205,14 @@ impl Simulation {
                 boot,
                 boot_id,
                 clocks,
-                process,
+                process: self.processes,
                 running: None,
                 frozen_until: Timestamp::ZERO,
                 pending_faults: Vec::new(),
             };
             self.controllers.insert(member.clone(), controller);
             let start = self.at + self.random.latency(START_TIME);
-            self.schedule_for(member, process, start, ControllerTask::Start);
+            self.schedule_for(member, start, ControllerTask::Start);
         }
     }
 
@@ -228,7 +228,10 @@ impl Simulation {
         };
         let now = controller.clocks.now(self.at);
         let mut reconciler = Reconciler::new(identity, self.policy.clone());
-        let boot = self.cloud.boot_document(member);
+        let boot = self
+            .cloud
+            .newest_machine(member)
+            .map(|machine| &*machine.boot);
         if let Some(boot) = boot.filter(|boot| boot.seed) {
             reconciler = reconciler.with_first_revision(boot.revision.clone());
         }
@@ -361,40 +364,24 @@ impl Simulation {
     fn track_leader(&mut self) {
         self.history.elected_at = self.cloud.elected_at();
         let leader = self.cloud.leader();
-        self.history.leader.clone_from(&leader);
-        if leader == self.tracker.leader {
+        if leader == self.history.leader {
             return;
         }
-        self.log(
-            TimelineActor::Swarm,
-            "leader",
-            leader.as_ref(),
-            || match &leader {
-                Some(leader) => format!("{leader} is the leader"),
-                None => "the Swarm has no leader".to_owned(),
-            },
-        );
-        self.tracker.leader = leader;
-    }
-
-    fn machine_count(&self) -> u64 {
-        let groups = self
-            .history
-            .spec()
-            .into_iter()
-            .flat_map(|spec| spec.groups.values());
-        groups.map(|group| u64::from(group.count)).sum()
-    }
-
-    /// True if reading all machines after each event would take too long.
-    pub(super) fn has_many_machines(&self) -> bool {
-        self.machine_count() > MANY_MACHINES
+        let what = match &leader {
+            Some(leader) => format!("{leader} is the leader"),
+            None => "the Swarm has no leader".to_owned(),
+        };
+        self.log(TimelineActor::Swarm, "leader", leader.as_ref(), what);
+        self.history.leader = leader;
     }
 
     /// True if it is time for a check that reads all machines, and was last made at `checked_at`.
     pub(super) fn is_check_due(&self, checked_at: Timestamp) -> bool {
-        let every = (self.machine_count() as u32 * CHECK_EVERY_PER_MACHINE).max(MIN_CHECK_EVERY);
-        !self.has_many_machines() || self.at >= checked_at + every
+        let specs = self.history.spec().into_iter();
+        let groups = specs.flat_map(|spec| spec.groups.values());
+        let machines: u32 = groups.map(|group| group.count).sum();
+        let every = (machines * CHECK_EVERY_PER_MACHINE).max(MIN_CHECK_EVERY);
+        machines <= MANY_MACHINES || self.at >= checked_at + every
     }
 
     fn track_workers(&mut self) {
@@ -406,25 +393,19 @@ impl Simulation {
             return;
         }
         self.tracker.workers_checked_at = self.at;
-        let mut down = BTreeSet::new();
-        for group in spec
+        let before = std::mem::take(&mut self.history.worker_down_since);
+        let groups = spec
             .groups
             .values()
-            .filter(|group| group.role != Role::Manager)
-        {
-            for address in group.addresses() {
-                let serves = self.serves(&address);
-                self.note_service(&address, serves);
-                if !serves {
-                    down.insert(address);
-                }
+            .filter(|group| group.role != Role::Manager);
+        for address in groups.flat_map(|group| group.addresses()) {
+            let serves = self.serves(&address);
+            self.note_service(&address, serves);
+            if !serves {
+                let since = before.get(&address).copied().flatten().unwrap_or(self.at);
+                let since = (!self.is_ready(&address)).then_some(since);
+                self.history.worker_down_since.insert(address, since);
             }
-        }
-        let before = std::mem::take(&mut self.history.worker_down_since);
-        for address in down {
-            let since = before.get(&address).copied().flatten().unwrap_or(self.at);
-            let since = (!self.is_ready(&address)).then_some(since);
-            self.history.worker_down_since.insert(address, since);
         }
     }
 
@@ -438,9 +419,12 @@ impl Simulation {
                 member.healthy_at = Some(self.at);
                 member.after = self.identity(address);
                 let seconds = (self.at - member.faulted_at).as_secs();
-                self.log(TimelineActor::Swarm, "recovered", Some(address), || {
-                    format!("{address} recovered in {seconds} s")
-                });
+                self.log(
+                    TimelineActor::Swarm,
+                    "recovered",
+                    Some(address),
+                    format!("{address} recovered in {seconds} s"),
+                );
             }
         }
         self.tracker.faulted = faulted;
@@ -661,18 +645,8 @@ impl Simulation {
         if let Some(batch) = state.batches.first() {
             return Some(format!("{} has an open batch", batch.group));
         }
-        let slots = wanted
-            .groups
-            .values()
-            .filter(|group| group.members.is_empty())
-            .flat_map(|group| group.addresses());
-        if let Some(address) = wanted
-            .members
-            .keys()
-            .cloned()
-            .chain(slots)
-            .find(|address| !self.is_healthy(address))
-        {
+        let mut addresses = wanted.groups.values().flat_map(|group| group.addresses());
+        if let Some(address) = addresses.find(|address| !self.is_healthy(address)) {
             return Some(format!("{address} is not healthy"));
         }
         if let Some(machine) = self.cloud.unfinished_machines().next() {
@@ -714,27 +688,18 @@ impl Simulation {
             .faulted
             .into_iter()
             .filter(|(_, member)| member.was_unhealthy);
-        let recoveries = unhealthy.map(
-            |(
+        let recoveries = unhealthy.map(|(address, member)| {
+            let (before, after) = (member.before, member.after);
+            Recovery {
                 address,
-                FaultedMember {
-                    before,
-                    after,
-                    faulted_at,
-                    healthy_at,
-                    ..
-                },
-            )| Recovery {
-                address,
-                faulted_at,
-                healthy_at,
+                faulted_at: member.faulted_at,
+                healthy_at: member.healthy_at,
                 other_machine: after.machine.is_some() && after.machine != before.machine,
                 same_ip: after.ip == before.ip,
                 same_volume: before.volume.is_some() && after.volume == before.volume,
                 same_node: before.node.is_some() && after.node == before.node,
-                machine: after.machine,
-            },
-        );
+            }
+        });
         let created = self
             .history
             .tokens
@@ -756,13 +721,11 @@ impl Simulation {
             seed,
             faults: faults.to_vec(),
             violation: self.violation,
-            also_broken: self.also_broken,
             ready_at: self.ready_at,
             ended_at: self.at,
             faults_over_at: self.faults_over_at,
             recoveries: recoveries.collect(),
-            lines: self.timeline.into_lines(),
-            steps: self.steps,
+            lines: self.timeline.unwrap_or_default(),
             moments: self.moments,
             totals,
             outages: self.scheduler.into_outages(),

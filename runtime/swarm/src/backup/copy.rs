@@ -4,13 +4,14 @@
 //! as committed only with the next one. And it may be torn, because Docker appends to the log and
 //! replaces snapshots during the copy.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use kit_graph::{Graph, Secrets};
 use kit_model::{Address, Spec, StateStore as _, StoreError, Timestamp};
+use kit_system::PathError;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -21,7 +22,7 @@ use super::{
 use crate::ManagerEngine;
 use crate::on_disk::{CERTIFICATE, parse_node};
 use crate::raft_log::{LOG, valid_length};
-use crate::store::{create, inspect, relabel};
+use crate::store::{Labels, label};
 
 /// Label of the marker config with the time of the last uploaded backup, in milliseconds since
 /// 1970.
@@ -45,7 +46,7 @@ impl ManagerEngine {
         data_directory: &Path,
         now: Timestamp,
     ) -> Result<Backup, BackupError> {
-        let raft_index = self.write_marker(HashMap::new()).await?;
+        let raft_index = self.write_marker(Labels::new()).await?;
         let state = self.cluster_state().await?.map(|state| state.value);
         let state = state.ok_or_else(|| corrupt("the cluster state is missing"))?;
         let revision = self.revision(&state.revision).await?;
@@ -55,7 +56,7 @@ impl ManagerEngine {
         loop {
             let directory = data_directory.to_owned();
             let copied = spawn_blocking(move || copy_files(&directory)).await;
-            let copied = copied.map_err(|error| BackupError::at(data_directory)(error.into()))?;
+            let copied = copied.map_err(|error| PathError::at(data_directory)(error.into()))?;
             let backup = copied.and_then(|mut files| {
                 let node = parse_node(&files[CERTIFICATE], true)
                     .ok_or_else(|| BackupError::Damaged(CERTIFICATE.to_owned()))?;
@@ -79,34 +80,19 @@ impl ManagerEngine {
                 Err(BackupError::Changed | BackupError::Raft(_)) if tries < MAX_TRIES => {}
                 result => return result,
             }
-            self.write_marker(HashMap::new()).await?;
+            self.write_marker(Labels::new()).await?;
             sleep(TRY_AGAIN_AFTER).await;
         }
     }
 
     /// Writes the marker config, and adds `labels` to it. Returns its version: a Raft index that
     /// includes each earlier write.
-    async fn write_marker(&self, labels: HashMap<String, String>) -> Result<u64, StoreError> {
-        let (engine, name) = (self.engine(), self.names.backup());
-        let mut is_written = false;
-        for _ in 0..MAX_TRIES {
-            is_written = match inspect(engine, &name).await? {
-                Some(marker) if is_written => return Ok(marker.version),
-                Some(marker) => {
-                    let all = marker.labels.clone().into_iter().chain(labels.clone());
-                    relabel(engine, &marker, all.collect()).await?
-                }
-                // Docker refuses a config without data.
-                None => match create(engine, &name, Some(labels.clone()), &[0]).await {
-                    Ok(_) => true,
-                    Err(error) if error.is_conflict() => false,
-                    Err(error) => return Err(error.into()),
-                },
-            };
-        }
-        Err(StoreError::Unavailable(format!(
-            "other processes changed config {name} during all {MAX_TRIES} attempts"
-        )))
+    async fn write_marker(&self, labels: Labels) -> Result<u64, StoreError> {
+        let name = self.names.backup();
+        self.engine.update_labels(&name, |_| labels.clone()).await?;
+        let marker = self.engine.config(&name).await?;
+        let deleted = || StoreError::Unavailable(format!("another process deleted config {name}"));
+        Ok(marker.ok_or_else(deleted)?.version)
     }
 
     /// Returns the secrets that the machine of `member` gets in a revision, by name.
@@ -150,8 +136,8 @@ impl ManagerEngine {
     /// # Errors
     /// If the Swarm does not answer.
     pub async fn last_upload(&self) -> Result<Option<Timestamp>, StoreError> {
-        let marker = inspect(self.engine(), &self.names.backup()).await?;
-        let millis = marker.and_then(|marker| marker.labels.get(UPLOADED_LABEL)?.parse().ok());
+        let marker = self.engine.config(&self.names.backup()).await?;
+        let millis = marker.and_then(|marker| marker.label(UPLOADED_LABEL)?.parse().ok());
         Ok(millis.map(Timestamp::from_millis))
     }
 
@@ -160,8 +146,9 @@ impl ManagerEngine {
     /// # Errors
     /// If the Swarm does not answer.
     pub async fn record_upload(&self, taken_at: Timestamp) -> Result<(), StoreError> {
-        let label = (UPLOADED_LABEL.to_owned(), taken_at.as_millis().to_string());
-        self.write_marker([label].into()).await.map(drop)
+        self.write_marker(label(UPLOADED_LABEL, taken_at.as_millis()))
+            .await
+            .map(drop)
     }
 }
 
@@ -173,17 +160,17 @@ fn corrupt(why: impl ToString) -> StoreError {
 pub(crate) fn copy_files(directory: &Path) -> Result<Files, BackupError> {
     let read = |name: &str| {
         let path = directory.join(name);
-        fs::read(&path).map_err(BackupError::at(&path))
+        fs::read(&path).map_err(PathError::at(&path))
     };
     // The log comes last, so that it has the record of the snapshot.
     let raft_files = || {
         let snapshot = list(directory, SNAPSHOTS, ".snap")?.pop();
         let log = list(directory, LOG, ".wal")?;
-        Ok::<_, BackupError>(Vec::from_iter(snapshot.into_iter().chain(log)))
+        Ok::<_, PathError>(Vec::from_iter(snapshot.into_iter().chain(log)))
     };
     let names = raft_files()?;
     let mut files = Files::new();
-    let copied: Result<(), BackupError> = NODE_FILES
+    let copied: Result<(), PathError> = NODE_FILES
         .into_iter()
         .chain(names.iter().map(String::as_str))
         .try_for_each(|name| {
@@ -208,11 +195,11 @@ pub(crate) fn copy_files(directory: &Path) -> Result<Files, BackupError> {
 }
 
 /// Returns the Raft files in a subdirectory, the oldest first.
-fn list(directory: &Path, subdirectory: &str, extension: &str) -> Result<Vec<String>, BackupError> {
+fn list(directory: &Path, subdirectory: &str, extension: &str) -> Result<Vec<String>, PathError> {
     let path = directory.join(subdirectory);
     let mut names = Vec::new();
-    for entry in fs::read_dir(&path).map_err(BackupError::at(&path))? {
-        let name = entry.map_err(BackupError::at(&path))?.file_name();
+    for entry in fs::read_dir(&path).map_err(PathError::at(&path))? {
+        let name = entry.map_err(PathError::at(&path))?.file_name();
         names.push(format!("{subdirectory}/{}", name.display()));
     }
     names.retain(|name| is_raft_file(name, subdirectory, extension));

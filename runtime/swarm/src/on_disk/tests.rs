@@ -78,6 +78,6 @@ fn invalid_certificate_is_not_an_empty_disk() {
         node_on_disk(directory.path())
             .unwrap_err()
             .to_string()
-            .contains("too large")
+            .contains("larger than")
     );
 }

@@ -1,140 +1,111 @@
 //! The cluster state: a config with one byte of data and the state in a label. It is never deleted.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kit_model::{ClusterState, CommitResult, StateError, StateVersion, StoreError, Versioned};
+use kit_system::AnyError;
 
-use super::{StoredConfig, inspect_within, relabel};
-use crate::engine::{CALL_TIMEOUT, Engine, QUERY_TIMEOUT};
+use super::{Labels, ONE_BYTE, StoredConfig, label};
+use crate::ManagerEngine;
+use crate::engine::{CALL_TIMEOUT, QUERY_TIMEOUT};
 use crate::failpoints::{Point, fail_point};
-use crate::names::Names;
 
 /// The label with the cluster state.
 const HEAD_LABEL: &str = "kit.head";
 
-/// One byte, because Docker refuses a config without data.
-const ONE_BYTE: &[u8] = &[0];
-
-/// Reads the cluster state with a short timeout: a manager that becomes the leader must not wait
-/// for the previous one.
-pub(crate) async fn read(
-    engine: &Engine,
-    names: &Names,
-) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-    match read_within(QUERY_TIMEOUT, engine, names).await? {
-        // Docker also answers 404 if its search by name fails just before a leader is back (moby,
-        // `getConfig`).
-        None => read_within(QUERY_TIMEOUT, engine, names).await,
-        found => Ok(found),
+impl ManagerEngine {
+    /// Reads the cluster state with a short timeout: a manager that becomes the leader must not
+    /// wait for the previous one.
+    pub(crate) async fn read_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+        match self.read_state_within(QUERY_TIMEOUT).await? {
+            // Docker also answers 404 if its search by name fails just before a leader is back
+            // (moby, `getConfig`).
+            None => self.read_state_within(QUERY_TIMEOUT).await,
+            found => Ok(found),
+        }
     }
-}
 
-async fn read_within(
-    time_limit: Duration,
-    engine: &Engine,
-    names: &Names,
-) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-    let stored = inspect_within(time_limit, engine, &names.cluster_state()).await?;
-    stored.map(|stored| state_in(&stored, names)).transpose()
-}
-
-fn state_in(config: &StoredConfig, names: &Names) -> Result<Versioned<ClusterState>, StoreError> {
-    let name = names.cluster_state();
-    let corrupt = |why: String| StoreError::Corrupt(format!("config {name}: {why}"));
-    if config.name != name {
-        return Err(corrupt(format!(
-            "Docker returned config {} instead",
-            config.name
-        )));
+    async fn read_state_within(
+        &self,
+        time_limit: Duration,
+    ) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+        let name = self.names.cluster_state();
+        let Some(config) = self.engine.config_within(time_limit, &name).await? else {
+            return Ok(None);
+        };
+        if config.name != name {
+            return Err(config.corrupt(format!("Docker returned it instead of {name}")));
+        }
+        let missing = || config.corrupt(format!("label {HEAD_LABEL} is missing"));
+        let text = config.label(HEAD_LABEL).ok_or_else(missing)?;
+        let value = ClusterState::from_bytes(text.as_bytes()).map_err(|error| match error {
+            StateError::TooNew { format } => StoreError::TooNew { format },
+            StateError::Malformed(_) | StateError::TooLarge { .. } => config.corrupt(error),
+        })?;
+        Ok(Some(Versioned {
+            version: StateVersion(config.version),
+            value,
+        }))
     }
-    let text = config
-        .labels
-        .get(HEAD_LABEL)
-        .ok_or_else(|| corrupt(format!("label {HEAD_LABEL} is missing")))?;
-    let value = ClusterState::from_bytes(text.as_bytes()).map_err(|error| match error {
-        StateError::TooNew { format } => StoreError::TooNew { format },
-        other @ (StateError::Malformed(_) | StateError::TooLarge { .. }) => {
-            corrupt(other.to_string())
-        }
-    })?;
-    Ok(Versioned {
-        version: StateVersion(config.version),
-        value,
-    })
-}
 
-pub(crate) async fn create(
-    engine: &Engine,
-    names: &Names,
-    cluster_state: &ClusterState,
-) -> CommitResult {
-    let labels = match labels_of(cluster_state) {
-        Ok(labels) => labels,
-        Err(result) => return result,
-    };
-    match super::create(engine, &names.cluster_state(), Some(labels), ONE_BYTE).await {
-        Ok(_) => {
-            fail_point(Point::FirstStateWritten, "");
-            confirmed(engine, names, cluster_state).await
+    /// Replaces the version `base` of the cluster state, or creates the first one. Then reads the
+    /// new version, which Docker's answer does not have. If another process has replaced the state
+    /// by then, the writer's lease is lost.
+    pub(crate) async fn write_state(
+        &self,
+        base: Option<StateVersion>,
+        cluster_state: &ClusterState,
+    ) -> CommitResult {
+        let _writing = self.writing.lock().await;
+        match self.send_state(base, cluster_state).await {
+            Ok(true) => {}
+            Ok(false) => return CommitResult::Stale,
+            // Also if it was not sent. The contract has no better result for that.
+            Err(error) => return CommitResult::Unknown(error.to_string()),
         }
-        Err(error) if error.is_conflict() => CommitResult::Stale,
-        Err(error) => CommitResult::Unknown(error.to_string()),
+        match base {
+            Some(_) => fail_point(Point::StateWritten, cluster_state.lease.into()),
+            None => fail_point(Point::FirstStateWritten, ""),
+        }
+        match self.read_state_within(CALL_TIMEOUT).await {
+            Ok(Some(current)) if current.value == *cluster_state => {
+                CommitResult::Committed(current.version)
+            }
+            Ok(_) => CommitResult::Unknown(
+                "committed, but another process replaced it at once".to_owned(),
+            ),
+            Err(error) => {
+                CommitResult::Unknown(format!("committed, but cannot read it back: {error}"))
+            }
+        }
     }
-}
 
-pub(crate) async fn update(
-    engine: &Engine,
-    names: &Names,
-    base: StateVersion,
-    cluster_state: &ClusterState,
-) -> CommitResult {
-    let labels = match labels_of(cluster_state) {
-        Ok(labels) => labels,
-        Err(result) => return result,
-    };
-    // An update must repeat the name and the data. The name serves as the ID, because no other
-    // config ever has it.
-    let kept = StoredConfig {
-        id: names.cluster_state(),
-        version: base.0,
-        name: names.cluster_state(),
-        labels: HashMap::new(),
-        data: STANDARD.encode(ONE_BYTE),
-    };
-    match relabel(engine, &kept, labels).await {
-        Ok(true) => {
-            fail_point(Point::StateWritten, cluster_state.lease.word());
-            confirmed(engine, names, cluster_state).await
-        }
-        Ok(false) => CommitResult::Stale,
-        Err(error) => CommitResult::Unknown(error.to_string()),
-    }
-}
-
-fn labels_of(cluster_state: &ClusterState) -> Result<HashMap<String, String>, CommitResult> {
-    // Not sent, so not committed. The contract has no better result for that.
-    let bytes = cluster_state
-        .to_bytes()
-        .map_err(|error| CommitResult::Unknown(error.to_string()))?;
-    let text =
-        String::from_utf8(bytes).map_err(|error| CommitResult::Unknown(error.to_string()))?;
-    Ok(HashMap::from([(HEAD_LABEL.to_owned(), text)]))
-}
-
-/// Reads the version of the committed state, which Docker's answer does not have. If another
-/// process replaced the state, the writer's lease is lost.
-async fn confirmed(engine: &Engine, names: &Names, cluster_state: &ClusterState) -> CommitResult {
-    match read_within(CALL_TIMEOUT, engine, names).await {
-        Ok(Some(current)) if current.value == *cluster_state => {
-            CommitResult::Committed(current.version)
-        }
-        Ok(_) => {
-            CommitResult::Unknown("committed, but another process replaced it at once".to_owned())
-        }
-        Err(error) => CommitResult::Unknown(format!("committed, but cannot read it back: {error}")),
+    /// Returns false if another process was faster.
+    async fn send_state(
+        &self,
+        base: Option<StateVersion>,
+        cluster_state: &ClusterState,
+    ) -> Result<bool, AnyError> {
+        let name = self.names.cluster_state();
+        let labels = label(HEAD_LABEL, String::from_utf8(cluster_state.to_bytes()?)?);
+        let Some(base) = base else {
+            return Ok(self
+                .engine
+                .create_config(&name, labels, ONE_BYTE)
+                .await?
+                .is_some());
+        };
+        // The name serves as the ID, because no other config ever has it.
+        let present = StoredConfig {
+            id: name.clone(),
+            version: base.0,
+            name,
+            labels: Labels::new(),
+            data: STANDARD.encode(ONE_BYTE),
+        };
+        Ok(self.engine.relabel(&present, labels).await?)
     }
 }
 
@@ -145,8 +116,8 @@ mod tests {
     use super::*;
     use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
 
-    fn names() -> Names {
-        Names::of(&"u".into()).unwrap()
+    fn store(fake: &FakeEngine) -> ManagerEngine {
+        ManagerEngine::without_service(fake.engine.clone(), "u".into()).unwrap()
     }
 
     fn cluster_state(revision: &str) -> ClusterState {
@@ -170,19 +141,17 @@ mod tests {
     }
 
     async fn updated(answers: Vec<Reply>) -> CommitResult {
-        update(
-            &FakeEngine::with_replies(answers).engine,
-            &names(),
-            StateVersion(7),
-            &cluster_state("b"),
-        )
-        .await
+        store(&FakeEngine::with_replies(answers))
+            .write_state(Some(StateVersion(7)), &cluster_state("b"))
+            .await
     }
 
     #[tokio::test]
     async fn update_sends_version_name_and_data() {
         let fake = FakeEngine::with_replies(vec![reply(""), kept_state(9, &cluster_state("b"))]);
-        let result = update(&fake.engine, &names(), StateVersion(7), &cluster_state("b")).await;
+        let result = store(&fake)
+            .write_state(Some(StateVersion(7)), &cluster_state("b"))
+            .await;
         assert_eq!(result, CommitResult::Committed(StateVersion(9)));
         let asked = fake.asked();
         assert!(
@@ -232,18 +201,15 @@ mod tests {
             409,
             "rpc error: code = AlreadyExists desc = config kit-u-head already exists",
         );
-        let created = create(
-            &FakeEngine::with_replies(vec![second]).engine,
-            &names(),
-            &cluster_state("a"),
-        )
-        .await;
+        let created = store(&FakeEngine::with_replies(vec![second]))
+            .write_state(None, &cluster_state("a"))
+            .await;
         assert_eq!(created, CommitResult::Stale);
         let mut large = cluster_state("a");
         large.paused = Some("x".repeat(MAX_STATE_BYTES));
         let fake = FakeEngine::with_replies(Vec::new());
         assert!(matches!(
-            create(&fake.engine, &names(), &large).await,
+            store(&fake).write_state(None, &large).await,
             CommitResult::Unknown(_)
         ));
         assert!(fake.asked().is_empty());
@@ -253,11 +219,9 @@ mod tests {
     async fn state_is_missing_only_if_docker_says_so_twice() {
         let missing = || error_reply(404, "config kit-u-head not found");
         let read = async |second| {
-            read(
-                &FakeEngine::with_replies(vec![missing(), second]).engine,
-                &names(),
-            )
-            .await
+            store(&FakeEngine::with_replies(vec![missing(), second]))
+                .read_state()
+                .await
         };
         assert_eq!(read(missing()).await, Ok(None));
         read(Reply::Incomplete).await.unwrap_err();
@@ -266,7 +230,9 @@ mod tests {
     #[tokio::test]
     async fn unavailable_and_corrupt_state_differ() {
         let read = async |answer: Reply| {
-            read(&FakeEngine::with_replies(vec![answer]).engine, &names()).await
+            store(&FakeEngine::with_replies(vec![answer]))
+                .read_state()
+                .await
         };
 
         for silent in [

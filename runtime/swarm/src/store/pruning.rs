@@ -1,4 +1,4 @@
-//! Deletion of old revisions.
+//! Deletion of old revisions and secrets.
 //!
 //! A config is marked by a versioned update before it is deleted by its ID. If another process
 //! stores the same revision at that time, the mark fails, or the process sees it and writes the
@@ -7,49 +7,97 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kit_graph::Graph;
 use kit_model::{RevisionId, StoreError, Timestamp};
+use kit_system::clock::{Clock as _, SystemClock};
 
-use super::revisions::{
-    PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, parts_of, revision_in,
-};
-use super::{RETAINED_REVISIONS, StoredConfig, all_named, cluster_state, relabel, remove};
-use crate::engine::Engine;
+use super::revisions::{PART_LABEL, parts_of, revision_in};
+use super::{Labels, RETAINED_REVISIONS, StoredConfig, label};
+use crate::ManagerEngine;
 use crate::names::Names;
+
+/// Label with the time of a config, in milliseconds since 1970.
+pub(super) const PUT_LABEL: &str = "kit.put-ms";
+
+/// Label of a config that is about to be deleted. A process that needs it writes it again.
+pub(super) const PENDING_DELETION_LABEL: &str = "kit.condemned";
 
 /// Minimum age of a revision before it is deleted. A commit stores its revision before the cluster
 /// state that refers to it.
 const PRUNE_AFTER: Duration = Duration::from_hours(1);
 
-/// Deletes revisions beyond the newest [`RETAINED_REVISIONS`] that the cluster state does not use.
-/// `put` was just stored.
-pub(crate) async fn prune(
-    engine: &Engine,
-    names: &Names,
-    put: &RevisionId,
-    now: Timestamp,
-) -> Result<(), StoreError> {
-    let Some(cluster_state) = cluster_state::read(engine, names).await? else {
-        return Ok(());
-    };
-    let named: BTreeSet<&RevisionId> = cluster_state.value.revisions().chain([put]).collect();
-    let configs = all_named(engine, &names.revisions()).await?;
-    for first in surplus(&configs, &named, names, now) {
-        if !is_pending_deletion(first) {
-            let mut labels = first.labels.clone();
-            labels.insert(PENDING_DELETION_LABEL.to_owned(), String::new());
-            if !relabel(engine, first, labels).await? {
-                // Another process stored it again.
-                continue;
+impl ManagerEngine {
+    /// Deletes revisions beyond the newest [`RETAINED_REVISIONS`] that the cluster state does not
+    /// use. `put` was just stored.
+    pub(super) async fn prune_revisions(&self, put: &RevisionId) -> Result<(), StoreError> {
+        let now = SystemClock.now().wall;
+        let Some(cluster_state) = self.read_state().await? else {
+            return Ok(());
+        };
+        let named: BTreeSet<&RevisionId> = cluster_state.value.revisions().chain([put]).collect();
+        let configs = self.engine.configs(&self.names.revisions()).await?;
+        for first in surplus(&configs, &named, &self.names, now) {
+            self.mark_and_remove(first).await?;
+        }
+        for part in orphans(&configs, &self.names, now) {
+            self.remove_config(&part.id).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes secrets that no stored revision uses and that are older than an hour. A commit
+    /// stores them before its revision.
+    pub(super) async fn prune_secrets(&self) -> Result<(), StoreError> {
+        let (names, now) = (&self.names, SystemClock.now().wall);
+        let mut unused = self.engine.configs(&names.secrets()).await?;
+        unused.extend(self.engine.configs(&names.sealed(&names.secrets())).await?);
+        unused.retain(|config| is_pending_deletion(config) || is_old(config, now));
+        if unused.is_empty() {
+            return Ok(());
+        }
+        for revision in self.list_revisions().await? {
+            let graph = Graph::from_bytes(&self.read_revision(&revision).await?)
+                .map_err(|error| StoreError::Corrupt(error.to_string()))?;
+            for fingerprint in graph.fingerprints.values() {
+                let name = names.secret(fingerprint);
+                unused.retain(|config| config.name != name && config.name != names.sealed(&name));
             }
         }
-        for id in std::iter::once(first.id.as_str()).chain(parts_of(first)) {
-            remove(engine, names, id).await?;
+        for config in &unused {
+            self.mark_and_remove(config).await?;
         }
+        Ok(())
     }
-    for part in orphans(&configs, names, now) {
-        remove(engine, names, &part.id).await?;
+
+    /// Updates the time of a config, so that it is not pruned. Returns false if it must be written
+    /// again: one that another process is about to delete is deleted by its ID.
+    pub(super) async fn renew(&self, config: &StoredConfig) -> Result<bool, StoreError> {
+        if is_pending_deletion(config) {
+            self.remove_config(&config.id).await?;
+            return Ok(false);
+        }
+        Ok(self.engine.relabel(config, put_now()).await?)
     }
-    Ok(())
+
+    /// Deletes a config with its further parts, unless another process has stored it again.
+    async fn mark_and_remove(&self, config: &StoredConfig) -> Result<(), StoreError> {
+        let mark = label(PENDING_DELETION_LABEL, "");
+        if is_pending_deletion(config) || self.engine.relabel(config, mark).await? {
+            for id in std::iter::once(config.id.as_str()).chain(parts_of(config)) {
+                self.remove_config(id).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn is_pending_deletion(config: &StoredConfig) -> bool {
+    config.labels.contains_key(PENDING_DELETION_LABEL)
+}
+
+/// Returns [`PUT_LABEL`] with the current time, which protects a config for [`PRUNE_AFTER`].
+pub(super) fn put_now() -> Labels {
+    label(PUT_LABEL, SystemClock.now().wall.as_millis())
 }
 
 /// Returns the first parts to delete: the oldest unused ones, and those that were marked before.
@@ -91,7 +139,7 @@ fn orphans<'a>(
         .iter()
         .partition(|config| revision_in(config, names).is_some());
     let named: BTreeSet<&str> = firsts.into_iter().flat_map(parts_of).collect();
-    let is_ours = |config: &StoredConfig| config.labels.contains_key(super::revisions::PART_LABEL);
+    let is_ours = |config: &StoredConfig| config.labels.contains_key(PART_LABEL);
     parts
         .into_iter()
         .filter(|part| is_ours(part) && !named.contains(part.id.as_str()) && is_old(part, now))
@@ -101,13 +149,12 @@ fn orphans<'a>(
 /// Returns the time of a config. Without one, it counts as old.
 fn put_at(config: &StoredConfig) -> Timestamp {
     config
-        .labels
-        .get(PUT_LABEL)
+        .label(PUT_LABEL)
         .and_then(|text| text.parse().ok())
         .map_or(Timestamp::ZERO, Timestamp::from_millis)
 }
 
-pub(crate) fn is_old(config: &StoredConfig, now: Timestamp) -> bool {
+fn is_old(config: &StoredConfig, now: Timestamp) -> bool {
     now - put_at(config) > PRUNE_AFTER
 }
 
@@ -117,7 +164,7 @@ mod tests {
 
     use kit_graph::sha256_hex;
 
-    use super::super::revisions::{PART_LABEL, PARTS_LABEL, REVISION_LABEL};
+    use super::super::revisions::{PARTS_LABEL, REVISION_LABEL};
     use super::*;
 
     const HOUR: Duration = Duration::from_hours(1);

@@ -32,8 +32,8 @@ impl SealKey {
         self.0.to_public().to_string()
     }
 
-    pub(super) fn decrypt(&self, data: &[u8]) -> Result<Vec<u8>, String> {
-        age::decrypt(&self.0, data).map_err(|error| error.to_string())
+    pub(super) fn decrypt(&self, data: &[u8]) -> Result<Vec<u8>, age::DecryptError> {
+        age::decrypt(&self.0, data)
     }
 }
 

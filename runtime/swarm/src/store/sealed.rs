@@ -6,9 +6,8 @@
 //! label of the seal, so an operator writes without the private one. A cluster from before the seal
 //! has plain configs until its leader encrypts them.
 
-use std::collections::HashMap;
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,16 +15,15 @@ use kit_graph::sha256_hex;
 use kit_model::StoreError;
 use kit_system::atomic_file;
 use kit_system::machine::ENGINE_STATE;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
-use super::revisions::is_pending_deletion;
+use super::pruning::is_pending_deletion;
 use super::seal_key::{self, SealKey};
-use super::{StoredConfig, all_named, inspect};
-use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
-use crate::names::Names;
-use crate::raft_data;
+use super::{Labels, StoredConfig};
+use crate::engine::EngineError;
+use crate::{ManagerEngine, raft_data};
 
 /// Label of the seal with its public key.
 const RECIPIENT_LABEL: &str = "kit.recipient";
@@ -36,183 +34,172 @@ pub(super) const DIGEST_LABEL: &str = "kit.key-sha256";
 /// Length of a private key in age's text format, in bytes.
 const IDENTITY_BYTES: usize = 77;
 
-/// Returns the config `name`, plain or encrypted.
-pub(crate) async fn find(
-    engine: &Engine,
-    names: &Names,
-    name: &str,
-) -> Result<Option<StoredConfig>, StoreError> {
-    // In this order, because [`seal_all`] creates the encrypted one before it deletes the plain one.
-    match inspect(engine, name).await? {
-        None => inspect(engine, &names.sealed(name)).await,
-        plain => Ok(plain),
+impl ManagerEngine {
+    /// Returns the config `name`, plain or encrypted.
+    pub(super) async fn find_sealed(&self, name: &str) -> Result<Option<StoredConfig>, StoreError> {
+        // In this order, because `seal_configs` creates the encrypted one before it deletes the
+        // plain one.
+        match self.engine.config(name).await? {
+            None => self.engine.config(&self.names.sealed(name)).await,
+            plain => Ok(plain),
+        }
     }
-}
 
-/// Creates the config `name`, encrypted if the cluster has a seal. Returns false if it exists.
-pub(super) async fn create(
-    engine: &Engine,
-    names: &Names,
-    name: &str,
-    labels: HashMap<String, String>,
-    data: &[u8],
-) -> Result<bool, StoreError> {
-    let created = match inspect_seal(engine, names).await? {
-        None => super::create(engine, name, Some(labels), data).await,
-        Some(seal) => {
-            seal_key::require()?;
-            let recipient = seal["Spec"]["Labels"][RECIPIENT_LABEL].as_str();
-            let data = recipient
-                .and_then(|text| seal_key::encrypt(text, data))
-                .ok_or_else(|| {
-                    let seal = names.seal();
+    /// Creates the config `name`, encrypted if the cluster has a seal. Returns false if it exists.
+    pub(super) async fn create_sealed(
+        &self,
+        name: &str,
+        labels: Labels,
+        data: &[u8],
+    ) -> Result<bool, StoreError> {
+        let created = match self.seal_recipient().await? {
+            None => self.engine.create_config(name, labels, data).await?,
+            Some(recipient) => {
+                seal_key::require()?;
+                let data = seal_key::encrypt(&recipient, data).ok_or_else(|| {
+                    let seal = self.names.seal();
                     StoreError::Corrupt(format!("secret {seal} has no valid {RECIPIENT_LABEL}"))
                 })?;
-            super::create(engine, &names.sealed(name), Some(labels), &data).await
-        }
-    };
-    match created {
-        Err(error) if error.is_conflict() => Ok(false),
-        created => Ok(created.map(|_| true)?),
-    }
-}
-
-/// Returns the plain data of a config. Only root on a manager can read an encrypted one.
-pub(super) async fn open(
-    engine: &Engine,
-    names: &Names,
-    config: &StoredConfig,
-) -> Result<Zeroizing<Vec<u8>>, StoreError> {
-    let name = &config.name;
-    let data = STANDARD.decode(&config.data);
-    let data = data.map_err(|_| StoreError::Corrupt(format!("config {name} is not base 64")))?;
-    if !names.is_sealed(name) {
-        return Ok(Zeroizing::new(data));
-    }
-    let identity = identity(engine, names).await?;
-    let absent = || {
-        let seal = names.seal();
-        StoreError::Unavailable(format!(
-            "cannot decrypt config {name}: this manager lacks secret {seal}"
-        ))
-    };
-    identity
-        .ok_or_else(absent)?
-        .decrypt(&data)
-        .map(Zeroizing::new)
-        .map_err(|error| StoreError::Corrupt(format!("cannot decrypt config {name}: {error}")))
-}
-
-/// Creates the seal if it is missing, and replaces each plain secret and key by an encrypted one.
-/// Only for root on the manager of `engine`.
-pub(crate) async fn seal_all(engine: &Engine, names: &Names) -> Result<(), StoreError> {
-    if inspect_seal(engine, names).await?.is_none() {
-        let identity = match identity(engine, names).await? {
-            // A person has deleted the seal, and the configs need its key.
-            Some(former) => former,
-            None if !all_named(engine, &names.sealed(names.prefix()))
-                .await?
-                .is_empty() =>
-            {
-                let why = format!(
-                    "secret {} was deleted, and this manager has no copy",
-                    names.seal()
-                );
-                return Err(StoreError::Corrupt(why));
-            }
-            None => {
-                // This fails if no manager could read the seal.
-                search_raft_files(|_| None).await?;
-                SealKey::generate()?
+                self.engine
+                    .create_config(&self.names.sealed(name), labels, &data)
+                    .await?
             }
         };
-        let data = Zeroizing::new(marker(names) + &identity.text());
-        let spec = json!({
-            "Name": names.seal(),
-            "Labels": { RECIPIENT_LABEL: identity.recipient() },
-            "Data": STANDARD.encode(&*data),
-        });
-        match engine.send_json("/secrets/create", Some(&spec)).await {
-            Err(error) if !error.is_conflict() => return Err(error.into()),
-            _ => {}
-        }
+        Ok(created.is_some())
     }
-    let mut configs = all_named(engine, &names.secrets()).await?;
-    for key in [names.key(), names.tickets()] {
-        configs.extend(inspect(engine, &key).await?);
-    }
-    for plain in configs.iter().filter(|it| !is_pending_deletion(it)) {
-        let (data, mut labels) = (open(engine, names, plain).await?, plain.labels.clone());
-        if !plain.name.starts_with(&names.secrets()) {
-            labels.insert(DIGEST_LABEL.to_owned(), sha256_hex(&data));
+
+    /// Returns the plain data of a config. Only root on a manager can read an encrypted one.
+    pub(super) async fn open_sealed(
+        &self,
+        config: &StoredConfig,
+    ) -> Result<Zeroizing<Vec<u8>>, StoreError> {
+        let (name, data) = (&config.name, config.bytes()?);
+        if !self.names.is_sealed(name) {
+            return Ok(Zeroizing::new(data));
         }
-        create(engine, names, &plain.name, labels, &data).await?;
-        // The only readable copy is never deleted.
-        if let Some(sealed) = inspect(engine, &names.sealed(&plain.name)).await?
-            && !is_pending_deletion(&sealed)
-            && open(engine, names, &sealed).await? == data
+        let absent = || {
+            let seal = self.names.seal();
+            StoreError::Unavailable(format!(
+                "cannot decrypt config {name}: this manager lacks secret {seal}"
+            ))
+        };
+        self.seal_identity()
+            .await?
+            .ok_or_else(absent)?
+            .decrypt(&data)
+            .map(Zeroizing::new)
+            .map_err(|error| StoreError::Corrupt(format!("cannot decrypt config {name}: {error}")))
+    }
+
+    /// Encrypts the cluster's secrets and keys, and all later ones. Only for root on this manager,
+    /// and only if no controller from before [`kit_model::SEALED_FORMAT`] acts.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer, or its Raft files cannot be decrypted.
+    pub async fn seal_configs(&self) -> Result<(), StoreError> {
+        let Self { engine, names, .. } = self;
+        if self.seal_recipient().await?.is_none() {
+            let identity = match self.seal_identity().await? {
+                // A person has deleted the seal, and the configs need its key.
+                Some(former) => former,
+                None if !engine
+                    .configs(&names.sealed(names.prefix()))
+                    .await?
+                    .is_empty() =>
+                {
+                    let why = format!(
+                        "secret {} was deleted, and this manager has no copy",
+                        names.seal()
+                    );
+                    return Err(StoreError::Corrupt(why));
+                }
+                None => {
+                    // This fails if no manager could read the seal.
+                    search_raft_files(|_| None).await?;
+                    SealKey::generate()?
+                }
+            };
+            let data = Zeroizing::new(self.seal_marker() + &identity.text());
+            let spec = json!({
+                "Name": names.seal(),
+                "Labels": { RECIPIENT_LABEL: identity.recipient() },
+                "Data": STANDARD.encode(&*data),
+            });
+            match engine.send_json("/secrets/create", Some(&spec)).await {
+                Err(error) if !error.is_conflict() => return Err(error.into()),
+                _ => {}
+            }
+        }
+        let mut configs = engine.configs(&names.secrets()).await?;
+        for key in [names.key(), names.tickets()] {
+            configs.extend(engine.config(&key).await?);
+        }
+        for plain in configs.iter().filter(|it| !is_pending_deletion(it)) {
+            let (data, mut labels) = (self.open_sealed(plain).await?, plain.labels.clone());
+            if !plain.name.starts_with(&names.secrets()) {
+                labels.insert(DIGEST_LABEL.to_owned(), sha256_hex(&data));
+            }
+            self.create_sealed(&plain.name, labels, &data).await?;
+            // The only readable copy is never deleted.
+            if let Some(sealed) = engine.config(&names.sealed(&plain.name)).await?
+                && !is_pending_deletion(&sealed)
+                && self.open_sealed(&sealed).await? == data
+            {
+                self.remove_config(&plain.id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the public key in the label of the seal. None without a seal.
+    async fn seal_recipient(&self) -> Result<Option<String>, EngineError> {
+        let seal = self.engine.inspect("secrets", &self.names.seal()).await?;
+        Ok(seal.map(|seal| {
+            seal["Spec"]["Labels"][RECIPIENT_LABEL]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned()
+        }))
+    }
+
+    /// Copies the key of the encrypted configs from this manager's Raft files, while they can be
+    /// read. Errors are ignored: they appear when a config is decrypted.
+    pub async fn copy_seal(&self) {
+        let _ = self.seal_identity().await;
+    }
+
+    /// Returns the private key of the seal from this manager's disk. Without a seal, it is the last
+    /// one that this manager has read.
+    ///
+    /// The first call stores a copy, because autolock makes the Raft files unreadable.
+    async fn seal_identity(&self) -> Result<Option<SealKey>, StoreError> {
+        seal_key::require()?;
+        let path = Path::new(ENGINE_STATE).join("kit").join(self.names.seal());
+        let copy = atomic_file::read_limited(&path, IDENTITY_BYTES).unwrap_or_default();
+        let copy = copy.and_then(|bytes| SealKey::parse(&bytes));
+        let Some(recipient) = self.seal_recipient().await? else {
+            return Ok(copy);
+        };
+        // A restored backup may have another seal.
+        if copy
+            .as_ref()
+            .is_some_and(|copy| copy.recipient() == recipient)
         {
-            super::remove(engine, names, &plain.id).await?;
+            return Ok(copy);
         }
+        let marker = self.seal_marker();
+        let found = search_raft_files(move |data| find_identity(data, &marker, &recipient)).await?;
+        if let Some(identity) = &found {
+            // Without the copy, the next call reads the Raft files again.
+            let _ = atomic_file::replace_private(&path, identity.text().as_bytes());
+        }
+        Ok(found)
     }
-    Ok(())
-}
 
-/// Returns the seal as Docker's API shows it.
-pub(super) async fn inspect_seal(
-    engine: &Engine,
-    names: &Names,
-) -> Result<Option<Value>, EngineError> {
-    let name = names.seal();
-    match engine.send_json(&format!("/secrets/{name}"), None).await {
-        Err(error) if error.is_missing(&name) => Ok(None),
-        answer => answer.map(Some),
+    /// Returns the text before the private key in the seal, by which it is found in the Raft files.
+    fn seal_marker(&self) -> String {
+        format!("{}=", self.names.seal())
     }
-}
-
-/// Deletes the seal. A missing one is no error.
-pub(crate) async fn remove_seal(engine: &Engine, names: &Names) -> Result<(), EngineError> {
-    let name = names.seal();
-    let delete = async |docker: bollard::Docker| docker.delete_secret(&name).await;
-    match engine.send_request(CALL_TIMEOUT, delete).await {
-        Err(error) if !error.is_missing(&name) => Err(error),
-        _ => Ok(()),
-    }
-}
-
-/// Returns the private key of the seal from this manager's disk. Without a seal, it is the last one
-/// that this manager has read.
-///
-/// The first call stores a copy, because autolock makes the Raft files unreadable.
-pub(crate) async fn identity(
-    engine: &Engine,
-    names: &Names,
-) -> Result<Option<SealKey>, StoreError> {
-    seal_key::require()?;
-    let path = copy_path(names);
-    let copy = atomic_file::read_limited(&path, IDENTITY_BYTES).unwrap_or_default();
-    let copy = copy.and_then(|bytes| SealKey::parse(&bytes));
-    let Some(seal) = inspect_seal(engine, names).await? else {
-        return Ok(copy);
-    };
-    let recipient = seal["Spec"]["Labels"][RECIPIENT_LABEL]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
-    // A restored backup may have another seal.
-    if copy
-        .as_ref()
-        .is_some_and(|copy| copy.recipient() == recipient)
-    {
-        return Ok(copy);
-    }
-    let marker = marker(names);
-    let found = search_raft_files(move |data| find_identity(data, &marker, &recipient)).await?;
-    if let Some(identity) = &found {
-        // Without the copy, the next call reads the Raft files again.
-        let _ = atomic_file::replace_private(&path, identity.text().as_bytes());
-    }
-    Ok(found)
 }
 
 async fn search_raft_files(
@@ -237,16 +224,8 @@ fn find_identity(data: &[u8], marker: &str, recipient: &str) -> Option<SealKey> 
         .find(|identity| identity.recipient() == recipient)
 }
 
-/// Returns the text before the private key in the seal, by which it is found in the Raft files.
-fn marker(names: &Names) -> String {
-    format!("{}=", names.seal())
-}
-
-fn copy_path(names: &Names) -> PathBuf {
-    Path::new(ENGINE_STATE).join("kit").join(names.seal())
-}
-
-#[cfg(all(test, feature = "encryption"))]
+#[cfg(feature = "encryption")]
+#[cfg(test)]
 mod tests {
     use super::*;
 

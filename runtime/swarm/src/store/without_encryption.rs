@@ -31,7 +31,7 @@ impl SealKey {
         match *self {}
     }
 
-    pub(super) fn decrypt(&self, _: &[u8]) -> Result<Vec<u8>, String> {
+    pub(super) fn decrypt(&self, _: &[u8]) -> Result<Vec<u8>, StoreError> {
         match *self {}
     }
 }

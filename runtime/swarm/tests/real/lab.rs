@@ -16,8 +16,9 @@ use kit_model::{
     Address, ClusterState, ClusterUid, CommitResult, LeaderDetector as _, Leadership, StateStore,
     SwarmControl as _,
 };
-use kit_swarm::{Engine, ManagerEngine, ServiceCommands};
+use kit_swarm::{Engine, EngineService, ManagerEngine, run_command};
 use kit_swarm_conformance::{StoreWorld, SwarmWorld};
+use kit_system::AnyError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Cluster ID of the machines.
@@ -159,29 +160,45 @@ impl Machines {
     }
 }
 
-fn manager_engine(engine: &str, container: &str, socket: &str, uid: &ClusterUid) -> ManagerEngine {
-    let command = |verb: &str| {
-        let line = [
+/// Docker's service on the lab machine in `container`.
+#[derive(Debug)]
+struct LabService {
+    engine: String,
+    container: String,
+}
+
+impl LabService {
+    async fn systemctl(&self, arguments: &[&str]) -> Result<(), AnyError> {
+        let program = [
             "docker",
             "-H",
-            engine,
+            &self.engine,
             "exec",
-            container,
+            &self.container,
             "systemctl",
-            verb,
-            "docker.socket",
-            "docker.service",
         ];
-        // The lab's `systemctl` does not have a socket unit to start.
-        let line = line
-            .iter()
-            .filter(|word| verb == "stop" || **word != "docker.socket");
-        line.map(|word| (*word).to_owned()).collect::<Vec<_>>()
-    };
-    let service = Arc::new(ServiceCommands::of_commands(
-        command("stop"),
-        command("start"),
-    ));
+        run_command(&[&program, arguments].concat()).await?;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl EngineService for LabService {
+    async fn stop(&self) -> Result<(), AnyError> {
+        self.systemctl(&["stop", "docker.socket", "docker.service"])
+            .await
+    }
+
+    async fn start(&self) -> Result<(), AnyError> {
+        self.systemctl(&["start", "docker.service"]).await
+    }
+}
+
+fn manager_engine(engine: &str, container: &str, socket: &str, uid: &ClusterUid) -> ManagerEngine {
+    let service = Arc::new(LabService {
+        engine: engine.to_owned(),
+        container: container.to_owned(),
+    });
     ManagerEngine::new(Engine::at(socket), uid.clone(), service).expect("a uid that fits")
 }
 
@@ -266,8 +283,7 @@ impl Lab {
         let uid = ClusterUid::new(format!("store-{}", NEXT.fetch_add(1, Ordering::SeqCst)));
         let via = NEXT.load(Ordering::SeqCst) as usize % self.managers().len();
         let engine = self.managers()[via].1.engine().clone();
-        let store = ManagerEngine::new(engine, uid, Arc::new(ServiceCommands::of_systemd()))
-            .expect("a uid that fits");
+        let store = ManagerEngine::without_service(engine, uid).expect("a uid that fits");
         Store { store, _lab: self }
     }
 }

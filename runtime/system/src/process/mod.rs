@@ -56,19 +56,23 @@ pub(crate) fn input_of(bytes: &[u8]) -> io::Result<Stdio> {
     Ok(reader.into())
 }
 
+/// Starts a command with pipes for its output. It is killed if the result is dropped.
+fn spawn(command: Command, input: Stdio) -> io::Result<tokio::process::Child> {
+    tokio::process::Command::from(command)
+        .kill_on_drop(true)
+        .stdin(input)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+}
+
 /// Like [`output_of`], and returns at most `limit` bytes.
 pub(crate) async fn output_within(
     limit: u64,
     command: Command,
     input: Stdio,
 ) -> Result<Vec<u8>, ProcessError> {
-    let mut command = tokio::process::Command::from(command);
-    command.kill_on_drop(true);
-    command
-        .stdin(input)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut ssh = command.spawn()?;
+    let mut ssh = spawn(command, input)?;
     let (printed, error_output) = tokio::join!(
         all_of(ssh.stdout.take(), limit),
         all_of(ssh.stderr.take(), MAX_STDERR_BYTES)
@@ -88,13 +92,7 @@ pub async fn run_with_streams(
     input: &mut (impl AsyncRead + Unpin + ?Sized),
     output: &mut (impl AsyncWrite + Unpin + ?Sized),
 ) -> io::Result<(ExitStatus, Vec<u8>)> {
-    let mut command = tokio::process::Command::from(command);
-    command.kill_on_drop(true);
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = command.spawn()?;
+    let mut child = spawn(command, Stdio::piped())?;
     let pipes = child.stdin.take().zip(child.stdout.take());
     let (mut stdin, mut stdout) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
     let errors = all_of(child.stderr.take(), MAX_STDERR_BYTES);

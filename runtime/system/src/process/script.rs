@@ -1,12 +1,14 @@
 //! Scripts of a cluster's file.
 
 use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
 
-use kit_graph::{Script, SecretText, Secrets};
+use kit_graph::{Script, Secrets};
 use rustix::process::{Pid, Signal, kill_process_group};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
+use tokio::time::timeout;
 
 use super::{ErrorOutput, LastLine};
 
@@ -63,6 +65,9 @@ pub enum ScriptError {
     /// It succeeded without the value that it must print.
     #[error("{0} printed nothing{1}")]
     NoOutput(&'static str, LastLine),
+    /// It was killed after this time.
+    #[error("{} did not end within {} s", .0, .1.as_secs())]
+    Timeout(&'static str, Duration),
 }
 
 /// Runs a script with these environment variables, and returns its output. All its processes are
@@ -76,18 +81,69 @@ pub async fn run_script(
     variables: &[(&str, String)],
     output_use: Output,
 ) -> Result<String, ScriptError> {
+    run(script, name, variables, &Secrets::default(), output_use).await
+}
+
+/// Runs a script that may read secrets, and ignores its output. The shell reads the secrets from a
+/// pipe, so they are in no file, argument or environment. Its error output may have them: it goes
+/// to the log of this process, and is not part of the error.
+///
+/// # Errors
+/// As [`run_script`], and after `time_limit`.
+pub async fn run_script_with_secrets(
+    script: &Script,
+    name: &'static str,
+    variables: &[(&str, String)],
+    secrets: &Secrets,
+    time_limit: Duration,
+) -> Result<(), ScriptError> {
+    let result = timeout(
+        time_limit,
+        run(script, name, variables, secrets, Output::Ignored),
+    )
+    .await;
+    result
+        .map_err(|_| ScriptError::Timeout(name, time_limit))?
+        .map(drop)
+}
+
+async fn run(
+    script: &Script,
+    name: &'static str,
+    variables: &[(&str, String)],
+    secrets: &Secrets,
+    output_use: Output,
+) -> Result<String, ScriptError> {
+    let invalid = |error| ScriptError::Invalid(name, error);
     let io_error = |error| ScriptError::Io(name, error);
-    let (mut command, _) = command_of(script, variables, &Secrets::default())
-        .map_err(|error| ScriptError::Invalid(name, error))?;
-    command.stdin(Stdio::null()).stderr(Stdio::piped());
-    command.stdout(if output_use == Output::Value {
-        Stdio::piped()
-    } else {
-        Stdio::null()
+    let (shell, first_line) = kit_graph::shell_of(&script.text).map_err(invalid)?;
+    let options = script.text[..first_line]
+        .split_whitespace()
+        .filter(|word| word.starts_with('-'));
+    let rendered = script.render("/dev/stdin", secrets).map_err(invalid)?;
+    let mut command = Command::new(shell.program());
+    command
+        .args(options)
+        .arg("-c")
+        .arg(rendered.script)
+        .current_dir("/")
+        .process_group(0)
+        .envs(variables.iter().map(|(name, value)| (name, value)));
+    match rendered.secrets {
+        Some(_) => command.stdin(Stdio::piped()),
+        None => command.stdin(Stdio::null()).stderr(Stdio::piped()),
+    };
+    command.stdout(match output_use {
+        Output::Value => Stdio::piped(),
+        Output::Ignored => Stdio::null(),
     });
     let mut child = command.spawn().map_err(io_error)?;
     let _group = ProcessGroup::of(&child);
     let errors = child.stderr.take().map(ErrorOutput::tail_only);
+    if let Some((mut input, assignments)) = child.stdin.take().zip(rendered.secrets) {
+        let bytes = assignments.expose().as_bytes();
+        input.write_all(bytes).await.map_err(io_error)?;
+    }
     let mut output = Vec::new();
     if let Some(stdout) = child.stdout.take() {
         stdout
@@ -114,68 +170,9 @@ pub async fn run_script(
     }
 }
 
-/// Runs a script that may read secrets, and ignores its output. The shell reads the secrets from a
-/// pipe, so they are in no file, argument or environment. Its error output may have them: it goes
-/// to the log of this process, and is not part of the error.
-///
-/// # Errors
-/// As [`run_script`].
-pub async fn run_script_with_secrets(
-    script: &Script,
-    name: &'static str,
-    variables: &[(&str, String)],
-    secrets: &Secrets,
-) -> Result<(), ScriptError> {
-    let (mut command, assignments) =
-        command_of(script, variables, secrets).map_err(|it| ScriptError::Invalid(name, it))?;
-    let Some(assignments) = assignments else {
-        let output = run_script(script, name, variables, Output::Ignored).await;
-        return output.map(drop);
-    };
-    let io_error = |error| ScriptError::Io(name, error);
-    command.stdin(Stdio::piped()).stdout(Stdio::null());
-    let mut child = command.spawn().map_err(io_error)?;
-    let _group = ProcessGroup::of(&child);
-    if let Some(mut input) = child.stdin.take() {
-        let bytes = assignments.expose().as_bytes();
-        input.write_all(bytes).await.map_err(io_error)?;
-    }
-    match child.wait().await.map_err(io_error)? {
-        status if status.success() => Ok(()),
-        status => Err(ScriptError::Failed(
-            name,
-            status,
-            LastLine::read(None).await,
-        )),
-    }
-}
-
-/// Returns the command of a script, and the assignments of secrets that it reads from its standard
-/// input.
-fn command_of(
-    script: &Script,
-    variables: &[(&str, String)],
-    secrets: &Secrets,
-) -> Result<(Command, Option<SecretText>), kit_graph::ScriptError> {
-    let (shell, first_line) = kit_graph::shell_of(&script.text)?;
-    let options = script.text[..first_line]
-        .split_whitespace()
-        .filter(|word| word.starts_with('-'));
-    let rendered = script.render("/dev/stdin", secrets)?;
-    let mut command = Command::new(shell.program());
-    command
-        .args(options)
-        .arg("-c")
-        .arg(rendered.script)
-        .current_dir("/")
-        .process_group(0)
-        .envs(variables.iter().map(|(name, value)| (name, value)));
-    Ok((command, rendered.secrets))
-}
-
 #[cfg(test)]
 mod tests {
-    use kit_graph::Value;
+    use kit_graph::{SecretText, Value};
 
     use super::*;
 
@@ -187,7 +184,14 @@ mod tests {
                 .collect(),
         };
         let secrets = [("token".to_owned(), SecretText::new("s3'cret".to_owned()))];
-        run_script_with_secrets(&script, "it", &[], &Secrets::from_iter(secrets)).await
+        run_script_with_secrets(
+            &script,
+            "it",
+            &[],
+            &Secrets::from_iter(secrets),
+            Duration::from_mins(1),
+        )
+        .await
     }
 
     #[tokio::test]

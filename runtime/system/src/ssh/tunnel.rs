@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
-use std::{io, thread};
+use std::{fmt, io, thread};
 
+use itertools::chain;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use thiserror::Error;
@@ -39,39 +40,67 @@ const OPEN: &str = "kit: open";
 
 /// An open tunnel. It closes when this is dropped or the process ends. If ssh ends before, for
 /// example because the manager is replaced, the tunnel is opened again at the same socket.
-#[derive(Debug)]
 pub struct SshTunnel {
     to: String,
-    chosen: SshLogin,
     /// Difference between the clock of the manager and that of this machine, in milliseconds.
     ahead_ms: i64,
-    socket: PathBuf,
-    /// Other managers, which are used while the chosen one does not answer.
-    others: Arc<Mutex<Others>>,
-    _line: Arc<Mutex<SshProcess>>,
+    line: Arc<Line>,
     /// Only this user can enter it.
     _directory: TempDir,
 }
 
-/// Asks the provider for the logins to the running managers, with their private IP addresses.
-pub type FindManagers = Arc<dyn Fn() -> Vec<(IpAddr, SshLogin)> + Send + Sync>;
-
-/// Managers other than the chosen one.
-#[derive(Default)]
-struct Others {
-    ips: Vec<IpAddr>,
-    /// Replaces the chosen manager and `ips`, whose public addresses change with their machines.
-    find: Option<FindManagers>,
-    /// The one that is in use now. None for the chosen one.
-    current: Option<(IpAddr, SshLogin)>,
+impl fmt::Debug for SshTunnel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.to)
+    }
 }
 
-impl std::fmt::Debug for Others {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Others")
-            .field("ips", &self.ips)
-            .field("current", &self.current)
-            .finish_non_exhaustive()
+/// Asks the provider for the logins to the running managers, with their private IP addresses. None
+/// if it does not answer.
+pub type FindManagers = Box<dyn Fn() -> Option<Vec<(IpAddr, SshLogin)>> + Send + Sync>;
+
+/// The part of a tunnel that it shares with the thread which keeps it open.
+struct Line {
+    program: OsString,
+    chosen: Destination,
+    socket: PathBuf,
+    time_limit: Duration,
+    /// Other managers, which are used while the chosen one does not answer.
+    others: Mutex<Vec<IpAddr>>,
+    /// Replaces `chosen` and `others`, whose public addresses change with their machines.
+    find: Option<FindManagers>,
+    /// The manager that is in use now. None for the chosen one.
+    current: Mutex<Option<(IpAddr, SshLogin)>>,
+    process: Mutex<SshProcess>,
+}
+
+impl Line {
+    /// Starts ssh again, with the first manager that answers.
+    fn reopen(&self) {
+        let managers = match &self.find {
+            Some(find) => Vec::from_iter(find().into_iter().flatten().map(Some)),
+            None => {
+                let others = self.others.lock().clone().into_iter();
+                chain(
+                    [None],
+                    others.map(|ip| Some((ip, self.chosen.login.at(ip)))),
+                )
+                .collect()
+            }
+        };
+        for manager in managers {
+            let mut to = self.chosen.clone();
+            if let Some((_, login)) = &manager {
+                to.login = login.clone();
+            }
+            if let Ok((process, _)) =
+                SshProcess::open(&self.program, &to, &self.socket, self.time_limit)
+            {
+                *self.current.lock() = manager;
+                *self.process.lock() = process;
+                return;
+            }
+        }
     }
 }
 
@@ -96,7 +125,6 @@ enum OpenError {
 }
 
 /// An ssh process that keeps the tunnel open.
-#[derive(Debug)]
 struct SshProcess {
     ssh: Child,
     /// The command at the other end runs until this is closed.
@@ -130,19 +158,24 @@ impl SshTunnel {
             login: login.clone(),
             socket: DEFAULT_SOCKET.to_owned(),
         };
-        let tunnel = Self::open_at(&ssh_program(), &login.url(), destination, TIME_LIMIT)?;
-        tunnel.others.lock().find = Some(find);
-        Ok(tunnel)
+        Self::open_at(
+            &ssh_program(),
+            &login.url(),
+            destination,
+            Some(find),
+            TIME_LIMIT,
+        )
     }
 
     fn open_by(program: &OsStr, to: &str, time_limit: Duration) -> Result<Self, OperatorError> {
-        Self::open_at(program, to, destination(to)?, time_limit)
+        Self::open_at(program, to, destination(to)?, None, time_limit)
     }
 
     fn open_at(
         program: &OsStr,
         to: &str,
         destination: Destination,
+        find: Option<FindManagers>,
         time_limit: Duration,
     ) -> Result<Self, OperatorError> {
         let port = destination
@@ -161,7 +194,7 @@ impl SshTunnel {
             private_directory::temporary().map_err(|error| failed(OpenError::Directory(error)))?;
         let socket = directory.path().join("docker.sock");
         let mut pauses = RETRY_PAUSES.into_iter();
-        let (line, far_s) = loop {
+        let (process, far_s) = loop {
             let error = match SshProcess::open(program, &destination, &socket, time_limit) {
                 Ok(opened) => break opened,
                 Err(error) => error,
@@ -172,46 +205,22 @@ impl SshTunnel {
             }
         };
         let here_ms = i64::try_from(SystemClock.now().wall.as_millis()).unwrap_or(i64::MAX);
-        let line = Arc::new(Mutex::new(line));
-        let others = Arc::new(Mutex::new(Others::default()));
-        let again = {
-            let (program, destination, socket) =
-                (program.to_owned(), destination.clone(), socket.clone());
-            let others = Arc::clone(&others);
-            move || {
-                let find = others.lock().find.clone();
-                let managers: Vec<Option<(IpAddr, SshLogin)>> = match find {
-                    Some(find) => find().into_iter().map(Some).collect(),
-                    None => {
-                        let ips = others.lock().ips.clone();
-                        std::iter::once(None)
-                            .chain(
-                                ips.into_iter()
-                                    .map(|ip| Some((ip, destination.login.at(ip)))),
-                            )
-                            .collect()
-                    }
-                };
-                managers.into_iter().find_map(|manager| {
-                    let mut to = destination.clone();
-                    if let Some((_, login)) = &manager {
-                        to.login = login.clone();
-                    }
-                    let (line, _) = SshProcess::open(&program, &to, &socket, time_limit).ok()?;
-                    others.lock().current = manager;
-                    Some(line)
-                })
-            }
-        };
-        let process = Arc::downgrade(&line);
-        thread::spawn(move || keep_open(&process, again));
+        let line = Arc::new(Line {
+            program: program.to_owned(),
+            chosen: destination,
+            socket,
+            time_limit,
+            others: Mutex::default(),
+            find,
+            current: Mutex::default(),
+            process: Mutex::new(process),
+        });
+        let watched = Arc::downgrade(&line);
+        thread::spawn(move || keep_open(&watched));
         Ok(Self {
             to: to.to_owned(),
-            chosen: destination.login,
             ahead_ms: far_s.saturating_mul(1000).saturating_sub(here_ms),
-            socket,
-            others,
-            _line: line,
+            line,
             _directory: directory,
         })
     }
@@ -224,20 +233,20 @@ impl SshTunnel {
 
     /// Adds other managers, which are used while the chosen one does not answer.
     pub fn add_managers(&self, ips: Vec<IpAddr>) {
-        self.others.lock().ips = ips;
+        *self.line.others.lock() = ips;
     }
 
     /// Returns the other manager that is in use now, if the chosen one does not answer.
     #[must_use]
     pub fn fallback_manager(&self) -> Option<IpAddr> {
-        self.others.lock().current.as_ref().map(|(ip, _)| *ip)
+        self.line.current.lock().as_ref().map(|(ip, _)| *ip)
     }
 
     /// Returns the login to the manager that is in use now.
     pub fn login(&self) -> SshLogin {
-        match &self.others.lock().current {
+        match &*self.line.current.lock() {
             Some((_, login)) => login.clone(),
-            None => self.chosen.clone(),
+            None => self.line.chosen.login.clone(),
         }
     }
 
@@ -249,7 +258,7 @@ impl SshTunnel {
     /// Returns the socket on this machine that leads to the manager's Docker Engine.
     #[must_use]
     pub fn socket(&self) -> &Path {
-        &self.socket
+        &self.line.socket
     }
 
     /// Returns the difference between the clock of the manager and that of this machine, to a
@@ -364,22 +373,16 @@ impl SshProcess {
     }
 }
 
-/// Opens the tunnel `again` whenever its ssh process has ended, until the tunnel is dropped.
-fn keep_open(line: &Weak<Mutex<SshProcess>>, again: impl Fn() -> Option<SshProcess>) {
+/// Opens the tunnel again whenever its ssh process has ended, until the tunnel is dropped.
+fn keep_open(line: &Weak<Line>) {
     loop {
         thread::sleep(POLL_INTERVAL);
-        let Some(ended) = line
-            .upgrade()
-            .map(|line| matches!(line.lock().ssh.try_wait(), Ok(Some(_))))
-        else {
+        let Some(line) = line.upgrade() else {
             return;
         };
-        // The lock is free during this, so that dropping the tunnel does not wait.
-        if ended
-            && let Some(another) = again()
-            && let Some(line) = line.upgrade()
-        {
-            *line.lock() = another;
+        let has_ended = matches!(line.process.lock().ssh.try_wait(), Ok(Some(_)));
+        if has_ended {
+            line.reopen();
         }
     }
 }

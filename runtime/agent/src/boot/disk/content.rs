@@ -2,16 +2,15 @@
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::Path;
 
 use kit_planner::FoundDisk;
+use kit_swarm::CommandError;
 use thiserror::Error;
-use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::superblock::{self, Backup};
-use super::tools::{TIME_LIMIT, ToolError};
+use super::tools::{TIME_LIMIT, probe};
 
 /// Number of bytes that are read at the beginning and at the end of a disk, where partition tables
 /// and file systems have their signatures.
@@ -36,7 +35,7 @@ pub(super) struct Content {
 #[derive(Debug, Error)]
 pub(super) enum ContentError {
     #[error(transparent)]
-    Probe(#[from] ToolError),
+    Probe(#[from] CommandError),
     #[error("it cannot be read: {0}")]
     Read(#[source] io::Error),
     #[error("it cannot be read: the disk does not answer")]
@@ -46,8 +45,7 @@ pub(super) enum ContentError {
 }
 
 pub(super) async fn observe(device: &Path) -> Result<Content, ContentError> {
-    let device_name = device.display().to_string();
-    let probed = probe(&device_name).await?;
+    let probed = probe(&device.display().to_string()).await?;
     let value = |name: &str| {
         let line = probed
             .lines()
@@ -72,7 +70,7 @@ pub(super) async fn observe(device: &Path) -> Result<Content, ContentError> {
 }
 
 /// Reads the disk. `probe_result` is the result of `blkid`.
-fn read(device: &PathBuf, probe_result: Option<FoundDisk>) -> io::Result<Content> {
+fn read(device: &Path, probe_result: Option<FoundDisk>) -> io::Result<Content> {
     let mut file = File::open(device)?;
     let bytes = file.seek(SeekFrom::End(0))?;
     let (found, copy) = match probe_result {
@@ -95,32 +93,6 @@ fn read(device: &PathBuf, probe_result: Option<FoundDisk>) -> io::Result<Content
         file_system_bytes,
         copy,
     })
-}
-
-/// Returns the output of `blkid` as lines of names and values. Empty without a signature.
-async fn probe(device: &str) -> Result<String, ToolError> {
-    const NOTHING_FOUND: i32 = 2;
-    const CONTRADICTION: i32 = 8;
-    let mut command = Command::new("blkid");
-    command
-        .args(["-p", "-o", "export", device])
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
-    let output = timeout(TIME_LIMIT, command.output())
-        .await
-        .map_err(|_| ToolError::Timeout("blkid"))?;
-    let output = output.map_err(|error| ToolError::Spawn("blkid", error))?;
-    match output.status.code() {
-        Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        Some(NOTHING_FOUND) => Ok(String::new()),
-        // The disk is not blank.
-        Some(CONTRADICTION) => Ok("USAGE=signatures that contradict each other".to_owned()),
-        _ => Err(ToolError::Failed {
-            program: "blkid",
-            status: output.status.to_string(),
-            output: String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        }),
-    }
 }
 
 /// True if all bytes that are read are zero. A small device is read completely.

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use kit_model::BootDisk;
-use tokio::task::JoinSet;
 
 use super::superblock;
 
@@ -19,40 +18,11 @@ const OTHER_DEVICES: [&str; 9] = [
     "loop", "ram", "zram", "dm-", "md", "nbd", "sr", "fd", "mtdblock",
 ];
 
-/// Directories in which a machine lists its disks.
-#[derive(Debug, Clone)]
-pub(super) struct DevicePaths {
-    /// Links by disk ID.
-    pub(super) by_id: PathBuf,
-    /// Attributes of block devices.
-    pub(super) block: PathBuf,
-    /// Device files.
-    pub(super) dev: PathBuf,
-}
-
-impl DevicePaths {
-    /// Returns the directories of Linux.
-    pub(super) fn of_linux() -> Self {
-        Self {
-            by_id: "/dev/disk/by-id".into(),
-            block: "/sys/class/block".into(),
-            dev: "/dev".into(),
-        }
-    }
-
-    /// Returns the directories that change when a disk is attached.
-    pub(super) fn paths(&self) -> Vec<&Path> {
-        // The directory of the links may not exist yet. Then its parent changes first.
-        [
-            Some(self.dev.as_path()),
-            self.by_id.parent(),
-            Some(self.by_id.as_path()),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
-    }
-}
+/// Directories below the root in which a machine lists its disks: links by ID, attributes of block
+/// devices, and device files.
+const BY_ID: &str = "dev/disk/by-id";
+const BLOCK: &str = "sys/class/block";
+const DEV: &str = "dev";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AttachedDisk {
@@ -92,117 +62,50 @@ impl AttachedDisk {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum SearchResult {
-    /// The disk, and others with the same file system UUID.
-    One {
-        disk: AttachedDisk,
-        copies: Vec<AttachedDisk>,
-    },
-    /// The disk is not attached. Contains all attached disks.
-    None(Vec<AttachedDisk>),
-    /// Several disks match, by this property.
-    Many {
-        by: &'static str,
-        disks: Vec<AttachedDisk>,
-    },
-}
-
-/// Disks that did not answer. They are not read again, because each attempt leaves a blocked
-/// process.
-#[derive(Debug, Default)]
-pub(super) struct UnresponsiveDisks {
-    silent: BTreeMap<u64, AttachedDisk>,
-}
-
-impl UnresponsiveDisks {
-    /// Returns the disks that did not answer.
-    pub(super) fn silent(&self) -> impl Iterator<Item = &AttachedDisk> {
-        self.silent.values()
-    }
-
-    /// Returns the device numbers of the disks whose file system has this UUID. Reads all disks at
-    /// the same time.
-    async fn matching(&mut self, disks: Vec<AttachedDisk>, uuid: &str) -> BTreeSet<u64> {
-        let mut unresponsive = JoinSet::new();
-        for disk in disks
-            .into_iter()
-            .filter(|disk| !self.silent.contains_key(&disk.number))
-        {
-            unresponsive.spawn(async move {
-                let found = superblock::uuid_of(&disk.device, superblock::READ_TIMEOUT).await;
-                (disk, found)
-            });
-        }
-        let mut matching = BTreeSet::new();
-        while let Some(answered) = unresponsive.join_next().await {
-            let Ok((disk, found)) = answered else {
-                continue;
-            };
-            match found {
-                Ok(found) if found.as_deref() == Some(uuid) => drop(matching.insert(disk.number)),
-                Ok(_) => {}
-                Err(superblock::NoAnswer) => drop(self.silent.insert(disk.number, disk)),
-            }
-        }
-        matching
-    }
-}
-
-/// Searches for the disk `wanted`, whose file system has this UUID.
-pub(super) async fn find(
-    device_paths: &DevicePaths,
+/// Returns those of `disks` that match `wanted`, whose file system has this UUID, and the property
+/// by which they match.
+///
+/// `unresponsive` has the numbers of the disks that did not answer. They are not read again,
+/// because each attempt leaves a blocked process.
+pub(super) async fn matches<'a>(
+    disks: &'a [AttachedDisk],
     wanted: &BootDisk,
     uuid: &str,
-    unresponsive: &mut UnresponsiveDisks,
-) -> SearchResult {
-    let disks = disks(device_paths, wanted);
-    let all = |which: &dyn Fn(&AttachedDisk) -> bool| {
-        disks
-            .iter()
-            .filter(|disk| which(disk))
-            .cloned()
-            .collect::<Vec<_>>()
-    };
-    let by_serial = all(&|disk| disk.is(&wanted.serial));
-    // A disk that matches by serial number does not need the UUID. The others may be copies of it.
-    let matching = unresponsive
-        .matching(all(&|disk| !disk.is(&wanted.serial)), uuid)
-        .await;
-    let matches_uuid = |disk: &AttachedDisk| matching.contains(&disk.number);
-    let (by, mut found) = match by_serial.is_empty() {
-        false => ("its serial", by_serial),
-        // A disk with another serial number is another disk, even if its UUID matches.
-        true => (
-            "its label",
-            all(&|disk| disk.is_anonymous() && matches_uuid(disk)),
-        ),
-    };
-    if found.is_empty() {
-        let names = names_of(wanted);
-        found = all(&|disk| {
-            disk.is_anonymous() && names.iter().any(|name| disk.device.ends_with(name))
-        });
+    unresponsive: &mut BTreeSet<u64>,
+) -> (&'static str, Vec<&'a AttachedDisk>) {
+    let by_serial = Vec::from_iter(disks.iter().filter(|disk| disk.is(&wanted.serial)));
+    if !by_serial.is_empty() {
+        return ("its serial", by_serial);
     }
-    match found.len() {
-        0 => SearchResult::None(disks),
-        1 => {
-            let disk = found.remove(0);
-            let copies = all(&|other| other.number != disk.number && matches_uuid(other));
-            SearchResult::One { disk, copies }
+    // A disk with another serial number is another disk, even if its UUID matches.
+    let mut anonymous = Vec::from_iter(disks.iter().filter(|disk| disk.is_anonymous()));
+    let mut by_label = Vec::new();
+    for &disk in &anonymous {
+        if unresponsive.contains(&disk.number) {
+            continue;
         }
-        _ => SearchResult::Many { by, disks: found },
+        match superblock::uuid_of(&disk.device, superblock::READ_TIMEOUT).await {
+            Ok(found) => by_label.extend((found.as_deref() == Some(uuid)).then_some(disk)),
+            Err(superblock::NoAnswer) => drop(unresponsive.insert(disk.number)),
+        }
     }
+    if !by_label.is_empty() {
+        return ("its label", by_label);
+    }
+    let names = names_of(wanted);
+    anonymous.retain(|disk| names.iter().any(|name| disk.device.ends_with(name)));
+    ("its device name", anonymous)
 }
 
 /// Returns all disks, but no partitions, sorted by device path. Includes devices with a name under
 /// which `wanted` may be attached.
-fn disks(device_paths: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
+pub(super) fn disks(root: &Path, wanted: &BootDisk) -> Vec<AttachedDisk> {
+    let [by_id, block, dev] = [BY_ID, BLOCK, DEV].map(|directory| root.join(directory));
     let mut by_number: BTreeMap<u64, AttachedDisk> = BTreeMap::new();
-    let mut names = names_in(&device_paths.block);
+    let mut names = names_in(&block);
     names.retain(|name| {
         !OTHER_DEVICES.iter().any(|kind| name.starts_with(kind))
-            && !device_paths.block.join(name).join("partition").exists()
+            && !block.join(name).join("partition").exists()
     });
     names.extend(names_of(wanted));
     let mut add = |device: PathBuf, serial: Option<String>, id: Option<String>| {
@@ -220,23 +123,23 @@ fn disks(device_paths: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
     };
     for name in names {
         let serials = ["serial", "device/serial"]
-            .map(|file| fs::read_to_string(device_paths.block.join(&name).join(file)));
+            .map(|file| fs::read_to_string(block.join(&name).join(file)));
         let mut serials = serials
             .into_iter()
             .flatten()
             .map(|serial| serial.trim().to_owned());
         add(
-            device_paths.dev.join(&name),
+            dev.join(&name),
             serials.find(|serial| !serial.is_empty()),
             None,
         );
     }
-    for id in names_in(&device_paths.by_id) {
+    for id in names_in(&by_id) {
         // Partitions have the name of their disk with a numeric suffix.
         let of_partition = id
             .rsplit_once("-part")
             .is_some_and(|(_, number)| number.bytes().all(|it| it.is_ascii_digit()));
-        let device = fs::canonicalize(device_paths.by_id.join(&id))
+        let device = fs::canonicalize(by_id.join(&id))
             .ok()
             .filter(|_| !of_partition);
         if let Some(device) = device {

@@ -4,11 +4,9 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::process::Command;
-use tokio::time::timeout;
+use kit_swarm::{CommandError, output_within};
 
 /// Size of a superblock, and offset of the first one, in bytes.
 const BYTES: usize = 1024;
@@ -59,19 +57,14 @@ pub(super) async fn uuid_of(
     device: &Path,
     time_limit: Duration,
 ) -> Result<Option<String>, NoAnswer> {
-    let mut command = Command::new("head");
-    command
-        .arg("-c")
-        .arg((FIRST as usize + BYTES).to_string())
-        .arg(device);
-    command
-        .stdin(Stdio::null())
-        .stderr(Stdio::null())
-        .kill_on_drop(true);
-    let read = timeout(time_limit, command.output())
-        .await
-        .map_err(|_| NoAnswer)?;
-    let bytes = read.map(|output| output.stdout).unwrap_or_default();
+    let (length, device) = (
+        (FIRST as usize + BYTES).to_string(),
+        device.to_string_lossy(),
+    );
+    let bytes = match output_within(time_limit, &["head", "-c", &length, &device]).await {
+        Err(CommandError::Timeout(..)) => return Err(NoAnswer),
+        read => read.map(|output| output.stdout).unwrap_or_default(),
+    };
     let superblock = bytes
         .get(FIRST as usize..)
         .and_then(|bytes| bytes.get(..BYTES));

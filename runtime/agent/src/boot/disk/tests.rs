@@ -10,7 +10,6 @@ use std::process::Command;
 
 use kit_graph::sha256_hex;
 use machine::*;
-use tokio::time::sleep;
 
 use super::*;
 
@@ -468,7 +467,6 @@ async fn boot_waits_for_a_late_disk() {
         )
         .unwrap();
     };
-    // The search interval is longer than the test may take, so only inotify events help.
     let patient = Boot {
         time_limit: Duration::from_secs(24 * 3600),
         ..told(true)
@@ -572,10 +570,6 @@ async fn copied_disk_is_ignored_or_refused() {
     let before = copy.bytes();
     let mounted = machine.mount(&told(false)).await.unwrap();
     assert!(mounted.device.ends_with("nvme1n1"), "{mounted:?}");
-    assert!(
-        mounted.warnings.len() == 1 && mounted.warnings[0].contains("nvme2n1"),
-        "{mounted:?}"
-    );
     assert!(copy.bytes() == before);
     machine.unmount();
     let wrong = codes::WRONG_VOLUME;

@@ -1,31 +1,13 @@
-//! Programs that create, check and mount a file system.
+//! Programs that identify, create, check and mount a file system.
 
-use std::io;
-use std::process::Stdio;
+use std::process::ExitStatus;
 use std::time::Duration;
 
-use thiserror::Error;
-use tokio::process::Command;
+use kit_swarm::{CommandError, output_within};
 use tokio::sync::Mutex;
-use tokio::time::timeout;
 
 /// Timeout of these programs. Checking a large file system reads all its metadata.
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
-
-/// Error of a program that reads or changes a disk.
-#[derive(Debug, Error)]
-pub(super) enum ToolError {
-    #[error("cannot run `{0}`: {1}")]
-    Spawn(&'static str, #[source] io::Error),
-    #[error("`{0}` timed out")]
-    Timeout(&'static str),
-    #[error("`{program}` failed ({status}): {output}")]
-    Failed {
-        program: &'static str,
-        status: String,
-        output: String,
-    },
-}
 
 /// Result of a check.
 pub(super) enum Check {
@@ -44,65 +26,69 @@ pub(in crate::boot) async fn wait_for_mkfs() {
     drop(MAKING.lock().await);
 }
 
-pub(super) async fn make(device: &str, label: &str, uuid: &str) -> Result<(), ToolError> {
+/// Returns the output of `blkid` as lines of names and values. Empty without a signature.
+pub(super) async fn probe(device: &str) -> Result<String, CommandError> {
+    const NOTHING_FOUND: i32 = 2;
+    const CONTRADICTION: i32 = 8;
+    let (status, printed) = run(&["blkid", "-p", "-o", "export", device]).await?;
+    match status.code() {
+        Some(0) => Ok(printed),
+        Some(NOTHING_FOUND) => Ok(String::new()),
+        // The disk is not blank.
+        Some(CONTRADICTION) => Ok("USAGE=signatures that contradict each other".to_owned()),
+        _ => Err(failed("blkid", status, &printed)),
+    }
+}
+
+pub(super) async fn make(device: &str, label: &str, uuid: &str) -> Result<(), CommandError> {
     let _making = MAKING.lock().await;
-    run_to_success("mkfs.ext4", &["-q", "-L", label, "-U", uuid, device])
+    run_to_success(&["mkfs.ext4", "-q", "-L", label, "-U", uuid, device])
         .await
         .map(drop)
 }
 
 /// Checks the file system on a device, and repairs what can be repaired automatically.
-pub(super) async fn check(device: &str) -> Result<Check, ToolError> {
+pub(super) async fn check(device: &str) -> Result<Check, CommandError> {
     // Bits: 1 and 2 after repairs, 4 for remaining errors, 8 and higher if the check failed.
-    let (code, printed) = run("e2fsck", &["-p", device]).await?;
-    match code {
+    let (status, printed) = run(&["e2fsck", "-p", device]).await?;
+    match status.code() {
         Some(0..4) => Ok(Check::Intact),
         Some(4..8) => Ok(Check::Damaged(first_line("e2fsck", &printed))),
-        code => Err(failed("e2fsck", code, &printed)),
+        _ => Err(failed("e2fsck", status, &printed)),
     }
 }
 
-pub(super) async fn mount(device: &str, place: &str) -> Result<(), ToolError> {
-    run_to_success("mount", &["-t", "ext4", device, place])
+pub(super) async fn mount(device: &str, place: &str) -> Result<(), CommandError> {
+    run_to_success(&["mount", "-t", "ext4", device, place])
         .await
         .map(drop)
 }
 
 /// Grows a mounted file system to the size of its device. Returns true if it was smaller.
-pub(super) async fn grow(device: &str) -> Result<bool, ToolError> {
-    let printed = run_to_success("resize2fs", &[device]).await?;
+pub(super) async fn grow(device: &str) -> Result<bool, CommandError> {
+    let printed = run_to_success(&["resize2fs", device]).await?;
     Ok(!printed.contains("Nothing to do"))
 }
 
 /// Runs a program that must exit with 0, and returns its output.
-async fn run_to_success(program: &'static str, arguments: &[&str]) -> Result<String, ToolError> {
-    match run(program, arguments).await? {
-        (Some(0), printed) => Ok(printed),
-        (code, printed) => Err(failed(program, code, &printed)),
+async fn run_to_success(words: &[&str]) -> Result<String, CommandError> {
+    match run(words).await? {
+        (status, printed) if status.success() => Ok(printed),
+        (status, printed) => Err(failed(words[0], status, &printed)),
     }
 }
 
-async fn run(
-    program: &'static str,
-    arguments: &[&str],
-) -> Result<(Option<i32>, String), ToolError> {
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
-    // Its own process group: Ctrl+C at a terminal must not interrupt it.
-    command.process_group(0);
-    let output = timeout(TIME_LIMIT, command.output())
-        .await
-        .map_err(|_| ToolError::Timeout(program))?;
-    let output = output.map_err(|error| ToolError::Spawn(program, error))?;
-    let printed = format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stderr),
-        String::from_utf8_lossy(&output.stdout)
-    );
-    Ok((output.status.code(), printed))
+async fn run(words: &[&str]) -> Result<(ExitStatus, String), CommandError> {
+    let output = output_within(TIME_LIMIT, words).await?;
+    let printed = [output.stderr, output.stdout].concat();
+    Ok((
+        output.status,
+        String::from_utf8_lossy(&printed).into_owned(),
+    ))
+}
+
+fn failed(program: &str, status: ExitStatus, printed: &str) -> CommandError {
+    CommandError::Failed(program.to_owned(), status, first_line(program, printed))
 }
 
 /// Returns the first line of a program's output. It skips the version, with which the programs of
@@ -121,20 +107,10 @@ fn first_line(program: &str, printed: &str) -> String {
         .to_owned()
 }
 
-fn failed(program: &'static str, code: Option<i32>, printed: &str) -> ToolError {
-    let status = code.map_or_else(
-        || "a signal".to_owned(),
-        |code| format!("exit status {code}"),
-    );
-    ToolError::Failed {
-        program,
-        status,
-        output: first_line(program, printed),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::os::unix::process::ExitStatusExt as _;
+
     use super::*;
 
     #[test]
@@ -143,8 +119,8 @@ mod tests {
                        resize2fs: Permission denied to resize filesystem\n\
                        Filesystem at /dev/sdb is mounted on /var/lib/docker\n";
         assert_eq!(
-            failed("resize2fs", Some(1), printed).to_string(),
-            "`resize2fs` failed (exit status 1): resize2fs: Permission denied to resize filesystem"
+            failed("resize2fs", ExitStatus::from_raw(1 << 8), printed).to_string(),
+            "`resize2fs` failed (exit status: 1): resize2fs: Permission denied to resize filesystem"
         );
     }
 }

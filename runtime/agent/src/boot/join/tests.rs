@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use kit_graph::SecretText;
-use kit_join::{JoinHandler, Rejected};
+use kit_join::{JoinGrant, JoinHandler, Rejected};
 use kit_model::{JoinCredentials, Ticket, TicketKey};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -181,7 +181,7 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     ])
     .await;
     let mut join_attempts = managers.join_attempts();
-    let JoinOutcome::Granted(welcomed) = join_attempts.request_join().await else {
+    let Ok(Answer::Granted(welcomed)) = join_attempts.request_join().await else {
         panic!("{}", join_attempts.last_reply)
     };
     assert_eq!(welcomed.ip, ip(9));
@@ -194,7 +194,7 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     managers.document.join.as_mut().unwrap().pin.ips = vec![ip(1), ip(2)];
     assert!(matches!(
         managers.join_attempts().request_join().await,
-        JoinOutcome::Granted(_)
+        Ok(Answer::Granted(_))
     ));
     assert_eq!(managers.asked(), [1, 2]);
     drop(managers);
@@ -205,24 +205,24 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     let mut join_attempts = managers.join_attempts();
     assert!(matches!(
         join_attempts.request_join().await,
-        JoinOutcome::NotYet
+        Err(NoAnswer::NotYet(_))
     ));
     assert_eq!(managers.asked(), [1, 2]);
     assert!(matches!(
         join_attempts.request_join().await,
-        JoinOutcome::NotYet
+        Err(NoAnswer::NotYet(_))
     ));
     assert!(managers.asked().is_empty());
     tokio::time::sleep(RETRY_INTERVAL.0).await;
     assert!(matches!(
         join_attempts.request_join().await,
-        JoinOutcome::NotYet
+        Err(NoAnswer::NotYet(_))
     ));
     // The next pause is twice as long.
     tokio::time::sleep(RETRY_INTERVAL.0).await;
     assert!(matches!(
         join_attempts.request_join().await,
-        JoinOutcome::NotYet
+        Err(NoAnswer::NotYet(_))
     ));
     assert_eq!(managers.asked(), [1, 2]);
     drop(managers);
@@ -232,10 +232,13 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     let managers = Managers::with_answers(vec![refused("no-machine", true), welcome()]).await;
     assert!(matches!(
         managers.join_attempts().request_join().await,
-        JoinOutcome::NotYet
+        Err(NoAnswer::NotYet(_))
     ));
     let mut again = managers.join_attempts();
-    assert!(matches!(again.request_join().await, JoinOutcome::NotYet));
+    assert!(matches!(
+        again.request_join().await,
+        Err(NoAnswer::NotYet(_))
+    ));
     assert!(
         again.last_reply.contains("(no-machine)"),
         "{}",
@@ -254,7 +257,7 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     );
     drop(managers);
     let managers = Managers::with_answers(vec![refused("other-nonce", false), welcome()]).await;
-    let JoinOutcome::Never(why) = managers.join_attempts().request_join().await else {
+    let Err(NoAnswer::Never(why)) = managers.join_attempts().request_join().await else {
         panic!("expected a permanent refusal")
     };
     assert!(why.contains("(other-nonce)"), "{why}");
@@ -265,8 +268,8 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     let managers = Managers::with_answers(vec![
         elsewhere(Some(ip(4))),
         None,
-        Some(Answer::Stored),
-        Some(Answer::Stored),
+        Some(Answer::Stored {}),
+        Some(Answer::Stored {}),
     ])
     .await;
     assert!(managers.join_attempts().send_report(&found).await);
@@ -286,7 +289,7 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     let mut join_attempts = managers.join_attempts();
     assert!(matches!(
         join_attempts.request_join().await,
-        JoinOutcome::NotYet
+        Err(NoAnswer::NotYet(_))
     ));
     assert!(
         join_attempts
@@ -306,7 +309,7 @@ async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
     let mut join_attempts = managers.join_attempts();
     assert!(matches!(
         join_attempts.request_join().await,
-        JoinOutcome::NotYet
+        Err(NoAnswer::NotYet(_))
     ));
     assert!(
         join_attempts

@@ -76,7 +76,7 @@ impl<'s> Planner<'s> {
             (Harm::Demote, _) => return Ok(()),
             _ => (
                 node.filter(|node| {
-                    node.state == NodeState::Ready
+                    node.is_ready()
                         && (disruption.harm == Harm::Begin
                             || node.availability != Availability::Drain)
                 }),

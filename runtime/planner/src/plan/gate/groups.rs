@@ -1,8 +1,6 @@
 //! Rules of the gate about a member's group: pauses, windows, its budget, and failures.
 
-use kit_model::{
-    Address, Condition, GroupSpec, MachineState, NodeState, OperationKind, Phase, Role, WindowState,
-};
+use kit_model::{Address, Condition, GroupSpec, OperationKind, Phase, Role, WindowState};
 
 use crate::budget::saturating_count;
 use crate::observed::NodeHealth;
@@ -20,7 +18,7 @@ impl<'s> Planner<'s> {
 
     /// Checks that no operator has paused the member.
     pub(crate) fn check_not_paused(&self, address: &Address) -> StepResult {
-        match self.next_state.state().paused_members.get(address) {
+        match self.next_state.paused_members.get(address) {
             Some(why) => Err(Condition::MemberPaused { why: why.clone() }),
             None => Ok(()),
         }
@@ -110,11 +108,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let health = member.observed.assess(member.group.role, false);
         // A listing may not show yet that a new machine runs.
-        let serves = member
-            .observed
-            .nodes
-            .iter()
-            .any(|node| node.state == NodeState::Ready)
+        let serves = member.observed.nodes.iter().any(|node| node.is_ready())
             || (health.may_run() && !matches!(health.node, NodeHealth::Down | NodeHealth::Missing));
         let is_autoscaled = input
             .spec
@@ -181,7 +175,7 @@ impl<'s> Planner<'s> {
     /// group (I15).
     pub(super) fn group_has_room(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let (input, member, group) = (self.input, disruption.member, disruption.member.group);
-        let operations = self.next_state.state().operations.keys();
+        let operations = self.next_state.operations.keys();
         let open = operations.filter(|address| address.group() == group.name);
         let allowed = group.max_unavailable.of(group.count).max(1);
         let (unavailable, room) = if disruption.cause == Cause::Removal {
@@ -217,8 +211,7 @@ impl<'s> Planner<'s> {
     fn census(&self, group: &'s GroupSpec) -> Census {
         let count = || {
             let mut census = Census::default();
-            for address in group.addresses() {
-                let member = MemberContext::new(self.input, group, &address);
+            for member in self.input.members(group) {
                 census.unavailable += u32::from(!is_available(self.input, &member));
                 census.additional += u32::from(member.observed.live().nth(1).is_some());
                 census.failed += u32::from(has_failed_unexpectedly(self.input, &member));
@@ -239,7 +232,7 @@ impl<'s> Planner<'s> {
 
     /// Checks that replacements of `address` are not paused after failures.
     pub(crate) fn check_failures(&self, address: &Address) -> StepResult {
-        let (failures, last) = match self.next_state.state().failures.get(address) {
+        let (failures, last) = match self.next_state.failures.get(address) {
             Some(failures) if failures.count >= self.input.policy.max_failures => {
                 (failures.count, failures.last.clone())
             }
@@ -308,12 +301,7 @@ fn is_available(input: &PlanInput<'_>, member: &MemberContext<'_>) -> bool {
 }
 
 fn has_failed_unexpectedly(input: &PlanInput<'_>, member: &MemberContext<'_>) -> bool {
-    let (
-        MemberContext {
-            address, observed, ..
-        },
-        state,
-    ) = (member, input.state);
+    let (address, observed, state) = (&member.address, member.observed, input.state);
     let timer = |timer| input.reconcile_state.timers.get(timer, address.as_str());
     let is_down = timer(Timer::Down).is_some()
         || timer(Timer::Unreachable).is_some_and(|running| running.level > 0);
@@ -324,9 +312,7 @@ fn has_failed_unexpectedly(input: &PlanInput<'_>, member: &MemberContext<'_>) ->
         && input.reconcile_state.absence(address).is_some();
     // A person may turn a paused machine off. One that runs can be cut off like the others.
     let is_turned_off = state.paused_members.contains_key(address)
-        && !observed
-            .live()
-            .any(|machine| machine.state == MachineState::Running);
+        && !observed.live().any(|machine| machine.is_running());
     let is_given_up = state
         .failures
         .get(address)

@@ -57,7 +57,7 @@ impl<'s> Planner<'s> {
                 // The demotion of a stale voter stops nothing.
                 let is_stale = member.observed.has_healthy_voter() && !disruption.stops_voter();
                 if !is_stale && self.input.is_manager(&member.address) {
-                    self.next_state.voters().turn = Some(member.address.clone());
+                    self.next_state.voters.turn = Some(member.address.clone());
                 }
             }
         }
@@ -79,7 +79,7 @@ impl<'s> Planner<'s> {
         let disruption = self.redeem(permit, Harm::Drain)?;
         let (address, node) = (&disruption.member.address, disruption.target_node());
         let (availability, why) = prepare(self)?;
-        if self.next_state.state().wave_of(address).is_none() {
+        if self.next_state.wave_of(address).is_none() {
             self.next_state
                 .operation(address)?
                 .availability
@@ -183,7 +183,6 @@ impl<'s> Planner<'s> {
         self.redeem(permit, Harm::Terminate)?;
         if self
             .next_state
-            .state()
             .is_pending_termination(&machine.id, &machine.ownership)
         {
             return self.push(
@@ -245,7 +244,7 @@ impl<'s> Planner<'s> {
         // The operator creates the new machine with the same generation, which would never fulfil an order.
         for order in &input.state.approvals {
             if matches!(order, Approval::Replace { .. }) && order.address() == address {
-                self.next_state.withdraw(order);
+                self.next_state.approvals.remove(order);
             }
         }
         Ok(Condition::OperatorTerminates {

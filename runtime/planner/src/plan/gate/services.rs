@@ -25,7 +25,7 @@ impl<'s> Planner<'s> {
 
     /// Checks that no harm to a service has stopped the voluntary disruptions.
     pub(crate) fn check_not_stopped(&self) -> StepResult {
-        match &self.next_state.state().guard.stopped {
+        match &self.next_state.guard.stopped {
             Some(harm) => Err(Condition::ServiceHarmed(harm.clone())),
             None => Ok(()),
         }
@@ -34,8 +34,7 @@ impl<'s> Planner<'s> {
     /// Returns the ready node of a disruption. The only manager is never drained.
     fn serving_node(&self, disruption: &Disruption<'_, 's>) -> Option<&'s Node> {
         disruption.node.filter(|node| {
-            node.state == NodeState::Ready
-                && !self.input.is_only_manager(&disruption.member.address)
+            node.is_ready() && !self.input.is_only_manager(&disruption.member.address)
         })
     }
 
@@ -110,9 +109,7 @@ impl<'s> Planner<'s> {
         let others = earlier
             .map(|(address, _)| address.clone())
             .chain(other_waves.flat_map(Batch::addresses));
-        let is_drained = |node: &&Node| {
-            node.state == NodeState::Ready && node.availability == Availability::Drain
-        };
+        let is_drained = |node: &&Node| node.is_ready() && node.availability == Availability::Drain;
         // Both machines of a removed slot are terminated together. Two slots that have drained one
         // node each would wait for each other.
         let has_begun = member.observed.nodes.iter().any(is_drained);
@@ -198,7 +195,7 @@ impl<'s> Planner<'s> {
 
     /// Returns the record with the tasks that services lacked before the wave.
     fn baseline(&self, group: &GroupSpec, services: &[ServiceHealth<'_>]) -> ServiceGuard {
-        let mut guard = self.next_state.state().guard.clone();
+        let mut guard = self.next_state.guard.clone();
         if self.wave.is_empty() && self.input.are_waves_untouched() {
             // A loss that an operator has allowed stays excused while the node is only paused.
             let is_paused = |node: &Node| node.availability == Availability::Pause;
@@ -328,7 +325,7 @@ impl<'s> PlanInput<'s> {
                 .member(address)
                 .nodes
                 .iter()
-                .any(|node| node.state == NodeState::Ready);
+                .any(|node| node.is_ready());
             let must_end = if self.spec.contains(address) {
                 !is_removal
             } else {
@@ -366,10 +363,8 @@ impl<'s> PlanInput<'s> {
     fn are_waves_untouched(&self) -> bool {
         let is_untouched = |address: &Address, generation: Generation| {
             let member = self.observed.member(address);
-            let accepts = |node: &Node| {
-                node.state == NodeState::Ready && node.availability != Availability::Drain
-            };
-            member.live().next().is_some()
+            let accepts = |node: &Node| node.is_ready() && node.availability != Availability::Drain;
+            member.has_machine()
                 && member.live().all(|machine| {
                     machine.ownership.generation < generation
                         && member.node_of(machine).is_some_and(accepts)
@@ -393,7 +388,7 @@ impl<'s> PlanInput<'s> {
             .content_of(address)
             .and(self.spec.group_of(address))
         {
-            Some(group) if operation.kind == OperationKind::Update => {
+            Some(group) if operation.is_update() => {
                 matches!(group.role, Role::Manager | Role::Worker)
             }
             // The second machine of a slot is removed.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Availability, Condition, Node, NodeState, TaskState};
+use kit_model::{Availability, Condition, Node, TaskState};
 
 use crate::budget::ServiceHealth;
 use crate::plan::facts::wait_until;
@@ -13,7 +13,7 @@ use crate::timers::Timer;
 impl<'s> Planner<'s> {
     /// Another node of the group can take its floating IP, unless none will remain that could.
     pub(super) fn standby_is_ready(&self, disruption: &Disruption<'_, 's>) -> StepResult {
-        let (input, state) = (self.input, self.next_state.state());
+        let (input, state) = (self.input, &*self.next_state);
         let Some((node, ip)) = disruption.node.zip(disruption.member.group.floating_ip()) else {
             return Ok(());
         };
@@ -35,9 +35,7 @@ impl<'s> Planner<'s> {
     /// that gets half a minute more.
     pub(super) fn traffic_has_left(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let (input, member) = (self.input, disruption.member);
-        let node = disruption
-            .node
-            .filter(|node| node.state == NodeState::Ready);
+        let node = disruption.node.filter(|node| node.is_ready());
         let Some((node, readiness)) = node.zip(member.group.readiness) else {
             return Ok(());
         };

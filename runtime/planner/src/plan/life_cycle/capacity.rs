@@ -12,7 +12,6 @@ use kit_model::{
 };
 
 use crate::plan::{MemberContext, Planner, Progress, StepResult};
-use crate::repair::machine_request;
 
 /// Number of refusals of one creation after which Kit tries another way.
 pub(crate) const REFUSALS: u32 = 2;
@@ -30,10 +29,7 @@ impl<'s> Planner<'s> {
         machine: &'s Machine,
     ) -> StepResult {
         let (input, address) = (self.input, &member.address);
-        let (uid, generation) = (&input.state.uid, operation.generation);
-        let token = Token::of_generation(uid, address, generation);
-        let spec = input.specs.get(&operation.revision);
-        let request = spec.and_then(|spec| machine_request(uid, spec, address, generation, token));
+        let request = input.request(&operation.revision, address, operation.generation);
         let is_wanted = operation.revision == *self.update_revision(member)
             && input.observed.is_healthy(address)
             && self.check_available(member).is_ok();
@@ -79,7 +75,7 @@ impl<'s> Planner<'s> {
                 spec.managers(),
             ))
         };
-        let reserves = operation.kind == OperationKind::Update && input.inventory.creates_in_steps;
+        let reserves = operation.is_update() && input.inventory.creates_in_steps;
         reserves.then_some(machine_in(&operation.revision)? == machine_in(wanted)?)
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Condition, ContentHash, Machine, MachineId, MachineRequest, MachineState,
-    NodeState, Operation, OperationKind, Phase, RevisionId, Role, Token,
+    Operation, OperationKind, Phase, RevisionId, Role, Token,
 };
 
 use crate::plan::gate::{Cause, Disruption, Harm, wait_for};
@@ -97,8 +97,7 @@ impl<'s> Planner<'s> {
         dead: Option<&Machine>,
     ) -> &'s RevisionId {
         let current = self.revision_of(&member.address);
-        let is_update =
-            operation.kind == OperationKind::Update && self.stopped_update(member.group).is_none();
+        let is_update = operation.is_update() && self.stopped_update(member.group).is_none();
         if is_update || operation.revision == *current {
             current
         } else {
@@ -214,16 +213,14 @@ impl<'s> Planner<'s> {
         }
 
         let hash = request.hash.clone();
-        let why = context.observed.dead().map_or(
-            self.input
+        let why = match context.observed.dead() {
+            Some(dead) => input
+                .words(&format!("machine {} is gone", dead.id), "Docker is stopped")
+                .to_owned(),
+            None => input
                 .words("none exists", "it is new in the cluster")
                 .to_owned(),
-            |dead| {
-                input
-                    .words(&format!("machine {} is gone", dead.id), "Docker is stopped")
-                    .to_owned()
-            },
-        );
+        };
         self.send_creation(address, request, why)?;
         self.record_creation(context, operation, hash)
     }
@@ -317,12 +314,8 @@ impl<'s> Planner<'s> {
             let why = self
                 .input
                 .words(&why, "Docker was stopped before its node was ready");
-            let is_first = !self
-                .next_state
-                .state()
-                .failures
-                .contains_key(&member.address);
-            if operation.kind != OperationKind::Update || !is_first {
+            let is_first = !self.next_state.failures.contains_key(&member.address);
+            if !operation.is_update() || !is_first {
                 return self.count_failure(member, operation, why);
             }
             self.next_state.fail(&member.address, why);
@@ -357,13 +350,13 @@ impl<'s> Planner<'s> {
         self.next_state.operation(address)?;
         // A node that registers just as its former session expires stays down until Docker starts
         // again (20.10.24; SwarmKit's `Dispatcher.register`). So the first such failure stops no update.
-        let is_repeated = operation.kind == OperationKind::Update
+        let is_repeated = operation.is_update()
             && has_former_node(member, operation)
-            && !self.next_state.state().failures.contains_key(address);
+            && !self.next_state.failures.contains_key(address);
         self.next_state.fail(address, why);
         let last_good = input.state.last_good.get(&member.group.name);
         let last_good = last_good.filter(|last_good| {
-            operation.kind == OperationKind::Update
+            operation.is_update()
                 && !is_repeated
                 && operation.revision == input.state.revision
                 && **last_good != input.state.revision
@@ -392,6 +385,6 @@ fn has_former_node(member: &MemberContext<'_>, operation: &Operation) -> bool {
     member.observed.nodes.iter().any(|node| {
         node.generation == Some(operation.generation)
             && node.claims(&member.address)
-            && node.state != NodeState::Ready
+            && !node.is_ready()
     })
 }

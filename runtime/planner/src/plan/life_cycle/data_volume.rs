@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSpec,
+    Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, VolumeSpec,
 };
 
 use crate::plan::{MemberContext, Planner, Progress, StepResult, outcome_unknown};
@@ -48,7 +48,7 @@ impl<'s> Planner<'s> {
             return Ok(Progress::Sent);
         }
         self.next_state.end_order(address);
-        self.next_state.withdraw(&approval);
+        self.next_state.approvals.remove(&approval);
         Ok(Progress::Done)
     }
 
@@ -65,9 +65,7 @@ impl<'s> Planner<'s> {
         let restore = self.restore_order(address);
         // Also after Kit retired the former one: an earlier leader may have created its successor.
         input.check_absence(input.reconcile_state.volume_absence(address))?;
-        let is_approved =
-            restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
-        if !is_approved && self.had_data_volume(member, wanted) {
+        if !self.gets_other_volume(address) && self.had_data_volume(member, wanted) {
             self.wait(
                 Some(address),
                 Condition::VolumeDeleted {
@@ -91,19 +89,7 @@ impl<'s> Planner<'s> {
                 left => Err(outcome_unknown("create volume", left)),
             };
         }
-        let token = Token::of_volume(&input.state.uid, address, operation.generation);
-        if input
-            .reconcile_state
-            .retries
-            .is_lost(&member.address, &token, input.inventory.at)
-        {
-            return self.count_failure(
-                member,
-                operation,
-                "the provider does not list the new data volume",
-            );
-        }
-        self.add_volume_step(member, wanted, operation, token, "it has no data volume")
+        self.add_volume_step(member, wanted, operation)
     }
 
     /// True if a former machine of the member had a data volume.

@@ -1,8 +1,7 @@
 //! Changes of the voters: phase `Demote`, promotions, and the record that quorum recovery reads.
 
 use kit_model::{
-    Action, Address, Condition, Machine, Node, NodeId, NodeRole, NodeState, OperationKind, Phase,
-    Reachability,
+    Action, Address, Condition, Machine, Node, NodeId, NodeRole, OperationKind, Phase, Reachability,
 };
 
 use crate::plan::facts::wait_until;
@@ -22,13 +21,13 @@ impl<'s> Planner<'s> {
                 .filter(|node| node.manager.is_some())
                 .map(|node| node.address.as_ref())
         };
-        let state = self.next_state.state();
+        let state = &*self.next_state;
         let has_turn = state
             .voters
             .turn
             .as_ref()
             .is_some_and(|address| state.operations.contains_key(address));
-        let record = self.next_state.voters();
+        let record = &mut self.next_state.voters;
         record.turn.take_if(|_| !has_turn);
         // A voter that the listing does not identify may be any of them.
         record
@@ -130,7 +129,7 @@ impl<'s> Planner<'s> {
     pub(crate) fn demote_stale_voter(&mut self, address: &Address, node: &'s Node) -> StepResult {
         let member = self.input.member(address);
         // Until one of them stops answering, the stale one cannot be told from the new one.
-        let is_down = node.state != NodeState::Ready
+        let is_down = !node.is_ready()
             && !node.is_unknown()
             && !node.manager.is_some_and(|status| status.leader);
         let Some(successor) = member
@@ -165,9 +164,7 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         let address = &member.address;
         let mut others = member.observed.nodes.iter();
-        if let Some(former) =
-            others.find(|other| other.manager.is_some() && other.state != NodeState::Ready)
-        {
+        if let Some(former) = others.find(|other| other.manager.is_some() && !other.is_ready()) {
             return self.demote_lost(member, former);
         }
         // A task that needs a worker may have moved here. The quorum must not depend on the list of tasks.

@@ -14,7 +14,7 @@
 
 use kit_model::{
     Action, Address, Availability, Condition, GroupSpec, Machine, MachineState, Node, NodeId,
-    NodeState, ServiceChange,
+    NodeState, ServiceChange, SwarmService,
 };
 
 use crate::budget::ServiceHealth;
@@ -195,7 +195,7 @@ impl<'s> Planner<'s> {
             return Err(self.stop_disruptions(address, first.failed_move()));
         }
         // `kitc drain` may have begun the move.
-        self.next_state.set_moving(true);
+        self.next_state.guard.moving = true;
         for service in moving
             .iter()
             .map(|health| health.service)
@@ -203,11 +203,11 @@ impl<'s> Planner<'s> {
         {
             // Kit's settings would replace those of a rollout that the service's owner has started.
             if !service.is_updating || service.leaving.is_some() {
-                let action = service.action(ServiceChange::LeaveNode(node.id.clone()));
+                let change = ServiceChange::LeaveNode(node.id.clone());
                 self.change_service(
-                    &service.address(),
-                    action,
-                    format!("it leaves {address} before the drain"),
+                    service,
+                    change,
+                    &format!("it leaves {address} before the drain"),
                 );
             }
         }
@@ -219,9 +219,15 @@ impl<'s> Planner<'s> {
 
     /// Adds a request for a service, unless this plan has one. A second one would name an outdated
     /// version.
-    pub(crate) fn change_service(&mut self, address: &Address, action: Action, why: String) {
+    pub(crate) fn change_service(
+        &mut self,
+        service: &SwarmService,
+        change: ServiceChange,
+        why: &str,
+    ) {
+        let address = &service.address();
         if !self.has_step(address) {
-            let result = self.add_step(address, action, why);
+            let result = self.add_step(address, service.action(change), why);
             self.report(address, result);
         }
     }
@@ -254,8 +260,7 @@ impl<'s> Planner<'s> {
                 false => service.end_of_move(),
             };
             if let Some(change) = change {
-                let why = "Kit no longer moves its tasks".to_owned();
-                self.change_service(&service.address(), service.action(change), why);
+                self.change_service(service, change, "Kit no longer moves its tasks");
             }
         }
         let is_changing = self
@@ -267,7 +272,7 @@ impl<'s> Planner<'s> {
             .iter()
             .any(|blocked| matches!(blocked.reason, Condition::MovingTasks { .. }));
         if is_restored && !is_changing && !is_waiting && input.settle_left().is_zero() {
-            self.next_state.set_moving(false);
+            self.next_state.guard.moving = false;
         }
     }
 

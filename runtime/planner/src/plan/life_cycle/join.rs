@@ -31,10 +31,7 @@ impl<'s> Planner<'s> {
                 )
                 .map(Progress::sent);
         }
-        if machine.state == MachineState::Running
-            && member.has_volume()
-            && member.observed.volume().is_none()
-        {
+        if machine.is_running() && member.has_volume() && member.observed.volume().is_none() {
             return self.replace_missing_volume(member).map(Progress::sent);
         }
         if let RepairStep::Send(action, why) = repair::next_step(
@@ -65,7 +62,7 @@ impl<'s> Planner<'s> {
         wait_until(self.start_left(member, machine), |_| starts())?;
         let why = match member.service_failure(machine) {
             None => self.why_not_joined(member, machine),
-            Some(why) if operation.kind == OperationKind::Update => {
+            Some(why) if operation.is_update() => {
                 format!("its service did not become healthy within `start_timeout`: {why}")
             }
             // Outside of an update, a member may need hours to copy its data.
@@ -104,7 +101,8 @@ impl<'s> Planner<'s> {
         let Some(operation) = operation else {
             // The approval was for an earlier loss.
             self.next_state
-                .withdraw(&Approval::ReplaceVolume(address.clone()));
+                .approvals
+                .remove(&Approval::ReplaceVolume(address.clone()));
             return Ok(());
         };
         if input.state.wave_of(address).is_some() {
@@ -138,7 +136,7 @@ impl<'s> Planner<'s> {
         if must_stabilize {
             input.check_stable(address)?;
         }
-        if operation.kind == OperationKind::Update {
+        if operation.is_update() {
             self.check_registered(member, machine)?;
             let failure = self.maintenance_failure(member, operation, machine);
             if let Some(why) =
@@ -183,12 +181,10 @@ impl<'s> Planner<'s> {
         let Some(operation) = operation.filter(|_| input.state.wave_of(address).is_none()) else {
             return Ok(Progress::Done);
         };
-        let is_update = operation.kind == OperationKind::Update;
         let is_drained = node.availability == Availability::Drain
             && operation.availability == Some(Availability::Active);
         // Only an operator can replace the only manager again.
-        let is_only_manager = input.spec.managers() == std::slice::from_ref(address);
-        if is_only_manager || (!is_update && !is_drained) {
+        if input.spec.is_only_manager(address) || (!operation.is_update() && !is_drained) {
             return Ok(Progress::Done);
         }
         let result = self.port_failure(member, node);
@@ -227,7 +223,7 @@ impl<'s> Planner<'s> {
                 .replace(member, Cause::Broken, OperationKind::Update, why)
                 .map(Progress::sent);
         }
-        if operation.kind != OperationKind::Update {
+        if !operation.is_update() {
             return Ok(Progress::Done);
         }
         if !is_stopped {
@@ -262,12 +258,12 @@ impl<'s> Planner<'s> {
             return Ok(Progress::Done);
         };
         self.start_repair(&member.address)?;
-        self.remove_node(
-            &member.address,
-            node,
-            format!("node {} cannot come back", node.id),
-        )?;
-        Ok(Progress::Sent)
+        self.remove_gone_node(&member.address, node)
+            .map(Progress::sent)
+    }
+
+    pub(crate) fn remove_gone_node(&mut self, address: &Address, node: &Node) -> StepResult {
+        self.remove_node(address, node, format!("node {} cannot come back", node.id))
     }
 
     /// Removes a node from the Swarm. One that is still ready must be known to have ended.
@@ -278,7 +274,7 @@ impl<'s> Planner<'s> {
         why: String,
     ) -> StepResult {
         let force = node.state != NodeState::Down && self.input.has_ended(node);
-        if node.state == NodeState::Ready && !force {
+        if node.is_ready() && !force {
             return Err(Condition::NodeStillReady {
                 node: node.id.clone(),
             });

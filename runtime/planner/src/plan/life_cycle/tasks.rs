@@ -71,7 +71,7 @@ impl<'s> Planner<'s> {
         }
         self.check_not_stopped()?;
         input.check_nodes_known()?;
-        let guard = &self.next_state.state().guard;
+        let guard = &self.next_state.guard;
         let is_down_until_return = |health: &ServiceHealth<'_>| {
             health.running == 0
                 && health.unplaced > guard.excused(&health.service.name).unwrap_or(0)
@@ -129,7 +129,7 @@ impl<'s> Planner<'s> {
         self.wait_for_services(&member.address, services, false, left)?;
         // Without a health check, a task counts as running until it fails. And a global service gets
         // its task only a moment after the node accepts one.
-        let (guard, policy) = (&self.next_state.state().guard, input.policy);
+        let (guard, policy) = (&self.next_state.guard, input.policy);
         let is_fresh = |health: &&ServiceHealth<'_>| {
             let name = &health.service.name;
             health.is_guarded()
@@ -151,7 +151,7 @@ impl<'s> Planner<'s> {
 
     /// True if no other update of the wave is open after the steps of this plan so far.
     fn is_last_of_wave(&self, member: &MemberContext<'s>) -> bool {
-        let state = self.next_state.state();
+        let state = &*self.next_state;
         let is_other = |(address, operation): (&Address, &Operation)| {
             *address != member.address
                 && self.input.spec.contains(address)
@@ -175,7 +175,7 @@ impl<'s> Planner<'s> {
         left: Duration,
     ) -> StepResult {
         let updated = self.input.updated_nodes();
-        let guard = &self.next_state.state().guard;
+        let guard = &self.next_state.guard;
         let harm = |health: &ServiceHealth<'_>| {
             let excused = guard.excused(&health.service.name);
             let failure = failure_on_new_nodes(health, updated).filter(|_| excused.is_none());
@@ -208,7 +208,7 @@ impl<'s> Planner<'s> {
             address: address.clone(),
             shortage,
         };
-        self.next_state.stop_disruptions(harm.clone());
+        self.next_state.guard.stopped.get_or_insert(harm.clone());
         Condition::ServiceHarmed(harm)
     }
 
@@ -222,17 +222,17 @@ impl<'s> Planner<'s> {
         }
         let is_idle = self.steps.is_empty()
             && self.input.state.operations.is_empty()
-            && self.input.state.skipped == self.next_state.state().skipped;
+            && self.input.state.skipped == self.next_state.skipped;
         let has_waves = self
             .input
             .state
             .waves()
-            .chain(self.next_state.state().waves())
+            .chain(self.next_state.waves())
             .next()
             .is_some();
         if is_idle
             && !has_waves
-            && self.next_state.state().operations.is_empty()
+            && self.next_state.operations.is_empty()
             && self.input.inventory.complete
         {
             // These can last for weeks, and a consent must not apply to a later change.
@@ -245,7 +245,7 @@ impl<'s> Planner<'s> {
             if self.blocked.is_empty() {
                 self.next_state.forget_guard();
             } else if self.blocked.iter().all(is_lasting) {
-                self.next_state.forget_consent();
+                self.next_state.guard.may_lose.clear();
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::plan::{MemberContext, Planner, Progress, StepResult};
 impl<'s> Planner<'s> {
     /// Returns a machine that the member's own operation has given up, and that still exists.
     pub(crate) fn pending_machine(&self, member: &MemberContext<'s>) -> Option<&'s Machine> {
-        let operation = self.next_state.state().operations.get(&member.address)?;
+        let operation = self.next_state.operations.get(&member.address)?;
         member
             .observed
             .live()
@@ -93,7 +93,7 @@ impl<'s> Planner<'s> {
                 Some(BootReport::DockerFails(_))
             );
             match creation {
-                Some(update) if docker_fails && update.kind == OperationKind::Update => {
+                Some(update) if docker_fails && update.is_update() => {
                     self.count_failure(member, update, WHY)
                 }
                 _ if docker_fails && has_correction && self.check_failures(address).is_ok() => {

@@ -3,7 +3,7 @@
 //! An operation that must wait for long gives back what it holds: its drain, and the managers' turn.
 //! So no two operations wait for each other.
 
-use kit_model::{Address, Availability, Condition, Node, OperationKind, Phase, Role};
+use kit_model::{Address, Availability, Condition, Node, Phase, Role};
 
 use crate::plan::gate::{Cause, Disruption, Harm, refuse};
 use crate::plan::life_cycle::is_former;
@@ -69,7 +69,7 @@ impl<'s> Planner<'s> {
     /// True if the member still serves, and `condition` does not end by itself within seconds.
     fn must_give_way(&self, member: &MemberContext<'s>, condition: &Condition) -> bool {
         let (input, address) = (self.input, &member.address);
-        let Some(operation) = self.next_state.state().operations.get(address) else {
+        let Some(operation) = self.next_state.operations.get(address) else {
             return false;
         };
         let is_voter = input.is_manager(address) || member.group.role == Role::Stateful;
@@ -90,9 +90,9 @@ impl<'s> Planner<'s> {
             | Condition::NeedsOutage
             | Condition::RolloutStuck { .. }
             | Condition::DataAtRisk { .. } => true,
-            Condition::ServiceWouldEnd { .. } => operation.kind == OperationKind::Update,
+            Condition::ServiceWouldEnd { .. } => operation.is_update(),
             Condition::ServiceBudget { .. } => {
-                operation.kind == OperationKind::Update
+                operation.is_update()
                     && operation.availability.is_none()
                     && member
                         .observed
@@ -140,12 +140,7 @@ impl<'s> Planner<'s> {
         {
             self.check_registered(member, machine)?;
         }
-        if self
-            .next_state
-            .state()
-            .operations
-            .contains_key(&member.address)
-        {
+        if self.next_state.operations.contains_key(&member.address) {
             self.end(&member.address);
         }
         Ok(())
@@ -190,9 +185,8 @@ impl<'s> Planner<'s> {
     /// of a node that can return.
     pub(crate) fn give_up(&mut self, address: &Address) {
         let member = self.input.member(address);
-        let is_gone = self.input.inventory.complete
-            && !member.has_volume()
-            && member.observed.newest().is_none();
+        let is_gone =
+            self.input.inventory.complete && !member.has_volume() && !member.observed.has_machine();
         for node in member.observed.nodes.iter() {
             if is_gone || self.has_step(address) {
                 break;

@@ -12,7 +12,7 @@ use crate::observed::NodeHealth;
 use crate::plan::gate::Cause;
 use crate::plan::proposals::service::former_volume;
 use crate::plan::{MemberContext, Planner, Progress, StepResult, outcome_unknown};
-use crate::repair::{self, leader_request, with_boot};
+use crate::repair::{self, with_boot};
 
 impl<'s> Planner<'s> {
     /// Prepares the volume for a new machine. Done once it is free.
@@ -54,7 +54,7 @@ impl<'s> Planner<'s> {
             input.check_absence(input.reconcile_state.volume_absence(address))?;
             if self.has_lost_volume(context) {
                 if !is_replaced {
-                    let is_started = self.next_state.state().operations.contains_key(address);
+                    let is_started = self.next_state.operations.contains_key(address);
                     if is_started && operation.request_hash.is_none() && !operation.stops_machine()
                     {
                         // Other members do not wait until an operator decides.
@@ -108,7 +108,8 @@ impl<'s> Planner<'s> {
             // An approval to rejoin stays: the volume may be from a snapshot that the operator gave
             // up.
             self.next_state
-                .withdraw(&Approval::ReplaceVolume(address.clone()));
+                .approvals
+                .remove(&Approval::ReplaceVolume(address.clone()));
         }
         Ok(if is_former {
             Progress::Sent
@@ -134,7 +135,8 @@ impl<'s> Planner<'s> {
         );
         if volume.ownership.generation >= operation.generation && !is_refused {
             self.next_state
-                .withdraw(&Approval::ReplaceVolume(member.address.clone()));
+                .approvals
+                .remove(&Approval::ReplaceVolume(member.address.clone()));
         }
     }
 
@@ -171,31 +173,7 @@ impl<'s> Planner<'s> {
                 "its volume was deleted before it was ready",
             );
         }
-        let token = Token::of_volume(&input.state.uid, &member.address, operation.generation);
-        if input
-            .reconcile_state
-            .retries
-            .is_lost(&member.address, &token, input.inventory.at)
-        {
-            return self.count_failure(
-                member,
-                operation,
-                "the provider does not list the new volume",
-            );
-        }
-        if self.restore_order(&member.address).is_some() {
-            // Its Swarm state is as old as its data: a manager with an old Raft log could break the
-            // promises of the quorum.
-            self.next_state
-                .approve(Approval::Rejoin(member.address.clone()));
-        }
-        self.add_volume_step(
-            member,
-            &wanted,
-            operation,
-            token,
-            self.input.words("none exists", "it is new in the cluster"),
-        )
+        self.add_volume_step(member, &wanted, operation)
     }
 
     /// Requests a missing volume: the retired one if an operator wants it back, or else a new one.
@@ -204,10 +182,32 @@ impl<'s> Planner<'s> {
         member: &MemberContext<'s>,
         wanted: &VolumeSpec<'_>,
         operation: &Operation,
-        token: Token,
-        why: &str,
     ) -> StepResult {
-        let snapshot = match self.restore_order(&wanted.address) {
+        let input = self.input;
+        let is_own = wanted.address == member.address;
+        let (noun, why) = if is_own {
+            (
+                "volume",
+                input.words("none exists", "it is new in the cluster"),
+            )
+        } else {
+            ("data volume", "it has no data volume")
+        };
+        let token = Token::of_volume(&input.state.uid, &wanted.address, operation.generation);
+        let retries = &input.reconcile_state.retries;
+        if retries.is_lost(&member.address, &token, input.inventory.at) {
+            let why = format!("the provider does not list the new {noun}");
+            return self.count_failure(member, operation, &why);
+        }
+        let restore = self.restore_order(&wanted.address);
+        if is_own && restore.is_some() {
+            // Its Swarm state is as old as its data: a manager with an old Raft log could break the
+            // promises of the quorum.
+            self.next_state
+                .approvals
+                .insert(Approval::Rejoin(member.address.clone()));
+        }
+        let snapshot = match restore {
             Some((VolumeSource::Retired(volume), _)) => {
                 let action = Action::ReturnVolume { volume };
                 return self.add_step(&member.address, action, "an operator wants it back");
@@ -230,7 +230,7 @@ impl<'s> Planner<'s> {
     /// Returns the data that an operator wants for a member, and the first generation of its new
     /// volume.
     pub(crate) fn restore_order(&self, address: &Address) -> Option<(VolumeSource, Generation)> {
-        let approvals = self.next_state.state().approvals.iter();
+        let approvals = self.next_state.approvals.iter();
         approvals
             .filter(|approval| approval.address() == address)
             .find_map(Approval::restoration)
@@ -277,12 +277,8 @@ impl<'s> Planner<'s> {
         let node = gone.ok_or_else(|| Condition::NodeUnknown {
             node: first.id.clone(),
         })?;
-        self.remove_node(
-            &member.address,
-            node,
-            format!("node {} cannot come back", node.id),
-        )?;
-        Ok(Progress::Sent)
+        self.remove_gone_node(&member.address, node)
+            .map(Progress::sent)
     }
 
     /// Creates the missing volume of a running machine.
@@ -313,8 +309,7 @@ impl<'s> Planner<'s> {
             }
         );
         let is_approved = (may_rejoin && self.is_approved(&Approval::Rejoin(address.clone())))
-            || self.is_approved(&Approval::ReplaceVolume(address.clone()))
-            || self.restore_order(address).is_some();
+            || self.gets_other_volume(address);
         if !is_approved {
             return Err(loss);
         }
@@ -362,7 +357,8 @@ impl<'s> Planner<'s> {
             .is_some_and(|operation| self.requests_new_node(member, operation))
         {
             self.next_state
-                .withdraw(&Approval::Rejoin(member.address.clone()));
+                .approvals
+                .remove(&Approval::Rejoin(member.address.clone()));
         }
     }
 
@@ -386,10 +382,9 @@ impl<'s> Planner<'s> {
         if !self.is_approved(&Approval::Rejoin(member.address.clone())) {
             return false;
         }
-        let uid = &self.input.state.uid;
-        let spec = self.input.specs.get(&operation.revision);
         let request =
-            spec.and_then(|spec| leader_request(uid, spec, &member.address, operation.generation));
+            self.input
+                .request(&operation.revision, &member.address, operation.generation);
         let hash = request.map(|request| with_boot(request, |boot| boot.new_node = true).hash);
         hash == operation.request_hash
     }

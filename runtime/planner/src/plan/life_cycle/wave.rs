@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, Batch, Condition, ErrorClass, GroupSpec, Machine, MachineState,
-    Node, NodeState, OperationKind, Phase, Role, Token, UnfinishedMachine,
+    Node, OperationKind, Phase, Role, Token, UnfinishedMachine,
 };
 
 use crate::budget::saturating_count;
@@ -24,7 +24,7 @@ use crate::plan::proposals::groups::{
     MAX_RANGES, concerns_one_member, is_healthy_slot, limit_ranges, ranges,
 };
 use crate::plan::{MemberContext, Planner, Progress, RESERVED_OPERATIONS, StepResult};
-use crate::repair::{self, machine_request};
+use crate::repair::{self};
 use crate::timers::Timer;
 
 /// Slot of a wave with its machines that are not terminated.
@@ -55,10 +55,9 @@ enum Successor {
 impl<'s> WaveSlot<'s> {
     /// The node of its former machine, if that runs.
     fn former_node(&self) -> Option<&'s Node> {
-        self.member.observed.node_of(
-            self.former
-                .filter(|machine| machine.state == MachineState::Running)?,
-        )
+        self.member
+            .observed
+            .node_of(self.former.filter(|machine| machine.is_running())?)
     }
 
     fn has_ready_successor(&self) -> bool {
@@ -146,7 +145,7 @@ impl<'s> Planner<'s> {
     ) {
         let input = self.input;
         let slot = |address: Address| {
-            let member = MemberContext::new(input, group, &address);
+            let member = input.member(&address);
             let is_former = |machine: &&Machine| machine.ownership.generation < wave.generation;
             let former = member
                 .observed
@@ -162,7 +161,7 @@ impl<'s> Planner<'s> {
                 member,
             }
         };
-        let state = self.next_state.state();
+        let state = &*self.next_state;
         let slots: Vec<WaveSlot<'s>> = wave
             .addresses()
             .filter(|address| state.wave_of(address).is_some())
@@ -201,7 +200,7 @@ impl<'s> Planner<'s> {
         {
             if self.input.spec.contains(&member.address) && !is_healthy_slot(member) {
                 self.plan_member(member);
-                has_changed |= self.next_state.state().wave_of(&member.address).is_none();
+                has_changed |= self.next_state.wave_of(&member.address).is_none();
             }
         }
         has_changed
@@ -212,9 +211,8 @@ impl<'s> Planner<'s> {
     fn drain_ending(&mut self, slots: &[WaveSlot<'s>]) -> bool {
         let planned = self.steps.len();
         for slot in slots.iter().filter(|slot| slot.is_ending) {
-            let takes_tasks = |node: &&Node| {
-                node.state == NodeState::Ready && node.availability != Availability::Drain
-            };
+            let takes_tasks =
+                |node: &&Node| node.is_ready() && node.availability != Availability::Drain;
             if let Some(former) = slot
                 .former
                 .filter(|_| slot.former_node().iter().any(takes_tasks))
@@ -238,7 +236,7 @@ impl<'s> Planner<'s> {
             .swarm
             .nodes
             .iter()
-            .filter(|node| node.address.is_none() && node.state == NodeState::Ready);
+            .filter(|node| node.address.is_none() && node.is_ready());
         let mut progress = Progress::Done;
         for (node, claim) in unproven.filter_map(|node| Some((node, node.claim.as_ref()?))) {
             // Any node can make this claim, so the wait is limited.
@@ -246,7 +244,7 @@ impl<'s> Planner<'s> {
             let address = &claim.address;
             if is_own(address) && !input.operation_left(address, limit).is_zero() {
                 if !self.has_step(address) {
-                    self.remove_node(address, node, format!("node {} cannot come back", node.id))?;
+                    self.remove_gone_node(address, node)?;
                 }
                 progress = Progress::Sent;
             }
@@ -371,7 +369,7 @@ impl<'s> Planner<'s> {
         };
         let node = member.observed.node_of(machine);
         match (machine.state, node) {
-            (MachineState::Running, Some(node)) if node.state == NodeState::Ready => {
+            (MachineState::Running, Some(node)) if node.is_ready() => {
                 if self.change_node(member, node)?.is_sent() {
                     return Ok(Successor::Requested);
                 }
@@ -450,9 +448,7 @@ impl<'s> Planner<'s> {
             .specs
             .get(&wave.revision)
             .filter(|spec| self.reproduces_batch(address, spec));
-        let request = spec.and_then(|spec| {
-            machine_request(&input.state.uid, spec, address, wave.generation, token)
-        });
+        let request = spec.and_then(|spec| input.request(&spec.revision, address, wave.generation));
         let Some(request) = request else {
             self.next_state.set_wave_phase(&wave.group, Phase::Undo);
             return Err(Condition::CannotReproduce);
@@ -531,7 +527,7 @@ impl<'s> Planner<'s> {
         let drained = slots
             .iter()
             .filter_map(|slot| Some((&slot.member.address, slot.former_node()?)));
-        let drained = drained.filter(|(_, node)| node.state == NodeState::Ready);
+        let drained = drained.filter(|(_, node)| node.is_ready());
         let last = drained.min_by_key(|(_, node)| input.elapsed(Timer::Emptied, node.id.as_str()));
         if let Some((address, node)) = last {
             let lacks_successors = !slots.iter().all(WaveSlot::has_ready_successor);
@@ -555,7 +551,6 @@ impl<'s> Planner<'s> {
             }
             return Ok(self
                 .next_state
-                .state()
                 .wave_of(&member.address)
                 .map_or(Progress::Sent, |_| Progress::Done));
         };

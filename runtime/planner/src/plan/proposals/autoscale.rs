@@ -84,7 +84,7 @@ impl<'s> Planner<'s> {
     }
 
     fn scaling_of(&self, group: &GroupSpec) -> Scaling {
-        let recorded = self.next_state.state().scaling.get(&group.name);
+        let recorded = self.next_state.scaling.get(&group.name);
         Scaling {
             count: group.count,
             ..recorded.copied().unwrap_or_default()
@@ -100,7 +100,7 @@ impl<'s> Planner<'s> {
     fn add_slots(&mut self, group: &GroupSpec, added: &[u32]) {
         let slots = group.skipped.slots(group.count);
         let skipped = SkippedSlots::between(slots.chain(added.iter().copied()).sorted());
-        if gaps_fit(self.next_state.state(), &group.name, &skipped) {
+        if gaps_fit(&self.next_state, &group.name, &skipped) {
             self.next_state.set_slots(&group.name, skipped);
         }
         let scaling = Scaling {
@@ -121,7 +121,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let can_return = |(address, node): &(&Address, &Node)| {
             address.group() == group.name
-                && node.state == NodeState::Ready
+                && node.is_ready()
                 && input.data().machine_of(node).is_some_and(|machine| {
                     !input.is_given_up(machine) && !input.state.guard.kept.contains_key(&machine.id)
                 })
@@ -344,7 +344,7 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
             for address in template.group.active_nodes() {
                 let nodes = &input.observed.member(&address).nodes;
                 let is_closed_by_hand = input.state.intent(&address).is_none()
-                    && nodes.iter().any(|node| node.state == NodeState::Ready);
+                    && nodes.iter().any(|node| node.is_ready());
                 let is_open = nodes.iter().any(|node| accepts_tasks(node));
                 if is_open || is_closed_by_hand || self.has_failed(&address) {
                     continue;
@@ -380,7 +380,7 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
                 !group.skipped.has_slot(group.count, *slot)
                     && input.state.intent(&address).is_none()
                     && member.nodes.is_empty()
-                    && member.live().next().is_none()
+                    && !member.has_machine()
             };
             let mut slots = own.last().map_or(1, |last| last + 1)..=u32::MAX;
             let slot = slots.find(is_free).unwrap_or(u32::MAX);

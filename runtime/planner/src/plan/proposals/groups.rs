@@ -26,15 +26,15 @@ impl<'s> Planner<'s> {
     /// Plans the next step of each member. Open operations come first, and of those the ones
     /// without a machine: the gate must know whether they are held up.
     pub(crate) fn repair_members(&mut self, group: &'s GroupSpec) {
-        let members = group
-            .members
-            .iter()
-            .map(|address| MemberContext::new(self.input, group, address));
-        let mut members: Vec<_> = members.collect();
+        let mut members = Vec::from_iter(
+            group
+                .members
+                .iter()
+                .map(|address| self.input.member(address)),
+        );
         members.sort_by_cached_key(|member| {
-            self.operation(&member.address).map_or((true, true), |_| {
-                (false, member.observed.newest().is_some())
-            })
+            self.operation(&member.address)
+                .map_or((true, true), |_| (false, member.observed.has_machine()))
         });
         for member in &members {
             self.plan_member(member);
@@ -49,7 +49,7 @@ impl<'s> Planner<'s> {
     }
 
     fn why_outdated(&self, member: &MemberContext<'s>, machine: &Machine) -> Option<Outdated> {
-        let (input, state) = (self.input, self.next_state.state());
+        let (input, state) = (self.input, &*self.next_state);
         input.observed.why_outdated(machine, Some(state), |order| {
             is_in_force(order, input.window_of(member.group))
         })
@@ -72,7 +72,7 @@ impl<'s> Planner<'s> {
     }
 
     pub(crate) fn is_ordered(&self, member: &MemberContext<'s>) -> bool {
-        let state = self.next_state.state();
+        let state = &*self.next_state;
         self.input.observed.is_ordered(&member.address, state)
     }
 
@@ -91,16 +91,14 @@ impl<'s> Planner<'s> {
 
     /// Healthy members with an outdated machine and without an operation.
     pub(crate) fn outdated_members(&self, group: &'s GroupSpec) -> Vec<MemberContext<'s>> {
-        let members = group
-            .addresses()
-            .map(|address| MemberContext::new(self.input, group, &address));
+        let members = self.input.members(group);
         let is_idle = |member: &MemberContext<'s>| {
             self.operation(&member.address).is_none()
                 && self.input.observed.is_healthy(&member.address)
         };
         let mut outdated =
             Vec::from_iter(members.filter(|member| self.is_outdated(member) && is_idle(member)));
-        if !self.next_state.state().maintenance.is_empty() {
+        if !self.next_state.maintenance.is_empty() {
             // Otherwise short windows would never reach the last hosts.
             outdated.sort_by_key(|member| self.last_maintenance(member));
         }
@@ -194,7 +192,7 @@ impl<'s> Planner<'s> {
 
     /// True if this plan changes the slots of a group. The next one creates and removes machines.
     pub(crate) fn has_new_slots(&self, group: &str) -> bool {
-        self.next_state.state().skipped.get(group) != self.input.state.skipped.get(group)
+        self.next_state.skipped.get(group) != self.input.state.skipped.get(group)
     }
 
     /// Forgets the kept machines that work again or are gone, and chooses the slots of each group.
@@ -213,11 +211,11 @@ impl<'s> Planner<'s> {
                 .live_machines()
                 .any(|machine| machine.id == *id && has_failed(machine))
             {
-                self.next_state.forget_machine(id);
+                self.next_state.guard.kept.remove(id);
             }
         }
         for group in input.spec.groups.values() {
-            if let Some(skipped) = input.data().better_slots(group, self.next_state.state()) {
+            if let Some(skipped) = input.data().better_slots(group, &self.next_state) {
                 self.next_state.set_slots(&group.name, skipped);
             }
         }
@@ -237,7 +235,7 @@ impl<'s> Planner<'s> {
                 in_wave += 1;
                 continue;
             }
-            let slot = MemberContext::new(input, group, &address);
+            let slot = input.member(&address);
             let is_idle = batch.is_none() && !is_single;
             let is_ending = slot
                 .observed
@@ -254,12 +252,11 @@ impl<'s> Planner<'s> {
             }
             unfinished.extend(batch.map(|batch| batch.generation));
 
-            let is_empty = is_idle
-                && slot.observed.live().next().is_none()
-                && !state.failures.contains_key(&address);
+            let is_empty =
+                is_idle && !slot.observed.has_machine() && !state.failures.contains_key(&address);
             if is_empty { &mut empty } else { &mut broken }.push(slot);
         }
-        self.next_state.retain_batches(|batch| {
+        self.next_state.batches.retain(|batch| {
             batch.group != group.name
                 || batch.is_wave()
                 || unfinished.contains(&batch.generation)
@@ -331,9 +328,9 @@ impl<'s> Planner<'s> {
             others.sort_by_key(|slot| !self.is_ordered(slot));
             others.truncate(1);
         }
-        let before = self.next_state.state().operations.len();
+        let before = self.next_state.operations.len();
         self.start_updates(&others);
-        if ordinary.is_empty() || self.next_state.state().operations.len() > before {
+        if ordinary.is_empty() || self.next_state.operations.len() > before {
             return Ok(());
         }
         self.start_wave(group, &ordinary)
@@ -375,13 +372,7 @@ impl<'s> Planner<'s> {
             group: group.name.clone(),
             slots: ranges(slots.iter().filter_map(|slot| slot.address.slot())),
 
-            request: leader_request(
-                &input.state.uid,
-                input.specs.get(revision)?,
-                first,
-                generation,
-            )?
-            .hash,
+            request: input.request(revision, first, generation)?.hash,
             request_slot: first.slot()?,
         })
     }
@@ -431,17 +422,15 @@ impl<'s> Planner<'s> {
             self.plan_member(first);
             return Ok(());
         }
-        let Some(spec) = input.specs.get(revision) else {
-            return Ok(());
-        };
         let generation = self.next_state.generation();
-        let request =
-            |address: &Address| leader_request(&input.state.uid, spec, address, generation);
         let Some(batch) = self.new_batch(group, kind, revision, &chosen) else {
             return Ok(());
         };
         self.next_state.start_batch(batch)?;
-        for request in chosen.iter().filter_map(|slot| request(&slot.address)) {
+        for request in chosen
+            .iter()
+            .filter_map(|slot| input.request(revision, &slot.address, generation))
+        {
             let address = request.address.clone();
             let result = self.send_creation(&address, request, "none exists".to_owned());
             self.report(&address, result);
@@ -544,20 +533,16 @@ impl<'s> Planner<'s> {
 
 /// Returns the number of machines in each group, with requested ones that no listing shows yet.
 fn group_sizes<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, usize> {
-    let PlanInput {
-        inventory,
-        reconcile_state,
-        observed,
-        ..
-    } = *input;
-    let live = inventory
+    let live = input
+        .inventory
         .machines
         .iter()
         .filter(|machine| counts(machine))
         .map(|machine| &machine.ownership.address);
-    let requested = reconcile_state
+    let requested = input
+        .reconcile_state
         .unconfirmed()
-        .filter(|address| !observed.member(address).live().any(counts));
+        .filter(|address| !input.observed.member(address).live().any(counts));
     let mut sizes = BTreeMap::new();
     for address in live.chain(requested) {
         *sizes.entry(address.group()).or_default() += 1;

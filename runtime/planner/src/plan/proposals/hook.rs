@@ -101,11 +101,10 @@ impl<'s> Planner<'s> {
     /// Number of machines that may be removed now: none during another change of the group, else
     /// what is left of `max_unavailable`.
     pub(super) fn removable(&self, group: &GroupSpec) -> u32 {
-        let (observed, state) = (&self.input.observed, self.next_state.state());
+        let (observed, state) = (&self.input.observed, &*self.next_state);
         let is_left = |address: &&Address| {
             let member = observed.member(address);
-            address.group() == group.name
-                && (member.live().next().is_some() || !member.nodes.is_empty())
+            address.group() == group.name && (member.has_machine() || !member.nodes.is_empty())
         };
         let is_changing = state
             .operations

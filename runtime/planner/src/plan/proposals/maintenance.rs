@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kit_model::{
     Address, Condition, Generation, GroupSpec, HostWork, Machine, MachineRequest, Maintenance,
-    MaintenanceCause, MaintenanceOrder, Operation, OperationKind, WindowState,
+    MaintenanceCause, MaintenanceOrder, Operation, WindowState,
 };
 
 use crate::plan::facts::wait_until;
@@ -40,7 +40,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         for (target, order) in &input.state.maintenance {
             if !self.is_order_needed(target, order) {
-                self.next_state.end_maintenance(target);
+                self.next_state.maintenance.remove(target);
             }
         }
         // Only hosts are patched.
@@ -70,7 +70,7 @@ impl<'s> Planner<'s> {
             .filter(|address| *address == target || !is_member);
         let is_updated = |address: &Address| {
             let intent = input.state.intent(address);
-            intent.is_some_and(|operation| operation.kind == OperationKind::Update)
+            intent.is_some_and(|operation| operation.is_update())
         };
         // A host that does not answer has no report, so it counts as due.
         let is_due = |address: &Address| {
@@ -94,7 +94,7 @@ impl<'s> Planner<'s> {
 
     /// True if the member's host must be patched or rebooted now.
     pub(crate) fn needs_maintenance(&self, member: &MemberContext<'s>) -> bool {
-        let (input, state) = (self.input, self.next_state.state());
+        let (input, state) = (self.input, &*self.next_state);
         let applies = |order: &MaintenanceOrder| is_in_force(order, input.window_of(member.group));
         member.observed.live().any(|machine| {
             Maintenance::is_due(state, input.spec, input.inventory, machine, applies)
@@ -117,8 +117,8 @@ impl<'s> Planner<'s> {
         member: &MemberContext<'s>,
         operation: &Operation,
     ) -> Option<Maintenance> {
-        let (input, state) = (self.input, self.next_state.state());
-        if operation.kind != OperationKind::Update || state.maintenance.is_empty() {
+        let (input, state) = (self.input, &*self.next_state);
+        if !operation.is_update() || state.maintenance.is_empty() {
             return None;
         }
         let done = self.last_maintenance(member);

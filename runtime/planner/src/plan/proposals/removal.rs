@@ -75,11 +75,7 @@ impl<'s> Planner<'s> {
         for (address, operation) in &input.state.operations {
             let observed = input.observed.member(address);
             let is_unused = observed.machines.is_empty() && observed.nodes.is_empty();
-            let is_resource = input
-                .spec
-                .resources
-                .iter()
-                .any(|resource| resource.address == *address);
+            let is_resource = input.spec.resource(address).is_some();
             let is_in_service = input.spec.group_of(address).is_some()
                 && self.service_member(&input.member(address)).is_some();
             if is_unused && !is_resource && !is_in_service && !input.spec.contains(address) {
@@ -100,7 +96,7 @@ impl<'s> Planner<'s> {
                 .filter(|address| !input.spec.contains(address))
             {
                 // A machine that this plan terminates needs its operation.
-                if self.next_state.state().operations.contains_key(&address) {
+                if self.next_state.operations.contains_key(&address) {
                     continue;
                 }
                 if let Err(condition) = self.check_creation_is_known(&address, batch.generation) {
@@ -133,7 +129,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let exists = |address: &&Address| {
             let observed = input.observed.member(address);
-            let is_left = observed.live().next().is_some() || !observed.nodes.is_empty();
+            let is_left = observed.has_machine() || !observed.nodes.is_empty();
             is_selected(address) && (is_left || input.state.operations.contains_key(*address))
         };
 
@@ -166,7 +162,7 @@ impl<'s> Planner<'s> {
         {
             return self.undo(member);
         }
-        let has_machine = member.observed.newest().is_some();
+        let has_machine = member.observed.has_machine();
         match member.observed.nodes.iter().find(|node| node.may_vote()) {
             Some(voter) if member.is_manager() => return self.demote_removed(member, voter),
             Some(voter)
@@ -223,7 +219,7 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         self.end(address);
-        self.next_state.reset_failures(address);
+        self.next_state.failures.remove(address);
         Ok(())
     }
 

@@ -192,7 +192,7 @@ pub(crate) fn former_volume(volume: &Volume) -> Condition {
 impl<'s> Planner<'s> {
     /// Returns the members of a group's service in the next cluster state.
     fn members_of(&self, group: &GroupSpec) -> Option<&BTreeMap<String, ServiceMember>> {
-        self.next_state.state().services.get(&group.name)
+        self.next_state.services.get(&group.name)
     }
 
     /// Plans the next steps of a stateful service.
@@ -200,7 +200,7 @@ impl<'s> Planner<'s> {
         self.record_members(group);
         self.order_removal(group);
         for address in &group.members {
-            let context = MemberContext::new(self.input, group, address);
+            let context = self.input.member(address);
             if self.service_member(&context).is_some() || self.check_not_paused(address).is_err() {
                 self.plan_member(&context);
             } else {
@@ -256,7 +256,8 @@ impl<'s> Planner<'s> {
                 .iter()
                 .filter(|address| !returns || has_data(address));
             let members = first.filter_map(member).collect();
-            return self.next_state.set_service(&group.name, members);
+            self.next_state.services.insert(group.name.clone(), members);
+            return;
         };
         let mut members = members.clone();
         if members
@@ -294,7 +295,7 @@ impl<'s> Planner<'s> {
                 member.stage = ServiceStage::Joined;
             }
         }
-        self.next_state.set_service(&group.name, members);
+        self.next_state.services.insert(group.name.clone(), members);
     }
 
     /// True if no machine was ever requested for a first member of a service.
@@ -323,8 +324,7 @@ impl<'s> Planner<'s> {
             return;
         }
         let mut members = members.clone();
-        if let Some(removal) =
-            next_removal(self.next_state.state(), group, &self.input.swarm.services)
+        if let Some(removal) = next_removal(&self.next_state, group, &self.input.swarm.services)
             && !self.may_be_joining(&removal)
             && let Some(member) = removal
                 .address
@@ -349,7 +349,7 @@ impl<'s> Planner<'s> {
                 .values_mut()
                 .for_each(|member| member.removed_by = None);
         }
-        self.next_state.set_service(&group.name, members);
+        self.next_state.services.insert(group.name.clone(), members);
     }
 
     /// True if a script may still add a member to its service, with orders from before the revision.
@@ -376,48 +376,36 @@ impl<'s> Planner<'s> {
     /// Records that a member joins its service, or joins it again because its data is lost. If no
     /// other one has data, it starts the service.
     pub(crate) fn join_service(&mut self, context: &MemberContext<'s>, since: Generation) {
-        let (Some(members), Some(id)) = (
-            self.members_of(context.group),
-            context.address.within_group(),
-        ) else {
-            return;
-        };
-        let Some(ip) = context.member.and_then(|member| member.ip) else {
-            return;
-        };
-        let mut members = members.clone();
-        let has_data = self.others_have_data(context);
-        let stage = if has_data {
+        let stage = if self.others_have_data(context) {
             ServiceStage::Joining
         } else {
             ServiceStage::First
         };
-        members.insert(
-            id.to_owned(),
-            ServiceMember {
-                ip,
-                since,
-                stage,
-                removed_by: None,
-            },
-        );
-        self.next_state.set_service(&context.group.name, members);
+        if let Some(members) = self.next_state.services.get_mut(&context.group.name)
+            && let Some(id) = context.address.within_group()
+            && let Some(ip) = context.member.and_then(|member| member.ip)
+        {
+            members.insert(
+                id.to_owned(),
+                ServiceMember {
+                    ip,
+                    since,
+                    stage,
+                    removed_by: None,
+                },
+            );
+        }
     }
 
     /// Records that a member does not join its service, because an operator gave it a volume with
     /// data.
     pub(crate) fn keep_service_data(&mut self, context: &MemberContext<'s>) {
-        let Some(mut members) = self.members_of(context.group).cloned() else {
-            return;
-        };
-        if let Some(member) = context
-            .address
-            .within_group()
-            .and_then(|id| members.get_mut(id))
+        if let Some(members) = self.next_state.services.get_mut(&context.group.name)
+            && let Some(id) = context.address.within_group()
+            && let Some(member) = members.get_mut(id)
         {
             member.stage = ServiceStage::Joined;
         }
-        self.next_state.set_service(&context.group.name, members);
     }
 
     /// True if another member has the data of the service.
@@ -516,7 +504,7 @@ impl<'s> Planner<'s> {
     /// Repairs the members that the revision removes, as long as no other member can take them out of
     /// the service. Those that stay may need their votes.
     fn repair_leaving_members(&mut self, group: &'s GroupSpec) {
-        let (input, state) = (self.input, self.next_state.state());
+        let (input, state) = (self.input, &*self.next_state);
         let by = next_removal(state, group, &input.swarm.services).map(|removal| removal.by);
         let leaving = Vec::from_iter(
             leaving_service_members(state, input.spec)

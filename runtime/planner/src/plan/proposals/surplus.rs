@@ -4,8 +4,7 @@
 use std::cmp::Reverse;
 
 use kit_model::{
-    Action, Condition, Machine, MachineState, NodeState, OperationKind, Phase, Role,
-    UnfinishedMachine, Volume,
+    Action, Condition, Machine, MachineState, OperationKind, Phase, Role, UnfinishedMachine, Volume,
 };
 
 use crate::plan::gate::{Cause, Disruption, Harm};
@@ -89,11 +88,11 @@ impl<'s> Planner<'s> {
             let node = member.observed.node_of(machine);
             let generation = machine.ownership.generation;
             let is_wanted = trusts_successors && wanted == Some(&machine.ownership.content);
-            let runs = machine.state == MachineState::Running;
+            let runs = machine.is_running();
             (
                 machine.state != MachineState::ShuttingDown,
                 holder == Some(&machine.id),
-                runs && node.is_some_and(|node| node.state == NodeState::Ready),
+                runs && node.is_some_and(|node| node.is_ready()),
                 (runs, node.is_some()),
                 is_wanted.then_some(generation),
                 Reverse(generation),
@@ -137,7 +136,6 @@ impl<'s> Planner<'s> {
         }
         if self
             .next_state
-            .state()
             .operations
             .get(address)
             .is_none_or(|operation| operation.kind == OperationKind::Repair)

@@ -11,9 +11,7 @@ impl SimCloud {
     /// Boots a running machine as soon as its volume is attached.
     pub(super) fn begin_boot(&mut self, key: Key) {
         let now = self.now;
-        let Some(machine) = self.machines.get_mut(&key) else {
-            return;
-        };
+        let machine = self.machine_mut(key);
         machine.boots += 1;
         machine.booted = false;
         machine.broken = None;
@@ -35,7 +33,7 @@ impl SimCloud {
     }
 
     pub(super) fn machine_booted(&mut self, key: Key, boots: u32) {
-        let Some(machine) = self.machines.get_mut(&key) else {
+        let Some(machine) = self.machines.get(&key) else {
             return;
         };
         if machine.state != MachineState::Running || machine.boots != boots || machine.booted {
@@ -46,9 +44,7 @@ impl SimCloud {
             return;
         }
         let (finding, disk) = self.classify(key);
-        let Some(machine) = self.machines.get_mut(&key) else {
-            return;
-        };
+        let machine = self.machine_mut(key);
         machine.booted = true;
         machine.engine = if matches!(finding, BootReport::Refused(_)) {
             Engine::Dead
@@ -81,10 +77,8 @@ impl SimCloud {
     fn classify(&mut self, key: Key) -> (BootReport, Option<DiskSwarm>) {
         let new_node = |reason| (BootReport::NewNode(reason), None);
         let refused = |why| (BootReport::Refused(why), None);
-        let Some(machine) = self.machines.get(&key) else {
-            return new_node(NewNodeReason::NoState);
-        };
-        let boot = machine.boot.clone();
+        let machine = &self.machines[&key];
+        let boot = &machine.boot;
         let disk = if boot.has_volume {
             let attached_volume = self
                 .attached_volume(key)
@@ -120,11 +114,7 @@ impl SimCloud {
             }
             if boot.new_node && volume.disk.discarded_by != Some(boot.generation) {
                 let erased = volume.disk.swarm.take().map(|disk| disk.node);
-                if let Some(entry) = self
-                    .swarm
-                    .as_ref()
-                    .zip(erased)
-                    .and_then(|(swarm, node)| swarm.entries.get(&node))
+                if let Some(entry) = erased.and_then(|node| self.swarm.entries.get(&node))
                     // Kit cannot know that a node with a false claim has followed its order already.
                     && entry.false_claim.is_none()
                 {
@@ -139,7 +129,8 @@ impl SimCloud {
         } else {
             machine.root.clone()
         };
-        let (Some(disk), Some(swarm)) = (disk, &self.swarm) else {
+        let swarm = &self.swarm;
+        let Some(disk) = disk else {
             return new_node(NewNodeReason::NoState);
         };
         if disk.expired {
@@ -158,9 +149,7 @@ impl SimCloud {
     /// this requires that the machine was created as a new node. A machine without manager
     /// addresses is not part of the Swarm.
     pub(super) fn may_join(&self, key: Key) -> bool {
-        let Some(machine) = self.machines.get(&key) else {
-            return false;
-        };
+        let machine = &self.machines[&key];
         if machine.boot.manager_ips.is_empty() || machine.boot.data.is_some() {
             return false;
         }
@@ -172,23 +161,18 @@ impl SimCloud {
 
     /// Writes or erases the Swarm state on the machine's volume or root disk.
     pub(crate) fn write_disk(&mut self, key: Key, state: Option<DiskSwarm>) {
-        let Some(machine) = self.machines.get(&key) else {
-            return;
-        };
-        if machine.boot.has_volume {
-            let address = machine.boot.address.clone();
-            if let Some(volume) = self
-                .attached_volume(key)
-                .and_then(|volume| self.volumes.get_mut(&volume))
-            {
-                if volume.ownership.address != address {
-                    self.history
-                        .violated("I18", format!("{address} keeps its state on {}", volume.id));
-                }
-                volume.disk.swarm = state;
+        let boot = &self.machines[&key].boot;
+        if !boot.has_volume {
+            self.machine_mut(key).root = state;
+        } else if let Some(volume) = self
+            .attached_volume(key)
+            .and_then(|volume| self.volumes.get_mut(&volume))
+        {
+            if volume.ownership.address != boot.address {
+                let what = format!("{} keeps its state on {}", boot.address, volume.id);
+                self.history.violated("I18", what);
             }
-        } else if let Some(machine) = self.machines.get_mut(&key) {
-            machine.root = state;
+            volume.disk.swarm = state;
         }
         self.touch();
     }

@@ -34,8 +34,6 @@ pub enum CloudFault {
     Isolate(Address),
     /// Restores the machine's network.
     Mend(Address),
-    /// Restores the network of all machines.
-    MendAll,
     /// Erases the member's disk, which takes effect at the next boot.
     WipeDisk(Address),
     /// Deletes the member's volume.
@@ -83,41 +81,21 @@ pub(super) struct CloudFaults {
     pub(super) partial_listings: u32,
 }
 
-/// Failed fault injection.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{why}")]
-pub struct CloudFaultError {
-    pub why: String,
-}
-
-fn start_docker(machine: &mut SimMachine) {
-    if machine.may_run_engine() {
-        machine.engine = Engine::Up;
-    }
-}
-
-fn cannot(why: String) -> CloudFaultError {
-    CloudFaultError { why }
-}
-
 impl SimCloud {
     /// Applies a fault or a repair.
     ///
     /// # Errors
     /// When its target does not exist, or is in the wrong state.
-    pub fn inject(&mut self, fault: &CloudFault, now: Timestamp) -> Result<(), CloudFaultError> {
-        self.advance(now);
+    pub fn inject(&mut self, fault: &CloudFault) -> Result<(), String> {
         self.touch();
         match fault {
             CloudFault::Kill(address) => {
                 // Of a slot with a successor, either machine may be hit.
-                let oldest = self
-                    .live_machines_at(address)
-                    .next()
-                    .filter(|_| self.now.as_millis().is_multiple_of(2));
-                let key = oldest
-                    .and_then(|it| crate::records::machine_key(&it.id))
-                    .map_or_else(|| self.machine_at(address), Ok)?;
+                let oldest = self.live_keys_at(address).next();
+                let key = match oldest {
+                    Some(oldest) if self.now.as_millis().is_multiple_of(2) => oldest,
+                    _ => self.machine_at(address)?,
+                };
                 if self.state_of(key) != Some(MachineState::ShuttingDown) {
                     self.terminate_machine(key);
                 }
@@ -144,27 +122,15 @@ impl SimCloud {
                 self.move_to_island(key, key.max(1), true);
             }
             CloudFault::Mend(address) => self.mend(self.machine_at(address)?),
-            CloudFault::MendAll => {
-                let keys: Vec<Key> = self
-                    .machines
-                    .iter()
-                    .filter(|(_, machine)| machine.is_cut_off() || machine.cloud_cut)
-                    .map(|(key, _)| *key)
-                    .collect();
-                keys.into_iter().for_each(|key| self.mend(key));
-            }
             CloudFault::WipeDisk(address) => self.wipe_disk(address)?,
             CloudFault::LoseVolume(address) => self.lose_volume(address)?,
             CloudFault::ExpireCertificate(address) => self.expire_certificate(address)?,
             CloudFault::RotateCa => self.rotate_ca(),
-            CloudFault::RejoinWiped(address) => {
-                self.rejoin_wiped(self.running_at(address)?)
-                    .map_err(cannot)?;
-            }
+            CloudFault::RejoinWiped(address) => self.rejoin_wiped(self.running_at(address)?)?,
             CloudFault::Impersonate(address) => self.impersonate(address)?,
             CloudFault::ByHand(address, change) => {
                 let key = self.machine_at(address)?;
-                let refused = || cannot(format!("Docker refuses to change the node of {address}"));
+                let refused = || format!("Docker refuses to change the node of {address}");
                 self.change_by_hand(key, *change).ok_or_else(refused)?;
             }
             CloudFault::FailDocker(address) => {
@@ -173,11 +139,15 @@ impl SimCloud {
                 });
             }
             CloudFault::StartDocker(address) => {
-                self.with_machine(self.running_at(address)?, start_docker);
+                self.with_machine(self.running_at(address)?, |machine| {
+                    if machine.may_run_engine() {
+                        machine.engine = Engine::Up;
+                    }
+                });
             }
             CloudFault::UnmanagedResource(ip) => {
                 if self.ips.contains_key(ip) {
-                    return Err(cannot(format!("{ip} is already in use")));
+                    return Err(format!("{ip} is already in use"));
                 }
                 self.ips.insert(
                     *ip,
@@ -203,43 +173,9 @@ impl SimCloud {
         Ok(())
     }
 
-    /// Stops Docker on `via`, as a controller does to transfer the leadership.
-    ///
-    /// # Errors
-    /// When the machine does not run.
-    pub fn stop_engine(&mut self, via: &Address, now: Timestamp) -> Result<(), String> {
-        self.change_engine(via, now, |machine| machine.engine = Engine::Dead)
-    }
-
-    /// Starts Docker on `via`, as the machine's supervisor does. No effect if it runs.
-    ///
-    /// # Errors
-    /// When the machine does not run.
-    pub fn start_engine(&mut self, via: &Address, now: Timestamp) -> Result<(), String> {
-        self.change_engine(via, now, start_docker)
-    }
-
-    fn change_engine(
-        &mut self,
-        via: &Address,
-        now: Timestamp,
-        change: fn(&mut SimMachine),
-    ) -> Result<(), String> {
-        self.advance(now);
-        let Some(key) = self.machine_of(via).filter(|_| self.machine_runs(via)) else {
-            return Err(format!("the machine of {via} is not running"));
-        };
-        self.with_machine(key, change);
-        Ok(())
-    }
-
-    fn expire_certificate(&mut self, address: &Address) -> Result<(), CloudFaultError> {
+    fn expire_certificate(&mut self, address: &Address) -> Result<(), String> {
         let disk = self.swarm_state(self.volume_of_member(address), self.machine_of(address));
-        let missing = || {
-            cannot(format!(
-                "the disk of {address} does not contain Swarm state"
-            ))
-        };
+        let missing = || format!("the disk of {address} does not contain Swarm state");
         disk.ok_or_else(missing)?.expired = true;
         // The other nodes reject it immediately.
         if let Some(key) = self.machine_of(address) {
@@ -248,12 +184,12 @@ impl SimCloud {
         Ok(())
     }
 
-    fn impersonate(&mut self, address: &Address) -> Result<(), CloudFaultError> {
-        let key = self.machine_at(address)?;
-        let claim = self.machines.get(&key).map(|machine| Claim {
-            address: machine.ownership.address.clone(),
-            generation: machine.ownership.generation,
-        });
+    fn impersonate(&mut self, address: &Address) -> Result<(), String> {
+        let ownership = &self.machines[&self.machine_at(address)?].ownership;
+        let claim = Claim {
+            address: ownership.address.clone(),
+            generation: ownership.generation,
+        };
         // A node reports its labels over its connection to the managers.
         let is_worker = |machine: &&SimMachine| {
             machine.engine_runs() && machine.broken.is_none() && !machine.boot.manager
@@ -263,40 +199,30 @@ impl SimCloud {
             .values()
             .filter(is_worker)
             .find_map(|machine| machine.node);
-        let entry = self
-            .swarm
-            .as_mut()
-            .zip(worker)
-            .and_then(|(swarm, worker)| swarm.entries.get_mut(&worker));
-        let entry = entry.ok_or_else(|| cannot("the Swarm has no running worker".to_owned()))?;
-        entry.false_claim = claim;
+        let entry = worker.and_then(|worker| self.swarm.entries.get_mut(&worker));
+        entry.ok_or("the Swarm has no running worker")?.false_claim = Some(claim);
         Ok(())
     }
 
-    fn machine_at(&self, address: &Address) -> Result<Key, CloudFaultError> {
+    fn machine_at(&self, address: &Address) -> Result<Key, String> {
         self.machine_of(address)
-            .ok_or_else(|| cannot(format!("{address} has no running or stopped machine")))
+            .ok_or_else(|| format!("{address} has no running or stopped machine"))
     }
 
-    fn running_at(&self, address: &Address) -> Result<Key, CloudFaultError> {
+    fn running_at(&self, address: &Address) -> Result<Key, String> {
         self.in_state(address, MachineState::Running)
     }
 
-    fn in_state(&self, address: &Address, state: MachineState) -> Result<Key, CloudFaultError> {
+    fn in_state(&self, address: &Address, state: MachineState) -> Result<Key, String> {
         let key = self.machine_at(address)?;
-        match self.state_of(key) {
-            Some(actual) if actual == state => Ok(key),
-            Some(actual) => Err(cannot(format!(
-                "the machine of {address} is in state {actual:?}"
-            ))),
-            None => Err(cannot(format!("{address} has no machine"))),
+        match self.machines[&key].state {
+            actual if actual == state => Ok(key),
+            actual => Err(format!("the machine of {address} is in state {actual:?}")),
         }
     }
 
     fn with_machine(&mut self, key: Key, change: impl FnOnce(&mut SimMachine)) {
-        if let Some(machine) = self.machines.get_mut(&key) {
-            change(machine);
-        }
+        change(self.machine_mut(key));
         self.update_node(key);
     }
 
@@ -312,24 +238,21 @@ impl SimCloud {
     }
 
     fn mend(&mut self, key: Key) {
-        let home = self.machines.get(&key).map_or(0, |machine| machine.home);
-        self.move_to_island(key, home, false);
+        self.move_to_island(key, self.machines[&key].home, false);
         self.extend_claim(key);
         self.update_raft();
         self.retry_uncommitted(key);
         self.retry_joins();
     }
 
-    fn wipe_disk(&mut self, address: &Address) -> Result<(), CloudFaultError> {
-        if let Some(volume) = self.volume_of_member(address) {
-            if let Some(volume) = self.volumes.get_mut(&volume) {
-                volume.disk = Disk::default();
+    fn wipe_disk(&mut self, address: &Address) -> Result<(), String> {
+        let volume = self.volume_of_member(address);
+        match volume.and_then(|volume| self.volumes.get_mut(&volume)) {
+            Some(volume) => volume.disk = Disk::default(),
+            None => {
+                let key = self.machine_at(address)?;
+                self.machine_mut(key).root = None;
             }
-            return Ok(());
-        }
-        let key = self.machine_at(address)?;
-        if let Some(machine) = self.machines.get_mut(&key) {
-            machine.root = None;
         }
         Ok(())
     }
@@ -352,10 +275,10 @@ impl SimCloud {
         }
     }
 
-    fn lose_volume(&mut self, address: &Address) -> Result<(), CloudFaultError> {
+    fn lose_volume(&mut self, address: &Address) -> Result<(), String> {
         let volume = self
             .volume_of_member(address)
-            .ok_or_else(|| cannot(format!("{address} has no volume")))?;
+            .ok_or_else(|| format!("{address} has no volume"))?;
         let lost = self.volumes.remove(&volume);
         if let Some(SimVolumeState::Attached(machine)) = lost.map(|volume| volume.state) {
             self.with_machine(machine, |machine| {
@@ -367,7 +290,7 @@ impl SimCloud {
     }
 
     fn rotate_ca(&mut self) {
-        let Some(swarm) = &mut self.swarm else { return };
+        let swarm = &mut self.swarm;
         swarm.ca += 1;
         let ca = swarm.ca;
         // Connected nodes get new certificates immediately.
@@ -378,16 +301,7 @@ impl SimCloud {
             .filter_map(|entry| entry.machine)
             .collect();
         for key in present {
-            let has_volume = self
-                .machines
-                .get(&key)
-                .is_some_and(|machine| machine.boot.has_volume);
-            let disk = if has_volume {
-                self.swarm_state(self.attached_volume(key), None)
-            } else {
-                self.swarm_state(None, Some(key))
-            };
-            if let Some(disk) = disk {
+            if let Some(disk) = self.swarm_state(self.attached_volume(key), Some(key)) {
                 disk.ca = ca;
             }
         }

@@ -29,21 +29,10 @@ impl SimCloud {
     }
 
     /// Claims a cluster name. If it is already claimed, the existing claim is returned.
-    pub fn claim_cluster(
-        &mut self,
-        cluster: &str,
-        uid: ClusterUid,
-        now: Timestamp,
-    ) -> ClusterClaim {
-        self.advance(now);
-        if let Some(cluster_claim) = self.claims.get(cluster) {
-            return cluster_claim.clone();
-        }
+    pub fn claim_cluster(&mut self, cluster: &str, uid: ClusterUid) -> ClusterClaim {
         self.touch();
-        let cluster_claim = ClusterClaim { uid };
-        self.claims
-            .insert(cluster.to_owned(), cluster_claim.clone());
-        cluster_claim
+        let claim = self.claims.entry(cluster.to_owned());
+        claim.or_insert(ClusterClaim { uid }).clone()
     }
 
     /// Releases a cluster name, unless another cluster has claimed it.
@@ -54,9 +43,7 @@ impl SimCloud {
         &mut self,
         cluster: &str,
         uid: &ClusterUid,
-        now: Timestamp,
     ) -> Result<(), ProviderError> {
-        self.advance(now);
         match self.claims.get(cluster) {
             None => Ok(()),
             Some(cluster_claim) if cluster_claim.uid == *uid => {
@@ -82,9 +69,7 @@ impl SimCloud {
         uid: &ClusterUid,
         ips: &[IpAddr],
         at: Now,
-        now: Timestamp,
     ) -> Result<Inventory, ProviderError> {
-        self.advance(now);
         self.check_reachable(from)?;
         let now = self.now;
         if now < self.faults.throttled_until {
@@ -103,15 +88,13 @@ impl SimCloud {
         let is_listed = |key: Key| complete || mix(key ^ draws) % 100 >= MISSING_PERCENT;
         // True if a change at `since` is not visible in listings yet.
         let lag = |key: Key, since: Timestamp| now < self.visible_at(key, since);
-        let listed_machines = self
+        let machines = self
             .machines
             .iter()
             .filter(|(key, machine)| {
                 machine.ownership.uid == *uid && is_listed(**key) && !lag(**key, machine.created_at)
             })
             .map(|(key, machine)| listed_machine(machine, now, lag(*key, machine.since)));
-        let mut machines = Vec::with_capacity(self.machines.len());
-        machines.extend(listed_machines);
         let volumes = |retired: bool| {
             let found = self.volumes.iter().filter(move |(key, volume)| {
                 let ours = volume.ownership.uid == *uid && volume.retired == retired;
@@ -139,7 +122,7 @@ impl SimCloud {
             })
         });
         Ok(Inventory {
-            machines,
+            machines: machines.collect(),
             unfinished: self.unfinished_machines().collect(),
             volumes: volumes(false),
             retired: volumes(true),
@@ -319,9 +302,7 @@ impl SimCloud {
         &mut self,
         uid: &ClusterUid,
         address: &Address,
-        now: Timestamp,
     ) -> Result<(), ProviderError> {
-        self.advance(now);
         if self
             .resources
             .get(address)
@@ -352,9 +333,7 @@ impl SimCloud {
         &mut self,
         uid: &ClusterUid,
         volume: &VolumeId,
-        now: Timestamp,
     ) -> Result<(), ProviderError> {
-        self.advance(now);
         let found = volume_key(volume).zip(self.volume(volume));
         let Some((key, found)) = found.filter(|(_, found)| found.ownership.uid == *uid) else {
             return Err(ProviderError::new(

@@ -1,7 +1,6 @@
 //! Lifecycle of machines and volumes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use kit_graph::Value;
 use kit_model::{Address, ClusterUid, MachineRequest, MachineState, OwnershipTags, Timestamp};
@@ -12,14 +11,25 @@ use crate::records::{
 };
 
 impl SimCloud {
-    /// Returns the newest machine of `member` that is not terminated.
+    /// Returns the key of [`Self::newest_machine`].
     pub(crate) fn machine_of(&self, member: &Address) -> Option<Key> {
-        let keys = self.by_address.get(member)?;
-        keys.iter().copied().rfind(|key| self.is_live(*key))
+        self.live_keys_at(member).next_back()
     }
 
-    /// Returns the record of [`Self::machine_of`].
-    pub(crate) fn newest_machine(&self, member: &Address) -> Option<&SimMachine> {
+    /// Returns the machines of `address` that are not terminated, the oldest first.
+    pub(super) fn live_keys_at(&self, address: &Address) -> impl DoubleEndedIterator<Item = Key> {
+        let keys = self.by_address.get(address).map_or(&[][..], Vec::as_slice);
+        keys.iter().copied().filter(|key| self.is_live(*key))
+    }
+
+    /// Returns a machine that is known to be listed.
+    pub(crate) fn machine_mut(&mut self, key: Key) -> &mut SimMachine {
+        self.machines.get_mut(&key).expect("the machine is listed")
+    }
+
+    /// Returns the newest machine of `member` that is not terminated.
+    #[must_use]
+    pub fn newest_machine(&self, member: &Address) -> Option<&SimMachine> {
         self.machines.get(&self.machine_of(member)?)
     }
 
@@ -44,7 +54,7 @@ impl SimCloud {
         request: &MachineRequest,
         ip: Option<std::net::IpAddr>,
         home: u64,
-    ) -> Key {
+    ) {
         let key = self.next_key();
         let machine = SimMachine {
             id: machine_id(key),
@@ -86,15 +96,14 @@ impl SimCloud {
             self.ips.insert(ip, IpHolder::Machine(key));
         }
         self.schedule_with_jitter(self.settings.pending_time, Timer::MachineRuns(key));
-        key
     }
 
     pub(super) fn set_state(&mut self, key: Key, state: MachineState) {
-        if let Some(machine) = self.machines.get_mut(&key) {
-            machine.before = Some(machine.state);
-            machine.state = state;
-            machine.since = self.now;
-        }
+        let now = self.now;
+        let machine = self.machine_mut(key);
+        machine.before = Some(machine.state);
+        machine.state = state;
+        machine.since = now;
         self.touch();
     }
 
@@ -131,18 +140,15 @@ impl SimCloud {
 
     /// Ends all processes of the machine.
     fn power_off(&mut self, key: Key) {
-        if let Some(machine) = self.machines.get_mut(&key) {
-            machine.engine = Engine::Off;
-            machine.booted = false;
-            machine.frozen = false;
-            machine.finding = None;
-        }
+        let machine = self.machine_mut(key);
+        machine.engine = Engine::Off;
+        machine.booted = false;
+        machine.frozen = false;
+        machine.finding = None;
         self.update_node(key);
         // After a start it is a follower.
-        if let Some(swarm) = &mut self.swarm {
-            swarm.stale_leaders.remove(&key);
-            swarm.waiting.remove(&key);
-        }
+        self.swarm.stale_leaders.remove(&key);
+        self.swarm.waiting.remove(&key);
     }
 
     pub(super) fn machine_stopped(&mut self, key: Key) {
@@ -152,24 +158,16 @@ impl SimCloud {
     }
 
     pub(super) fn machine_terminated(&mut self, key: Key) {
-        let Some(machine) = self
-            .machines
-            .get(&key)
-            .filter(|machine| machine.state == MachineState::ShuttingDown)
-        else {
-            return;
-        };
-        if let Some(ip) = machine.ip
-            && self.ips.get(&ip) == Some(&IpHolder::Machine(key))
-        {
+        // Until now the machine has kept its IP address, and no other state could follow.
+        if let Some(ip) = self.machines[&key].ip {
             self.ips.remove(&ip);
         }
         self.set_state(key, MachineState::Terminated);
-        self.live_machines = self.live_machines.saturating_sub(1);
+        self.live_machines -= 1;
         for volume in self.volumes_on(key) {
             // The other ones stay attached until a forced detach.
             if self.random.chance(self.settings.freed_permille) {
-                self.detach(volume, key);
+                self.begin_volume_change(volume, SimVolumeState::Detaching(key));
             }
         }
         self.schedule(self.settings.forget_after, Timer::MachineForgotten(key));
@@ -191,12 +189,7 @@ impl SimCloud {
         self.touch();
     }
 
-    pub(super) fn add_volume(
-        &mut self,
-        ownership: OwnershipTags,
-        size: Option<&str>,
-        disk: Disk,
-    ) -> Key {
+    pub(super) fn add_volume(&mut self, ownership: OwnershipTags, size: Option<&str>, disk: Disk) {
         let key = self.next_key();
         let volume = SimVolume {
             id: volume_id(key),
@@ -213,7 +206,6 @@ impl SimCloud {
         };
         self.volumes.insert(key, volume);
         self.schedule_with_jitter(self.settings.volume_time, Timer::VolumeSettles(key, 0));
-        key
     }
 
     fn set_volume_state(&mut self, key: Key, state: SimVolumeState) {
@@ -225,28 +217,14 @@ impl SimCloud {
         self.touch();
     }
 
-    pub(super) fn attach(&mut self, volume: Key, machine: Key) {
-        self.begin_volume_change(
-            volume,
-            SimVolumeState::Attaching(machine),
-            self.settings.attach_time,
-        );
-    }
-
-    pub(super) fn detach(&mut self, volume: Key, machine: Key) {
-        self.begin_volume_change(
-            volume,
-            SimVolumeState::Detaching(machine),
-            self.settings.detach_time,
-        );
-    }
-
-    fn begin_volume_change(&mut self, key: Key, state: SimVolumeState, base: Duration) {
-        let duration = self.jitter(base);
+    /// Starts to attach or to detach a volume.
+    pub(super) fn begin_volume_change(&mut self, key: Key, state: SimVolumeState) {
+        let time = match state {
+            SimVolumeState::Attaching(_) => self.settings.attach_time,
+            _ => self.settings.detach_time,
+        };
         self.set_volume_state(key, state);
-        if let Some(turn) = self.volumes.get(&key).map(|volume| volume.turn) {
-            self.schedule(duration, Timer::VolumeSettles(key, turn));
-        }
+        self.schedule_with_jitter(time, Timer::VolumeSettles(key, self.volumes[&key].turn));
     }
 
     pub(super) fn volume_settles(&mut self, key: Key, turn: u32) {

@@ -16,8 +16,8 @@ use std::time::Duration;
 use kit_model::{Address, ClusterClaim, Generation, Timestamp, Token, millis};
 use serde::{Deserialize, Serialize};
 
+pub use faults::CloudFault;
 pub(crate) use faults::EXPIRED;
-pub use faults::{CloudFault, CloudFaultError};
 pub use services::ServiceDisk;
 pub use steps::CallStep;
 pub use truth::{SimNode, Violation};
@@ -34,8 +34,8 @@ use truth::History;
 
 /// Simulated cloud with one cluster and its Swarm.
 ///
-/// It has no clock: every request has its time. The same seed and the same requests give the same
-/// state.
+/// It has no clock: only [`Self::advance`] lets time pass. The same seed and the same requests at
+/// the same times give the same state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct SimCloud {
     pub(crate) settings: SimSettings,
@@ -45,7 +45,7 @@ pub struct SimCloud {
     #[serde(rename = "made")]
     created: u64,
     #[serde(rename = "now_ms")]
-    now: Timestamp,
+    pub(crate) now: Timestamp,
     changes: u64,
     timers: BTreeSet<(Timestamp, Timer)>,
     #[serde(rename = "anchors")]
@@ -75,7 +75,7 @@ pub struct SimCloud {
     token_ends: VecDeque<TokenEnd>,
     #[serde(rename = "wounds")]
     faults: CloudFaults,
-    pub(crate) swarm: Option<Swarm>,
+    pub(crate) swarm: Swarm,
     #[serde(skip)]
     pub(crate) history: History,
 }
@@ -96,9 +96,6 @@ pub(crate) enum Timer {
     /// A resource is ready.
     Wake,
 }
-
-/// Maximum number of timers in one [`SimCloud::advance`], far more than any cluster has.
-const MAX_STEPS_PER_ADVANCE: u32 = 10_000_000;
 
 impl SimCloud {
     /// Creates an empty cloud.
@@ -124,12 +121,6 @@ impl SimCloud {
             self.settings = settings;
             self.touch();
         }
-    }
-
-    /// Time of the last request.
-    #[must_use]
-    pub const fn now(&self) -> Timestamp {
-        self.now
     }
 
     /// Number of changes. While it stays the same, the state does not have to be written.
@@ -166,12 +157,9 @@ impl SimCloud {
 
     /// Processes all timers until `now`. Time never goes back.
     pub fn advance(&mut self, now: Timestamp) {
-        let mut steps = 0;
-        while let Some(&(at, timer)) = self.timers.first() {
-            if at > now || steps >= MAX_STEPS_PER_ADVANCE {
-                break;
-            }
-            steps += 1;
+        while let Some(&(at, timer)) = self.timers.first()
+            && at <= now
+        {
             self.timers.pop_first();
             self.now = self.now.max(at);
             self.touch();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ipnet::IpNet;
+use ipnet::{IpAdd as _, IpNet};
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Call, CallError, ClusterUid, ContentHash, ErrorClass, Generation, MachineId,
@@ -14,7 +14,7 @@ use kit_model::{
 use super::{SimCloud, Timer};
 use crate::records::{
     Disk, IpHolder, Key, Sender, SimResource, SimSnapshot, SimVolume, SimVolumeState, TokenUse,
-    machine_id, machine_key, resource_id, snapshot_key, volume_id, volume_key,
+    machine_id, machine_key, resource_id, snapshot_key, volume_key,
 };
 use crate::swarm::{RaftState, TIMED_OUT, Write, refusal};
 
@@ -23,14 +23,7 @@ const RESERVED_AT_START: u64 = 2;
 
 impl SimCloud {
     /// Executes a mutating request in the cloud or the Swarm. The sender may have stopped since.
-    pub fn execute(
-        &mut self,
-        from: &Sender,
-        uid: &ClusterUid,
-        call: &Call,
-        now: Timestamp,
-    ) -> Outcome {
-        self.advance(now);
+    pub fn execute(&mut self, from: &Sender, uid: &ClusterUid, call: &Call) -> Outcome {
         self.touch();
         if call.action.is_for_swarm() {
             return self.swarm_call(from, &call.action);
@@ -100,7 +93,7 @@ impl SimCloud {
             Action::CreateMachine(request) => self.create_machine(uid, request),
             Action::ReserveMachine(request) => self.reserve_machine(request),
             Action::StartMachine { machine } => {
-                let (key, state) = self.machine_for(uid, machine)?;
+                let (key, state) = self.machine_for(machine)?;
                 match state {
                     MachineState::Stopped => {
                         self.check_capacity()?;
@@ -115,7 +108,7 @@ impl SimCloud {
                 }
             }
             Action::RebootMachine { machine } => {
-                let (key, state) = self.machine_for(uid, machine)?;
+                let (key, state) = self.machine_for(machine)?;
                 if state != MachineState::Running {
                     return Err(wrong_state(machine, state, state.is_terminal()));
                 }
@@ -123,7 +116,7 @@ impl SimCloud {
                 Ok(())
             }
             Action::TerminateMachine { machine } => {
-                let (key, state) = self.machine_for(uid, machine)?;
+                let (key, state) = self.machine_for(machine)?;
                 if !matches!(state, MachineState::Terminated | MachineState::ShuttingDown) {
                     self.terminate_machine(key);
                 }
@@ -133,24 +126,24 @@ impl SimCloud {
                 self.discard_machine(machine);
                 Ok(())
             }
-            Action::AttachVolume { volume, machine } => self.attach_volume(uid, volume, machine),
-            Action::ForceDetach { volume, machine } => self.force_detach(uid, volume, machine),
+            Action::AttachVolume { volume, machine } => self.attach_volume(volume, machine),
+            Action::ForceDetach { volume, machine } => self.force_detach(volume, machine),
             Action::TakeSnapshot {
                 volume,
                 since,
                 keep,
-            } => self.take_snapshot(uid, volume, *since, *keep),
+            } => self.take_snapshot(volume, *since, *keep),
             // Its snapshots are the only field that can change, and the leader reads it from the
             // revision.
-            Action::ChangeVolume { volume, .. } => self.volume_for(uid, volume).map(drop),
+            Action::ChangeVolume { volume, .. } => self.volume_for(volume).map(drop),
             Action::MarkFormed { volume } => self
-                .volume_for(uid, volume)
+                .volume_for(volume)
                 .map(|(_, volume)| volume.formed = true),
             Action::RetireVolume { volume } => self
-                .volume_for(uid, volume)
+                .volume_for(volume)
                 .map(|(_, volume)| volume.retired = true),
             Action::ReturnVolume { volume } => self
-                .volume_for(uid, volume)
+                .volume_for(volume)
                 .map(|(_, volume)| volume.retired = false),
             _ => Err(refusal(
                 ErrorClass::Fatal,
@@ -195,10 +188,9 @@ impl SimCloud {
             content: content.clone(),
             ready_at,
         };
-        let id = resource.id.to_string();
         self.resources.insert(address.clone(), resource);
         self.schedule(ready_at - self.now, Timer::Wake);
-        self.note_token(token, content.clone(), id);
+        self.note_token(token, content.clone());
         Ok(())
     }
 
@@ -224,12 +216,12 @@ impl SimCloud {
         }
         let disk = snapshot.map_or(Ok(Disk::default()), |snapshot| self.disk_of(uid, snapshot))?;
         let (ownership, _) = OwnershipTags::of_volume(uid, address, generation, properties, token);
-        let key = self.add_volume(
+        self.add_volume(
             ownership,
             properties.get("size").and_then(Value::as_str),
             disk,
         );
-        self.note_token(token, request, volume_id(key).to_string());
+        self.note_token(token, request);
         Ok(())
     }
 
@@ -242,46 +234,7 @@ impl SimCloud {
             // Repeats the first answer, even if the machine no longer exists.
             return Ok(());
         }
-        let (mut subnet, mut network) = (None, None);
-        for address in references(&request.machine) {
-            // A reference can be a resource or one of its fields.
-            let found = self.resources.get(&address).or_else(|| {
-                self.resources.get(&Address::from(
-                    address
-                        .as_str()
-                        .rsplit_once('.')
-                        .map_or("", |(thing, _)| thing),
-                ))
-            });
-            match found.filter(|resource| resource.uid == *uid) {
-                Some(resource) if self.now >= resource.ready_at => {
-                    let fields = &resource.instance.properties;
-                    let text = fields
-                        .get("subnet")
-                        .or_else(|| fields.get("cidr"))
-                        .and_then(Value::as_str);
-                    let text = text.filter(|_| fields.get("machines") != Some(&Value::Bool(false)));
-                    if let Some(net) = text.and_then(|text| text.parse::<IpNet>().ok()) {
-                        subnet = Some((resource.address.clone(), net));
-                        network = Some(self.network_of(resource).address.clone());
-                    }
-                }
-                Some(_) => {
-                    return Err(refusal(
-                        ErrorClass::NotYet,
-                        "IncorrectState",
-                        format!("{address} is not ready"),
-                    ));
-                }
-                None => {
-                    return Err(refusal(
-                        ErrorClass::NotYet,
-                        "NotFound",
-                        format!("{address} does not exist"),
-                    ));
-                }
-            }
-        }
+        let subnet = self.subnet_of(uid, &request.machine)?;
         let ip = match request.ip {
             Some(ip) => {
                 self.pinned_ips.insert(ip);
@@ -315,14 +268,42 @@ impl SimCloud {
                 }
             }
         };
-        let home = network.map_or(0, |network| self.island_of(network));
-        let key = self.add_machine(uid, request, ip, home);
-        self.note_token(
-            &request.token,
-            request.hash.clone(),
-            machine_id(key).to_string(),
-        );
+        let home = subnet.map_or(0, |(address, _)| self.island_of(&address));
+        self.add_machine(uid, request, ip, home);
+        self.note_token(&request.token, request.hash.clone());
         Ok(())
+    }
+
+    /// Returns the subnet for a machine. Fails unless all resources that it references are ready.
+    fn subnet_of(
+        &self,
+        uid: &ClusterUid,
+        machine: &Instance,
+    ) -> Result<Option<(Address, IpNet)>, CallError> {
+        let mut subnet = None;
+        for address in references(machine) {
+            // A reference can be a resource or one of its fields.
+            let found = self.resources.get(&address).or_else(|| {
+                let (resource, _) = address.as_str().rsplit_once('.')?;
+                self.resources.get(&Address::from(resource))
+            });
+            let Some(resource) = found.filter(|resource| resource.uid == *uid) else {
+                let why = format!("{address} does not exist");
+                return Err(refusal(ErrorClass::NotYet, "NotFound", why));
+            };
+            if self.now < resource.ready_at {
+                let why = format!("{address} is not ready");
+                return Err(refusal(ErrorClass::NotYet, "IncorrectState", why));
+            }
+            let fields = &resource.instance.properties;
+            let range = fields.get("subnet").or(fields.get("cidr"));
+            if let Some(net) = range.and_then(|range| range.as_str()?.parse().ok())
+                && fields.get("machines") != Some(&Value::Bool(false))
+            {
+                subnet = Some((resource.address.clone(), net));
+            }
+        }
+        Ok(subnet)
     }
 
     pub(super) fn check_capacity(&self) -> Result<(), CallError> {
@@ -341,9 +322,9 @@ impl SimCloud {
         Ok(())
     }
 
-    /// Returns the network of a subnet, or the resource itself.
-    fn network_of<'a>(&'a self, subnet: &'a SimResource) -> &'a SimResource {
-        let mut network = subnet;
+    /// Returns the partition of a subnet's machines. Separate networks cannot reach each other.
+    fn island_of(&mut self, subnet: &Address) -> u64 {
+        let mut network = &self.resources[subnet];
         // Ends because each resource references only earlier ones.
         while let Some(around) = references(&network.instance)
             .iter()
@@ -352,13 +333,8 @@ impl SimCloud {
         {
             network = around;
         }
-        network
-    }
-
-    /// Returns the partition of a network's machines. Separate networks cannot reach each other.
-    fn island_of(&mut self, network: Address) -> u64 {
         let next = self.islands.len() as u64;
-        *self.islands.entry(network).or_insert(next)
+        *self.islands.entry(network.address.clone()).or_insert(next)
     }
 
     /// Returns an IP address of the subnet that is free and not reserved for a member.
@@ -390,16 +366,11 @@ impl SimCloud {
                 place = RESERVED_AT_START;
             }
             let ip = match net.network() {
-                IpAddr::V4(first) => u32::try_from(place)
-                    .ok()
-                    .and_then(|offset| u32::from(first).checked_add(offset))
-                    .map(|number| IpAddr::V4(number.into())),
-                IpAddr::V6(first) => u128::from(first)
-                    .checked_add(u128::from(place))
-                    .map(|number| IpAddr::V6(number.into())),
+                IpAddr::V4(first) => IpAddr::V4(first.saturating_add(place as u32)),
+                IpAddr::V6(first) => IpAddr::V6(first.saturating_add(u128::from(place))),
             };
             place += 1;
-            if let Some(ip) = ip.filter(|ip| !self.ips.contains_key(ip) && !pinned.contains(ip)) {
+            if !self.ips.contains_key(&ip) && !pinned.contains(&ip) {
                 self.ip_cursor.insert(network.clone(), place);
                 return Ok(ip);
             }
@@ -412,21 +383,10 @@ impl SimCloud {
         ))
     }
 
-    fn attach_volume(
-        &mut self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-        machine: &MachineId,
-    ) -> Result<(), CallError> {
-        let (
-            volume_key,
-            &mut SimVolume {
-                state: volume_state,
-                ..
-            },
-        ) = self.volume_for(uid, volume)?;
-        let (machine_key, state) = self.machine_for(uid, machine)?;
-        match volume_state {
+    fn attach_volume(&mut self, volume: &VolumeId, machine: &MachineId) -> Result<(), CallError> {
+        let (volume_key, _) = self.volume_for(volume)?;
+        let (machine_key, state) = self.machine_for(machine)?;
+        match self.volumes[&volume_key].state {
             SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder)
                 if holder == machine_key =>
             {
@@ -446,25 +406,23 @@ impl SimCloud {
         }
         match state {
             MachineState::Running | MachineState::Stopped => {
-                self.attach(volume_key, machine_key);
+                self.begin_volume_change(volume_key, SimVolumeState::Attaching(machine_key));
                 Ok(())
             }
             _ => Err(wrong_state(machine, state, state.is_terminal())),
         }
     }
 
-    fn force_detach(
-        &mut self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-        machine: &MachineId,
-    ) -> Result<(), CallError> {
-        let (volume_key, found) = self.volume_for(uid, volume)?;
-        let holder = match found.state {
-            SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder) => Some(holder),
-            _ => None,
+    fn force_detach(&mut self, volume: &VolumeId, machine: &MachineId) -> Result<(), CallError> {
+        let (volume_key, found) = self.volume_for(volume)?;
+        let is_holder = |key: &Key| {
+            [
+                SimVolumeState::Attaching(*key),
+                SimVolumeState::Attached(*key),
+            ]
+            .contains(&found.state)
         };
-        let Some(machine_key) = machine_key(machine).filter(|key| holder == Some(*key)) else {
+        let Some(machine_key) = machine_key(machine).filter(is_holder) else {
             let why = format!("volume {volume} is not attached to {machine}");
             return Err(refusal(ErrorClass::NotYet, "IncorrectState", why));
         };
@@ -482,19 +440,18 @@ impl SimCloud {
             self.history.violated("I3", what);
             self.update_node(machine_key);
         }
-        self.detach(volume_key, machine_key);
+        self.begin_volume_change(volume_key, SimVolumeState::Detaching(machine_key));
         Ok(())
     }
 
     /// Takes a snapshot, and deletes the oldest ones of the volume.
     fn take_snapshot(
         &mut self,
-        uid: &ClusterUid,
         volume: &VolumeId,
         since: Timestamp,
         keep: u32,
     ) -> Result<(), CallError> {
-        let (_, found) = self.volume_for(uid, volume)?;
+        let (_, found) = self.volume_for(volume)?;
         let (ownership, disk) = (found.ownership.clone(), found.disk.clone());
         let snapshot = SimSnapshot {
             volume: volume.clone(),
@@ -529,43 +486,20 @@ impl SimCloud {
         })
     }
 
-    fn machine_for(
-        &mut self,
-        uid: &ClusterUid,
-        machine: &MachineId,
-    ) -> Result<(Key, MachineState), CallError> {
-        let found = machine_key(machine).and_then(|key| Some((key, self.machines.get(&key)?)));
-        let Some((key, found)) = found else {
+    fn machine_for(&self, machine: &MachineId) -> Result<(Key, MachineState), CallError> {
+        let found = machine_key(machine).and_then(|key| Some((key, self.state_of(key)?)));
+        found.ok_or_else(|| {
             let why = format!("machine {machine} does not exist");
-            return Err(refusal(
-                ErrorClass::Fatal,
-                "InvalidInstanceID.NotFound",
-                why,
-            ));
-        };
-        let state = found.state;
-        if found.ownership.uid != *uid {
-            self.history
-                .violated("I9", format!("{machine} does not carry the mark of {uid}"));
-        }
-        Ok((key, state))
+            refusal(ErrorClass::Fatal, "InvalidInstanceID.NotFound", why)
+        })
     }
 
-    fn volume_for(
-        &mut self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-    ) -> Result<(Key, &mut SimVolume), CallError> {
+    fn volume_for(&mut self, volume: &VolumeId) -> Result<(Key, &mut SimVolume), CallError> {
         let found = volume_key(volume).and_then(|key| Some((key, self.volumes.get_mut(&key)?)));
-        let (key, found) = found.ok_or_else(|| {
+        found.ok_or_else(|| {
             let why = format!("volume {volume} does not exist");
             refusal(ErrorClass::Fatal, "InvalidVolume.NotFound", why)
-        })?;
-        if found.ownership.uid != *uid {
-            self.history
-                .violated("I9", format!("{volume} does not carry the mark of {uid}"));
-        }
-        Ok((key, found))
+        })
     }
 
     /// Returns true if this request was executed with this idempotency token. A different request
@@ -574,11 +508,8 @@ impl SimCloud {
         match self.tokens.get(token) {
             None => Ok(false),
             Some(used) if used.request == *request => Ok(true),
-            Some(used) => {
-                let why = format!(
-                    "the token was used to create {} with another request",
-                    used.made
-                );
+            Some(_) => {
+                let why = "the token was used for another request";
                 self.history.violated("I12", format!("{token}: {why}"));
                 Err(refusal(
                     ErrorClass::Fatal,
@@ -589,14 +520,8 @@ impl SimCloud {
         }
     }
 
-    fn note_token(&mut self, token: &Token, request: ContentHash, created_id: String) {
-        self.tokens.insert(
-            token.clone(),
-            TokenUse {
-                request,
-                made: created_id,
-            },
-        );
+    fn note_token(&mut self, token: &Token, request: ContentHash) {
+        self.tokens.insert(token.clone(), TokenUse { request });
         self.token_ends
             .push_back((self.now + self.settings.token_lifetime, token.clone()));
         while let Some((_, token)) = self.token_ends.front().filter(|(end, _)| *end <= self.now) {

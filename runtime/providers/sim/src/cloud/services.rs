@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit_model::{Address, BootReport, Membership, ServiceReport, Timestamp};
+use kit_model::{Address, BootReport, Membership, ServiceReport};
 use serde::{Deserialize, Serialize};
 
 use super::SimCloud;
@@ -52,17 +52,12 @@ impl ServiceCluster<'_> {
 
 impl SimCloud {
     /// Lets the machines of stateful services follow the orders of the Swarm leader.
-    pub fn order_services(&mut self, orders: &BTreeMap<Address, Membership>, now: Timestamp) {
-        self.advance(now);
+    pub fn order_services(&mut self, orders: &BTreeMap<Address, Membership>) {
         for (address, membership) in orders {
             let Some((key, volume)) = self.service_machine(address) else {
                 continue;
             };
-            let disk = self
-                .volumes
-                .get(&volume)
-                .and_then(|volume| volume.disk.service.clone());
-            match disk {
+            match self.volumes[&volume].disk.service.clone() {
                 None if membership.is_member => {
                     let of_group = |id: &String| Address::new(format!("{}.{id}", address.group()));
                     let members: BTreeSet<Address> =
@@ -90,8 +85,8 @@ impl SimCloud {
                     if self
                         .change_service(address.group(), Some(&disk.cluster), remove)
                         .is_some()
-                        && let Some(machine) = self.machines.get_mut(&key)
                     {
+                        let machine = self.machine_mut(key);
                         let removed = Some((target.clone(), member.since));
                         if std::mem::replace(&mut machine.removed, removed) != machine.removed {
                             self.touch();
@@ -159,20 +154,14 @@ impl SimCloud {
         machine.boot.data.is_some()
             && machine.runs()
             && machine.broken.is_none()
-            && machine.island == self.home()
+            && machine.island == self.swarm.home
     }
 
     /// Returns the running machine of a member with its volume.
     fn service_machine(&self, address: &Address) -> Option<(Key, Key)> {
-        let runs = |machine: &SimMachine| {
-            self.runs_service(machine) && machine.ownership.address == *address
-        };
-        let key = self
-            .by_address
-            .get(address)?
-            .iter()
-            .find(|key| self.machines.get(key).is_some_and(runs))?;
-        Some((*key, self.attached_volume(*key)?))
+        let mut keys = self.live_keys_at(address);
+        let key = keys.find(|key| self.runs_service(&self.machines[key]))?;
+        Some((key, self.attached_volume(key)?))
     }
 
     /// Returns the clusters of a service with members that run.

@@ -5,7 +5,7 @@
 
 use kit_model::{
     Action, Address, CallError, ClusterUid, ErrorClass, Generation, MachineId, MachineRequest,
-    Outcome, Timestamp, Token, UnfinishedMachine,
+    Outcome, Token, UnfinishedMachine,
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,13 +52,12 @@ impl Unfinished {
 impl SimCloud {
     /// Returns the next request of a call, as its sender decides after a listing. Discards what
     /// other creations have left unfinished for the same member.
-    pub fn next_step(&mut self, action: &Action, now: Timestamp) -> CallStep {
+    pub fn next_step(&mut self, action: &Action) -> CallStep {
         let Some(wanted) =
             Unfinished::from_action(action).filter(|_| self.settings.creates_in_steps)
         else {
             return CallStep::Whole;
         };
-        self.advance(now);
         if self.is_finished(&wanted) {
             return CallStep::Known(Outcome::Done);
         }
@@ -83,13 +82,12 @@ impl SimCloud {
         uid: &ClusterUid,
         action: &Action,
         step: &CallStep,
-        now: Timestamp,
     ) -> Option<Outcome> {
         let result = match step {
             CallStep::Whole => return None,
             CallStep::Known(outcome) => return Some(outcome.clone()),
-            CallStep::Create => self.create_unfinished(Unfinished::from_action(action)?, now),
-            CallStep::Finish(key) => self.finish(uid, action, *key, now),
+            CallStep::Create => self.create_unfinished(Unfinished::from_action(action)?),
+            CallStep::Finish(key) => self.finish(uid, action, *key),
         };
         Some(result.map_or_else(Outcome::Refused, |()| Outcome::Done))
     }
@@ -102,11 +100,10 @@ impl SimCloud {
             token: request.token.clone(),
             is_machine: true,
         };
-        self.create_unfinished(wanted, self.now)
+        self.create_unfinished(wanted)
     }
 
-    fn create_unfinished(&mut self, wanted: Unfinished, now: Timestamp) -> Result<(), CallError> {
-        self.advance(now);
+    fn create_unfinished(&mut self, wanted: Unfinished) -> Result<(), CallError> {
         self.check_rate_limit()?;
         if !self.is_finished(&wanted) && self.key_of(&wanted).is_none() {
             let key = self.next_key();
@@ -117,14 +114,7 @@ impl SimCloud {
     }
 
     /// A refusal, as for lack of capacity, leaves the unfinished machine behind.
-    fn finish(
-        &mut self,
-        uid: &ClusterUid,
-        action: &Action,
-        key: Key,
-        now: Timestamp,
-    ) -> Result<(), CallError> {
-        self.advance(now);
+    fn finish(&mut self, uid: &ClusterUid, action: &Action, key: Key) -> Result<(), CallError> {
         if !self.unfinished.contains_key(&key) {
             let why = "another request has finished or discarded it";
             return Err(refusal(ErrorClass::NotYet, "NotFound", why));

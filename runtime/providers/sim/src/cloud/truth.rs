@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Availability, BootDocument, BootId, ClusterState, ClusterUid, Generation, MachineId,
-    NodeId, NodeRole, NodeState, Timestamp, VolumeId,
+    Address, Availability, ClusterState, Generation, MachineId, NodeId, NodeRole, NodeState,
+    Timestamp, VolumeId,
 };
 
 use super::SimCloud;
@@ -147,13 +147,7 @@ impl SimCloud {
     /// True if the volume of the machine's member is attached to it.
     #[must_use]
     pub fn has_own_volume(&self, machine: &SimMachine) -> bool {
-        let is_attached = |volume: &SimVolume| match volume.state {
-            SimVolumeState::Attached(key) => self
-                .machines
-                .get(&key)
-                .is_some_and(|holder| holder.id == machine.id),
-            _ => false,
-        };
+        let is_attached = |volume: &SimVolume| matches!(volume.state, SimVolumeState::Attached(key) if self.machine_id(key) == machine.id);
         self.volumes_at(&machine.ownership.address).any(is_attached)
     }
 
@@ -169,71 +163,44 @@ impl SimCloud {
         self.newest_machine(member).is_some_and(SimMachine::runs)
     }
 
-    /// Returns the ID of the current boot of `member`'s machine, also while it is frozen.
-    #[must_use]
-    pub fn boot_id(&self, member: &Address) -> Option<BootId> {
-        let machine = self.newest_machine(member)?;
-        machine.booted.then(|| machine.boot_id())
-    }
-
-    /// Returns the boot document of `member`'s machine.
-    #[must_use]
-    pub fn boot_document(&self, member: &Address) -> Option<&BootDocument> {
-        self.newest_machine(member).map(|machine| &*machine.boot)
-    }
-
-    /// Returns the cluster that the Swarm belongs to.
-    #[must_use]
-    pub fn swarm_uid(&self) -> Option<&ClusterUid> {
-        self.swarm.as_ref().map(|swarm| &swarm.uid)
-    }
-
     /// Returns the leader that can commit.
     #[must_use]
     pub fn leader(&self) -> Option<Address> {
-        let leader = self.swarm.as_ref()?.leader?;
-        self.machines
-            .get(&leader)
-            .map(|machine| machine.boot.address.clone())
+        let leader = self.machines.get(&self.swarm.leader?)?;
+        Some(leader.boot.address.clone())
     }
 
     /// Returns the time of the last election.
     #[must_use]
-    pub fn elected_at(&self) -> Timestamp {
-        self.swarm
-            .as_ref()
-            .map_or(Timestamp::ZERO, |swarm| swarm.elected_at)
+    pub const fn elected_at(&self) -> Timestamp {
+        self.swarm.elected_at
     }
 
     /// Returns all voters, stale ones too.
     #[must_use]
     pub fn voters(&self) -> Vec<SimNode> {
-        let voters = self.swarm.iter().flat_map(|swarm| &swarm.voters);
+        let voters = self.swarm.voters.iter();
         voters.filter_map(|key| self.sim_node(*key)).collect()
     }
 
     /// True if a node was promoted or demoted, and its vote has not followed yet.
     #[must_use]
     pub fn has_pending_role_change(&self) -> bool {
-        self.swarm.as_ref().is_some_and(|swarm| {
-            swarm
-                .entries
-                .iter()
-                .any(|(key, entry)| (entry.role == NodeRole::Manager) != swarm.voters.contains(key))
+        let mut entries = self.swarm.entries.iter();
+        entries.any(|(key, entry)| {
+            (entry.role == NodeRole::Manager) != self.swarm.voters.contains(key)
         })
     }
 
-    /// Returns the number of voters that must agree.
+    /// Returns the number of voters that must agree. Stale voters count too.
     #[must_use]
-    pub fn majority(&self) -> u32 {
-        self.swarm.as_ref().map_or(1, |swarm| {
-            u32::try_from(swarm.majority()).unwrap_or(u32::MAX)
-        })
+    pub fn majority(&self) -> usize {
+        self.swarm.voters.len() / 2 + 1
     }
 
     /// All nodes of the Swarm.
     pub fn sim_nodes(&self) -> impl Iterator<Item = SimNode> {
-        let keys = self.swarm.iter().flat_map(|swarm| swarm.entries.keys());
+        let keys = self.swarm.entries.keys();
         keys.filter_map(|key| self.sim_node(*key))
     }
 
@@ -256,7 +223,7 @@ impl SimCloud {
     }
 
     fn sim_node(&self, key: Key) -> Option<SimNode> {
-        let swarm = self.swarm.as_ref()?;
+        let swarm = &self.swarm;
         let entry = swarm.entries.get(&key)?;
         let island = self.node_island(key);
         Some(SimNode {

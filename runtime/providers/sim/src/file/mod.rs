@@ -6,15 +6,14 @@
 
 mod traits;
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use kit_model::{BootInstant, Now, Timestamp};
+use kit_model::Now;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 pub use traits::{SimMember, SimProvider};
 
@@ -22,7 +21,7 @@ use crate::cloud::SimCloud;
 use crate::settings::SimSettings;
 
 /// File format that this version writes.
-const FORMAT: u32 = 1;
+const FORMAT: u64 = 1;
 /// Value of the file's `kind` field.
 const KIND: &str = "kit simulated cloud";
 /// Maximum wait for the lock. Processes hold it for milliseconds, so a longer wait means that one
@@ -36,45 +35,21 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(20);
 const MAX_BYTES: u64 = 1 << 30;
 
 /// Simulated cloud in a file. Clones share it.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct SimFile {
-    inner: Arc<Inner>,
-}
-
-#[derive(Debug)]
-struct Inner {
     path: PathBuf,
-    lock_path: PathBuf,
     clock: SimClock,
-    cached: Mutex<Option<Cached>>,
+    cached: Arc<Mutex<Option<Cached>>>,
 }
 
-#[derive(Debug)]
+/// Last bytes of the file, and the cloud in them.
 struct Cached {
-    stamp: Stamp,
-    /// Keeps the inode in use, so that no later file gets the same number.
-    held: File,
+    bytes: Vec<u8>,
     cloud: SimCloud,
 }
 
-/// Metadata that identifies one version of the file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Stamp {
-    inode: u64,
-    length: u64,
-    modified: (i64, i64),
-    /// Change time of the inode, set by the rename.
-    changed: (i64, i64),
-}
-
-/// Time source of the simulated cloud.
-#[derive(Debug, Clone)]
-pub enum SimClock {
-    /// The system clock. The time in the file never goes back.
-    Wall,
-    /// Milliseconds set by a test.
-    Manual(Arc<AtomicU64>),
-}
+/// Time source of the simulated cloud. The time in the file never goes back.
+pub type SimClock = Arc<dyn Fn() -> Now + Send + Sync>;
 
 /// Error of the simulated cloud's file.
 #[derive(Debug, thiserror::Error)]
@@ -102,22 +77,11 @@ pub enum SimFileError {
     Damaged(PathBuf, String),
 }
 
-#[derive(Deserialize)]
-struct Frame {
-    kind: String,
-    format: u64,
-}
-
-#[derive(Deserialize)]
-struct Content {
-    cloud: SimCloud,
-}
-
-#[derive(Serialize)]
-struct ContentRef<'a> {
+#[derive(Serialize, Deserialize)]
+struct Content<'a, Cloud> {
     kind: &'a str,
-    format: u32,
-    cloud: &'a SimCloud,
+    format: u64,
+    cloud: Cloud,
 }
 
 impl SimFile {
@@ -126,15 +90,7 @@ impl SimFile {
     ///
     /// # Errors
     /// When the directory or the file cannot be used.
-    pub fn open(directory: &Path, settings: SimSettings, seed: u64) -> Result<Self, SimFileError> {
-        Self::open_with(directory, settings, seed, SimClock::Wall)
-    }
-
-    /// Same as [`Self::open`], with another clock.
-    ///
-    /// # Errors
-    /// See [`Self::open`].
-    pub fn open_with(
+    pub fn open(
         directory: &Path,
         settings: SimSettings,
         seed: u64,
@@ -143,14 +99,11 @@ impl SimFile {
         fs::create_dir_all(directory)
             .map_err(|error| SimFileError::Io(directory.to_owned(), error))?;
         let file = Self::at(directory, clock);
-        file.locked(|inner| {
-            if inner.path.exists() {
-                return Ok(());
-            }
-            inner
-                .write(&SimCloud::new(settings.clone(), seed))
-                .map(|_| ())
-        })?;
+        let lock = file.lock()?;
+        if !file.path.exists() {
+            file.write(&SimCloud::new(settings.clone(), seed))?;
+        }
+        drop(lock);
         file.with(|cloud| cloud.set_settings(settings))?;
         Ok(file)
     }
@@ -159,31 +112,21 @@ impl SimFile {
     ///
     /// # Errors
     /// When it does not exist or cannot be used.
-    pub fn open_existing(directory: &Path) -> Result<Self, SimFileError> {
-        let file = Self::at(directory, SimClock::Wall);
-        if !file.inner.path.exists() {
-            return Err(SimFileError::Missing(file.inner.path.clone()));
+    pub fn open_existing(directory: &Path, clock: SimClock) -> Result<Self, SimFileError> {
+        let file = Self::at(directory, clock);
+        if !file.path.exists() {
+            return Err(SimFileError::Missing(file.path));
         }
         file.with(|_| ())?;
         Ok(file)
     }
 
     fn at(directory: &Path, clock: SimClock) -> Self {
-        let inner = Inner {
-            path: directory.join("cloud.json"),
-            lock_path: directory.join("cloud.lock"),
-            clock,
-            cached: Mutex::new(None),
-        };
         Self {
-            inner: Arc::new(inner),
+            path: directory.join("cloud.json"),
+            clock,
+            cached: Arc::default(),
         }
-    }
-
-    /// Returns the path of the file.
-    #[must_use]
-    pub fn path(&self) -> &Path {
-        &self.inner.path
     }
 
     /// Advances the cloud to the current time, calls `change`, and writes the file if anything
@@ -192,123 +135,93 @@ impl SimFile {
     /// # Errors
     /// When the file cannot be locked, read or written; then nothing has changed.
     pub fn with<T>(&self, change: impl FnOnce(&mut SimCloud) -> T) -> Result<T, SimFileError> {
-        self.locked(|inner| {
-            let mut cache = inner.cached.lock().unwrap_or_else(PoisonError::into_inner);
-            let stamp = inner.stamp()?;
-            let mut cached = match cache.take() {
-                Some(cached) if cached.stamp == stamp => cached,
-                _ => Cached {
-                    stamp,
-                    held: inner.hold()?,
-                    cloud: inner.read()?,
-                },
-            };
-            let before = cached.cloud.changes();
-            cached.cloud.advance(inner.clock.now());
-            let answer = change(&mut cached.cloud);
-            if cached.cloud.changes() != before {
-                cached.stamp = inner.write(&cached.cloud)?;
-                cached.held = inner.hold()?;
-            }
-            *cache = Some(cached);
-            Ok(answer)
-        })
-    }
-
-    /// Returns this machine's time, as controllers measure it.
-    #[must_use]
-    pub fn now(&self) -> Now {
-        let wall = self.inner.clock.now();
-        let boot = match self.inner.clock {
-            SimClock::Wall => boot_clock(),
-            SimClock::Manual(_) => BootInstant::from_millis(wall.as_millis()),
+        let _lock = self.lock()?;
+        let mut cache = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let bytes = self.read()?;
+        let mut cached = match cache.take() {
+            Some(cached) if cached.bytes == bytes => cached,
+            _ => Cached {
+                cloud: self.parse(&bytes)?,
+                bytes,
+            },
         };
-        Now { boot, wall }
+        let before = cached.cloud.changes();
+        cached.cloud.advance((self.clock)().wall);
+        let answer = change(&mut cached.cloud);
+        if cached.cloud.changes() != before {
+            cached.bytes = self.write(&cached.cloud)?;
+        }
+        *cache = Some(cached);
+        Ok(answer)
     }
 
-    fn locked<T>(
-        &self,
-        work: impl FnOnce(&Inner) -> Result<T, SimFileError>,
-    ) -> Result<T, SimFileError> {
-        let inner = &*self.inner;
-        let io = |error| SimFileError::Io(inner.lock_path.clone(), error);
-        let lock = OpenOptions::new()
-            .read(true)
-            .write(true)
+    /// Waits for the lock. Closing the returned file releases it, even if this process is killed.
+    fn lock(&self) -> Result<File, SimFileError> {
+        let path = self.path.with_extension("lock");
+        let io = |error| SimFileError::Io(path.clone(), error);
+        let lock = File::options()
             .create(true)
-            .truncate(false)
-            .open(&inner.lock_path)
+            .append(true)
+            .open(&path)
             .map_err(io)?;
         let begun = Instant::now();
         let mut pause = FIRST_PAUSE;
         loop {
             match lock.try_lock() {
-                Ok(()) => break,
+                Ok(()) => return Ok(lock),
                 Err(TryLockError::WouldBlock) if begun.elapsed() < LOCK_WAIT => {
                     std::thread::sleep(pause);
                     pause = (pause * 2).min(LONGEST_PAUSE);
                 }
                 Err(TryLockError::WouldBlock) => {
-                    return Err(SimFileError::Locked(inner.path.clone()));
+                    return Err(SimFileError::Locked(self.path.clone()));
                 }
                 Err(TryLockError::Error(error)) => return Err(io(error)),
             }
         }
-        // Closing the file releases the lock, even if this process is killed.
-        work(inner)
     }
-}
 
-impl Inner {
-    fn stamp(&self) -> Result<Stamp, SimFileError> {
-        let metadata = fs::metadata(&self.path).map_err(|error| match error.kind() {
+    fn read(&self) -> Result<Vec<u8>, SimFileError> {
+        let io = |error: io::Error| match error.kind() {
             io::ErrorKind::NotFound => SimFileError::Missing(self.path.clone()),
             _ => SimFileError::Io(self.path.clone(), error),
-        })?;
-        Ok(Stamp {
-            inode: metadata.ino(),
-            length: metadata.len(),
-            modified: (metadata.mtime(), metadata.mtime_nsec()),
-            changed: (metadata.ctime(), metadata.ctime_nsec()),
-        })
-    }
-
-    fn hold(&self) -> Result<File, SimFileError> {
-        File::open(&self.path).map_err(|error| SimFileError::Io(self.path.clone(), error))
-    }
-
-    fn read(&self) -> Result<SimCloud, SimFileError> {
-        let io = |error| SimFileError::Io(self.path.clone(), error);
+        };
         if fs::metadata(&self.path).map_err(io)?.len() > MAX_BYTES {
             return Err(SimFileError::Foreign(self.path.clone()));
         }
-        let bytes = fs::read(&self.path).map_err(io)?;
-        let damaged =
-            |error: serde_json::Error| SimFileError::Damaged(self.path.clone(), error.to_string());
-        // Distinguishes another kind of file from a truncated one.
-        let frame = match serde_json::from_slice::<Frame>(&bytes) {
-            Ok(frame) => frame,
-            Err(error) if bytes.starts_with(format!("{{\"kind\":\"{KIND}\"").as_bytes()) => {
-                return Err(damaged(error));
-            }
-            Err(_) => return Err(SimFileError::Foreign(self.path.clone())),
-        };
-        if frame.kind != KIND {
-            return Err(SimFileError::Foreign(self.path.clone()));
-        }
-        if frame.format > u64::from(FORMAT) {
-            return Err(SimFileError::Newer(self.path.clone(), frame.format));
-        }
-        serde_json::from_slice::<Content>(&bytes)
-            .map(|content| content.cloud)
-            .map_err(damaged)
+        fs::read(&self.path).map_err(io)
     }
 
-    /// Replaces the file atomically, but without fsync: a simulated cloud does not have to survive
-    /// a power failure.
-    fn write(&self, cloud: &SimCloud) -> Result<Stamp, SimFileError> {
+    fn parse(&self, bytes: &[u8]) -> Result<SimCloud, SimFileError> {
+        let error = match serde_json::from_slice::<Content<'_, SimCloud>>(bytes) {
+            Ok(content) => return self.cloud_in(content),
+            Err(error) => error,
+        };
+        // Distinguishes another kind of file, and a newer one, from a damaged one.
+        if let Ok(content) = serde_json::from_slice::<Content<'_, Option<IgnoredAny>>>(bytes) {
+            self.cloud_in(content)?;
+        } else if !bytes.starts_with(format!("{{\"kind\":\"{KIND}\"").as_bytes()) {
+            return Err(SimFileError::Foreign(self.path.clone()));
+        }
+        Err(SimFileError::Damaged(self.path.clone(), error.to_string()))
+    }
+
+    /// Returns the cloud, if the file has the right kind and format.
+    fn cloud_in<Cloud>(&self, content: Content<'_, Cloud>) -> Result<Cloud, SimFileError> {
+        if content.kind != KIND {
+            return Err(SimFileError::Foreign(self.path.clone()));
+        }
+        if content.format > FORMAT {
+            return Err(SimFileError::Newer(self.path.clone(), content.format));
+        }
+        Ok(content.cloud)
+    }
+
+    /// Replaces the file atomically, and returns its bytes. There is no fsync: a simulated cloud
+    /// does not have to survive a power failure.
+    fn write(&self, cloud: &SimCloud) -> Result<Vec<u8>, SimFileError> {
         let io = |error| SimFileError::Io(self.path.clone(), error);
-        let content = ContentRef {
+        let content = Content {
             kind: KIND,
             format: FORMAT,
             cloud,
@@ -317,32 +230,8 @@ impl Inner {
             .map_err(|error| SimFileError::Damaged(self.path.clone(), error.to_string()))?;
         // A fixed name is safe because of the lock. Leftovers of a killed process are overwritten.
         let next = self.path.with_extension("json.next");
-        fs::write(&next, bytes).map_err(io)?;
+        fs::write(&next, &bytes).map_err(io)?;
         fs::rename(&next, &self.path).map_err(io)?;
-        self.stamp()
+        Ok(bytes)
     }
-}
-
-impl SimClock {
-    fn now(&self) -> Timestamp {
-        match self {
-            Self::Wall => wall_clock(),
-            Self::Manual(ms) => Timestamp::from_millis(ms.load(Ordering::SeqCst)),
-        }
-    }
-}
-
-fn wall_clock() -> Timestamp {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    Timestamp::ZERO + since
-}
-
-fn boot_clock() -> BootInstant {
-    #[cfg(target_os = "linux")]
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    #[cfg(not(target_os = "linux"))]
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-    BootInstant::ZERO + Duration::try_from(time).unwrap_or_default()
 }

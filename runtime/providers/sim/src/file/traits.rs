@@ -1,54 +1,67 @@
 //! The traits of `kit-model` for a simulated cloud in a file.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_model::{
-    Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState,
-    ClusterUid, CommitResult, EffectError, Inventory, LeaderDetector, Leadership, Membership,
-    Outcome, Provider, ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion,
-    StoreError, SwarmControl, SwarmView, Timestamp, Versioned, VolumeId,
+    Address, Admission, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult, EffectError,
+    Inventory, LeaderDetector, Leadership, Outcome, Provider, ProviderError, RevisionId, Snapshot,
+    Snapshots, StateStore, StateVersion, StoreError, SwarmControl, SwarmView, Versioned, VolumeId,
 };
 
 use super::{SimFile, SimFileError};
-use crate::cloud::SimCloud;
+use crate::cloud::{CloudFault, SimCloud};
 use crate::records::Sender;
 
 /// API of the simulated cloud.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct SimProvider {
     file: SimFile,
     sender: Sender,
 }
 
-/// Simulated cloud as seen from one member's machine: its Docker Engine, the Swarm's store and the
-/// cloud's API. While the machine does not run, all requests fail.
-#[derive(Debug, Clone)]
+/// Docker Engine on one member's machine, with the Swarm's store. While the machine does not run,
+/// all requests fail.
+#[derive(Clone)]
 pub struct SimMember {
+    file: SimFile,
     member: Address,
-    provider: SimProvider,
 }
 
 impl SimFile {
-    /// Returns the cloud's API for an operator's process.
+    /// Returns the cloud's API for an operator's process, or on a member's machine.
     #[must_use]
-    pub fn provider(&self) -> SimProvider {
-        SimProvider {
-            file: self.clone(),
-            sender: Sender::Operator,
-        }
+    pub fn provider(&self, sender: Sender) -> SimProvider {
+        let file = self.clone();
+        SimProvider { file, sender }
     }
 
-    /// Returns the view of `member`'s machine.
+    /// Returns the Docker Engine on `member`'s machine.
     #[must_use]
     pub fn on_member(&self, member: Address) -> SimMember {
-        let provider = SimProvider {
-            file: self.clone(),
-            sender: Sender::Member(member.clone()),
-        };
-        SimMember { member, provider }
+        let file = self.clone();
+        SimMember { file, member }
+    }
+
+    /// Sends a mutating request, unless the sender is not admitted or cannot reach the cloud.
+    fn send_if(
+        &self,
+        sender: &Sender,
+        admission: Admission<'_>,
+        send: impl FnOnce(&mut SimCloud) -> Outcome,
+    ) -> Outcome {
+        let sent = self.with(|cloud| {
+            // The last step before the request takes effect.
+            if let Err(why) = admission() {
+                return Outcome::NotSent(why);
+            }
+            match cloud.check_reachable(sender) {
+                Ok(()) => send(cloud),
+                Err(error) => Outcome::Unknown(error.message),
+            }
+        });
+        sent.unwrap_or_else(|error| Outcome::Unknown(error.to_string()))
     }
 }
 
@@ -73,39 +86,19 @@ impl SimProvider {
     /// Sends a request, if the sender can reach the cloud.
     fn request<T>(
         &self,
-        request: impl FnOnce(&mut SimCloud, Timestamp) -> Result<T, ProviderError>,
+        request: impl FnOnce(&mut SimCloud) -> Result<T, ProviderError>,
     ) -> Result<T, ProviderError> {
         self.file.with(|cloud| {
             cloud.check_reachable(&self.sender)?;
-            let now = cloud.now();
-            request(cloud, now)
+            request(cloud)
         })?
-    }
-
-    fn send_if(
-        &self,
-        admission: Admission<'_>,
-        send: impl FnOnce(&mut SimCloud, Timestamp) -> Outcome,
-    ) -> Outcome {
-        let sent = self.file.with(|cloud| {
-            // The last step before the request takes effect.
-            if let Err(why) = admission() {
-                return Outcome::NotSent(why);
-            }
-            let now = cloud.now();
-            match cloud.check_reachable(&self.sender) {
-                Ok(()) => send(cloud, now),
-                Err(error) => Outcome::Unknown(error.message),
-            }
-        });
-        sent.unwrap_or_else(|error| Outcome::Unknown(error.to_string()))
     }
 }
 
 #[async_trait]
 impl Provider for SimProvider {
     async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        self.request(|cloud, _| Ok(cloud.cluster_claim(cluster)))
+        self.request(|cloud| Ok(cloud.cluster_claim(cluster)))
     }
 
     async fn claim_cluster(
@@ -113,17 +106,17 @@ impl Provider for SimProvider {
         cluster: &str,
         uid: ClusterUid,
     ) -> Result<ClusterClaim, ProviderError> {
-        self.request(|cloud, now| Ok(cloud.claim_cluster(cluster, uid, now)))
+        self.request(|cloud| Ok(cloud.claim_cluster(cluster, uid)))
     }
 
     async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
-        self.request(|cloud, now| cloud.release_cluster(cluster, uid, now))
+        self.request(|cloud| cloud.release_cluster(cluster, uid))
     }
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
-        let at = self.file.now();
-        self.request(|cloud, now| {
-            let inventory = cloud.list(&self.sender, uid, ips, at, now)?;
+        let at = (self.file.clock)();
+        self.request(|cloud| {
+            let inventory = cloud.list(&self.sender, uid, ips, at)?;
             Ok(Inventory {
                 details: cloud.details(uid, at),
                 ..inventory
@@ -132,8 +125,8 @@ impl Provider for SimProvider {
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        self.send_if(admission, |cloud, now| {
-            cloud.execute(&self.sender, uid, call, now)
+        self.file.send_if(&self.sender, admission, |cloud| {
+            cloud.execute(&self.sender, uid, call)
         })
     }
 
@@ -142,7 +135,7 @@ impl Provider for SimProvider {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<(), ProviderError> {
-        self.request(|cloud, now| cloud.remove_resource(uid, address, now))
+        self.request(|cloud| cloud.remove_resource(uid, address))
     }
 
     async fn remove_volume(
@@ -150,7 +143,7 @@ impl Provider for SimProvider {
         uid: &ClusterUid,
         volume: &VolumeId,
     ) -> Result<(), ProviderError> {
-        self.request(|cloud, now| cloud.remove_volume(uid, volume, now))
+        self.request(|cloud| cloud.remove_volume(uid, volume))
     }
 
     fn snapshots(&self) -> Option<&dyn Snapshots> {
@@ -165,131 +158,36 @@ impl Snapshots for SimProvider {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<Vec<Snapshot>, ProviderError> {
-        let at = self.file.now();
-        self.request(|cloud, _| Ok(cloud.snapshots(uid, address, at)))
+        let at = (self.file.clock)();
+        self.request(|cloud| Ok(cloud.snapshots(uid, address, at)))
     }
 }
 
 impl SimMember {
-    /// Returns the member's address.
-    #[must_use]
-    pub const fn member(&self) -> &Address {
-        &self.member
+    /// Stops or starts Docker, if the machine runs.
+    fn change_engine(&self, change: fn(Address) -> CloudFault) -> Result<(), EffectError> {
+        let member = &self.member;
+        let result = self.file.with(|cloud| {
+            if !cloud.machine_runs(member) {
+                return Err(format!("the machine of {member} is not running"));
+            }
+            cloud.inject(&change(member.clone()))
+        });
+        result.map_err(EffectError::new)?.map_err(EffectError::new)
     }
 
-    /// Returns the ID of the machine's current boot, or `None` while it is frozen or does not run.
-    ///
-    /// # Errors
-    /// When the file cannot be used.
-    pub fn boot_id(&self) -> Result<Option<BootId>, SimFileError> {
-        self.query_cloud(|cloud, member, _| {
-            cloud.boot_id(member).filter(|_| cloud.machine_runs(member))
-        })
-    }
-
-    /// Returns true if the machine is frozen. Its controller pauses, and later continues with its
-    /// old state.
-    ///
-    /// # Errors
-    /// When the file cannot be used.
-    pub fn is_frozen(&self) -> Result<bool, SimFileError> {
-        self.query_cloud(|cloud, member, _| {
-            cloud
-                .live_machines_at(member)
-                .last()
-                .is_some_and(|machine| machine.frozen)
-        })
-    }
-
-    /// Returns the machine's boot document.
-    ///
-    /// # Errors
-    /// When the file cannot be used.
-    pub fn boot_document(&self) -> Result<Option<BootDocument>, SimFileError> {
-        self.query_cloud(|cloud, member, _| cloud.boot_document(member).cloned())
-    }
-
-    /// Returns the boot reports of all machines that this one can reach.
-    ///
-    /// # Errors
-    /// When the file cannot be used.
-    pub fn boot_reports(&self) -> Result<Vec<(Address, BootReport)>, SimFileError> {
-        self.query_cloud(SimCloud::boot_reports)
-    }
-
-    /// Lets the machines of stateful services follow the orders of this leader.
-    ///
-    /// # Errors
-    /// When the file cannot be used.
-    pub fn order_services(
-        &self,
-        orders: &BTreeMap<Address, Membership>,
-    ) -> Result<(), SimFileError> {
-        self.query_cloud(|cloud, _, now| cloud.order_services(orders, now))
-    }
-
-    fn query_cloud<T>(
-        &self,
-        question: impl FnOnce(&mut SimCloud, &Address, Timestamp) -> T,
-    ) -> Result<T, SimFileError> {
-        self.provider.file.with(|cloud| {
-            let now = cloud.now();
-            question(cloud, &self.member, now)
-        })
-    }
-}
-
-#[async_trait]
-impl Provider for SimMember {
-    async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        self.provider.cluster_claim(cluster).await
-    }
-
-    async fn claim_cluster(
-        &self,
-        cluster: &str,
-        uid: ClusterUid,
-    ) -> Result<ClusterClaim, ProviderError> {
-        self.provider.claim_cluster(cluster, uid).await
-    }
-
-    async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
-        self.provider.release_cluster(cluster, uid).await
-    }
-
-    async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
-        self.provider.list(uid, ips).await
-    }
-
-    async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        Provider::send(&self.provider, uid, call, admission).await
-    }
-
-    async fn remove_resource(
-        &self,
-        uid: &ClusterUid,
-        address: &Address,
-    ) -> Result<(), ProviderError> {
-        self.provider.remove_resource(uid, address).await
-    }
-
-    async fn remove_volume(
-        &self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-    ) -> Result<(), ProviderError> {
-        self.provider.remove_volume(uid, volume).await
-    }
-
-    fn snapshots(&self) -> Option<&dyn Snapshots> {
-        self.provider.snapshots()
+    fn write_state(&self, base: Option<StateVersion>, state: &ClusterState) -> CommitResult {
+        self.file
+            .with(|cloud| cloud.write_state(&self.member, base, state))
+            .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
     }
 }
 
 #[async_trait]
 impl LeaderDetector for SimMember {
     async fn observe(&self) -> Leadership {
-        self.query_cloud(SimCloud::leadership)
+        self.file
+            .with(|cloud| cloud.leadership(&self.member))
             .unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
     }
 }
@@ -301,24 +199,20 @@ impl SwarmControl for SimMember {
     }
 
     async fn nodes(&self) -> Result<SwarmView, EffectError> {
-        let with_traffic = |cloud: &mut SimCloud, via: &Address, now| {
-            let mut swarm = cloud.nodes(via, now)?;
-            swarm.traffic = swarm
-                .nodes
-                .iter()
-                .filter_map(|node| cloud.traffic_of(node))
-                .collect();
-            Ok::<_, String>(swarm)
-        };
-        self.query_cloud(with_traffic)
-            .map_err(EffectError::new)?
-            .map_err(EffectError::new)
+        let swarm = self.file.with(|cloud| {
+            let mut swarm = cloud.nodes(&self.member)?;
+            let nodes = swarm.nodes.iter();
+            swarm.traffic = nodes.filter_map(|node| cloud.traffic_of(node)).collect();
+            Ok::<_, StoreError>(swarm)
+        });
+        swarm.map_err(EffectError::new)?.map_err(EffectError::new)
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
-        self.provider
-            .send_if(admission, |cloud, now| match cloud.swarm_uid().cloned() {
-                Some(uid) => cloud.execute(&self.provider.sender, &uid, call, now),
+        let sender = Sender::Member(self.member.clone());
+        self.file
+            .send_if(&sender, admission, |cloud| match cloud.swarm.uid.clone() {
+                Some(uid) => cloud.execute(&sender, &uid, call),
                 None => {
                     Outcome::Unknown(format!("Docker on {} is not part of a Swarm", self.member))
                 }
@@ -326,43 +220,42 @@ impl SwarmControl for SimMember {
     }
 
     async fn stop_local_engine(&self) -> Result<(), EffectError> {
-        self.query_cloud(SimCloud::stop_engine)
-            .map_err(EffectError::new)?
-            .map_err(EffectError::new)
+        self.change_engine(CloudFault::FailDocker)
     }
 
     async fn start_local_engine(&self) -> Result<(), EffectError> {
-        self.query_cloud(SimCloud::start_engine)
-            .map_err(EffectError::new)?
-            .map_err(EffectError::new)
+        self.change_engine(CloudFault::StartDocker)
     }
 }
 
 #[async_trait]
 impl StateStore for SimMember {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        self.query_cloud(SimCloud::cluster_state)?
+        let state = self
+            .file
+            .with(|cloud| cloud.cluster_state(&self.member))??;
+        Ok(state.map(|state| state.map(Arc::unwrap_or_clone)))
     }
 
     async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
-        self.query_cloud(|cloud, member, now| cloud.create_state(member, cluster_state, now))
-            .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
+        self.write_state(None, cluster_state)
     }
 
     async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
-        self.query_cloud(|cloud, member, now| cloud.update_state(member, base, cluster_state, now))
-            .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
+        self.write_state(Some(base), cluster_state)
     }
 
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
-        self.query_cloud(|cloud, member, now| cloud.revision(member, revision, now))?
+        self.file
+            .with(|cloud| cloud.revision(&self.member, revision))?
     }
 
     async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
-        self.query_cloud(|cloud, member, now| cloud.put_revision(member, revision, bytes, now))?
+        self.file
+            .with(|cloud| cloud.put_revision(&self.member, revision, bytes))?
     }
 
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {
-        self.query_cloud(SimCloud::revisions)?
+        self.file.with(|cloud| cloud.revisions(&self.member))?
     }
 }

@@ -35,9 +35,8 @@ impl SimCloud {
     /// Changes the node of a machine. Returns `None` if Docker would refuse it.
     pub(crate) fn change_by_hand(&mut self, key: Key, change: NodeChange) -> Option<()> {
         let node = self.machine_with_engine(key)?.node?;
-        let swarm = self.swarm.as_mut()?;
-        let leader = swarm.leader;
-        let entry = swarm.entries.get_mut(&node)?;
+        let leader = self.swarm.leader;
+        let entry = self.swarm.entries.get_mut(&node)?;
         match change {
             NodeChange::RemoveEngineLabels => entry.is_unlabelled = true,
             NodeChange::Leave => {
@@ -61,9 +60,9 @@ impl SimCloud {
             NodeChange::Remove => {
                 leader.filter(|leader| *leader != key)?;
                 // Only a boot reports to the managers.
-                let report = self.machines.get(&key)?.finding.clone();
+                let report = self.machines[&key].finding.clone();
                 self.remove_entry(node);
-                self.machines.get_mut(&key)?.finding = report;
+                self.machine_mut(key).finding = report;
                 self.update_raft();
             }
         }

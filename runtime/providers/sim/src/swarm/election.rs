@@ -35,27 +35,16 @@ pub(crate) enum RaftState {
 }
 
 impl Swarm {
-    /// Returns the number of voters that must agree. Stale voters count too.
-    pub(crate) fn majority(&self) -> usize {
-        self.voters.len() / 2 + 1
-    }
-
     /// True if the node of a machine is a voter.
-    fn has_vote(&self, machine: &SimMachine) -> bool {
+    pub(super) fn has_vote(&self, machine: &SimMachine) -> bool {
         machine.node.is_some_and(|node| self.voters.contains(&node))
     }
 }
 
 impl SimCloud {
-    /// Returns the network partition of the leader.
-    pub(crate) fn home(&self) -> u64 {
-        self.swarm.as_ref().map_or(0, |swarm| swarm.home)
-    }
-
     /// Number of voters that run in a network partition.
     pub(crate) fn voters_on(&self, island: u64) -> usize {
-        let Some(swarm) = &self.swarm else { return 0 };
-        swarm
+        self.swarm
             .voters
             .iter()
             .filter(|node| self.node_island(**node) == Some(island))
@@ -64,7 +53,7 @@ impl SimCloud {
 
     /// Returns the network partition of a node, if it runs.
     pub(crate) fn node_island(&self, node: Key) -> Option<u64> {
-        let entry = self.swarm.as_ref()?.entries.get(&node)?;
+        let entry = self.swarm.entries.get(&node)?;
         let machine = self.machines.get(&entry.machine?)?;
         (machine.engine_runs() && machine.broken.is_none()).then_some(machine.island)
     }
@@ -72,11 +61,10 @@ impl SimCloud {
     /// Returns what a standby on `member` observes now.
     #[must_use]
     pub fn raft_view(&self, member: &Address) -> RaftView {
-        let swarm = self.swarm.as_ref();
         RaftView(
             self.raft_state(member),
-            swarm.and_then(|swarm| swarm.last_leader.clone()),
-            swarm.and_then(|swarm| Some(swarm.cluster_state.as_ref()?.version)),
+            self.swarm.last_leader.clone(),
+            self.swarm.cluster_state.as_ref().map(|state| state.version),
         )
     }
 
@@ -98,10 +86,10 @@ impl SimCloud {
         let Some((key, machine)) = running else {
             return RaftState::Down;
         };
-        let Some(swarm) = self.swarm.as_ref().filter(|swarm| swarm.has_vote(machine)) else {
+        let (swarm, now) = (&self.swarm, self.now);
+        if !swarm.has_vote(machine) {
             return RaftState::NotManager;
-        };
-        let now = self.now();
+        }
         if swarm.leader == Some(key) {
             return RaftState::Leader;
         }
@@ -130,32 +118,23 @@ impl SimCloud {
     /// Updates the node of a changed machine, and the Raft group.
     pub(crate) fn update_node(&mut self, key: Key) {
         self.touch();
-        if self.machine_with_engine(key).is_some()
-            && self
-                .swarm
-                .as_ref()
-                .is_some_and(|swarm| swarm.waiting.contains(&key))
-        {
+        if self.machine_with_engine(key).is_some() && self.swarm.waiting.contains(&key) {
             self.schedule_with_jitter(self.settings.join_time, Timer::Join(key));
         }
         let Some(node) = self.machines.get(&key).and_then(|machine| machine.node) else {
             return;
         };
         self.update_link(node);
-        if self
-            .swarm
-            .as_ref()
-            .is_some_and(|swarm| swarm.voters.contains(&node))
-        {
+        if self.swarm.voters.contains(&node) {
             self.update_raft();
         }
     }
 
     /// Updates the connection between a node and the leader.
     pub(crate) fn update_link(&mut self, node: Key) {
-        let now = self.now();
+        let now = self.now;
         let island = self.node_island(node);
-        let Some(swarm) = &mut self.swarm else { return };
+        let swarm = &mut self.swarm;
         let up = island == Some(swarm.home);
         if let Some(entry) = swarm
             .entries
@@ -175,22 +154,13 @@ impl SimCloud {
 
     /// Removes a leader without a majority, and starts an election if one is possible.
     pub(crate) fn update_raft(&mut self) {
-        let now = self.now();
-        let Some(swarm) = &self.swarm else { return };
-        let needed = swarm.majority();
+        let (swarm, needed) = (&self.swarm, self.majority());
         if let Some(leader) = swarm.leader {
-            let votes = self.leader_votes(leader);
-            if votes >= needed {
-                if self
-                    .machines
-                    .get(&leader)
-                    .is_some_and(|machine| machine.island != swarm.home)
-                {
-                    self.set_leader(leader, false);
-                }
-                return;
+            if self.leader_votes(leader) < needed {
+                self.remove_leader(leader);
+            } else if self.machines[&leader].island != swarm.home {
+                self.set_leader(leader, false);
             }
-            self.remove_leader(leader);
             return;
         }
         // A partitioned leader that reaches a majority again continues, if no other one was
@@ -200,7 +170,7 @@ impl SimCloud {
             .stale_leaders
             .iter()
             .find(|(key, claim)| {
-                now < claim.until && due.is_some() && self.leader_votes(**key) >= needed
+                self.now < claim.until && due.is_some() && self.leader_votes(**key) >= needed
             })
             .map(|(key, _)| *key);
         if let Some(leader) = again {
@@ -215,88 +185,68 @@ impl SimCloud {
 
     /// Returns the number of voters that a leader on this machine reaches, or 0 if it cannot lead.
     fn leader_votes(&self, key: Key) -> usize {
-        let Some(swarm) = &self.swarm else { return 0 };
         self.machine_with_engine(key)
-            .filter(|machine| machine.broken.is_none() && swarm.has_vote(machine))
+            .filter(|machine| machine.broken.is_none() && self.swarm.has_vote(machine))
             .map_or(0, |machine| self.voters_on(machine.island))
     }
 
     fn remove_leader(&mut self, leader: Key) {
-        let now = self.now();
         let is_partitioned = self.machines.get(&leader).is_some_and(|machine| {
             (machine.engine_runs() || machine.frozen) && machine.booted && machine.broken.is_none()
         });
-        let nodes = Arc::new(self.true_nodes());
         let claim_time = self.settings.claim.pick(&mut self.random);
-        if let Some(swarm) = &mut self.swarm {
-            if is_partitioned {
-                let claim = StaleLeader {
-                    until: now + claim_time,
-                    cluster_state: swarm.cluster_state.clone(),
-                    nodes,
-                };
-                swarm.stale_leaders.insert(leader, claim);
-            }
-            swarm.leader = None;
-            swarm.lost_at = now;
+        if is_partitioned {
+            let claim = StaleLeader {
+                until: self.now + claim_time,
+                cluster_state: self.swarm.cluster_state.clone(),
+                nodes: Arc::new(self.true_nodes()),
+            };
+            self.swarm.stale_leaders.insert(leader, claim);
         }
+        self.swarm.leader = None;
+        self.swarm.lost_at = self.now;
         let delay = self.settings.election.pick(&mut self.random);
         self.schedule_election(delay);
     }
 
     fn schedule_election(&mut self, delay: Duration) {
-        let due = self.now() + delay;
-        if let Some(swarm) = &mut self.swarm {
-            swarm.election_due = Some(due);
-        }
+        let due = self.now + delay;
+        self.swarm.election_due = Some(due);
         self.schedule(delay, Timer::Election(due));
     }
 
     /// Returns the network partition with a majority of the voters.
     fn electable_island(&self) -> Option<u64> {
-        let swarm = self.swarm.as_ref()?;
-        let needed = swarm.majority();
-        swarm
+        self.swarm
             .voters
             .iter()
             .filter_map(|node| self.node_island(*node))
-            .find(|island| self.voters_on(*island) >= needed)
+            .find(|island| self.voters_on(*island) >= self.majority())
     }
 
     pub(crate) fn election(&mut self, due: Timestamp) {
-        let Some(swarm) = &mut self.swarm else { return };
-        if swarm.election_due != Some(due) {
-            return;
-        }
-        swarm.election_due = None;
-        if swarm.leader.is_some() {
+        let is_due = self.swarm.election_due.take_if(|at| *at == due).is_some();
+        if !is_due || self.swarm.leader.is_some() {
             return;
         }
         // Without a majority, the next voter that returns starts another election.
-        let (Some(swarm), Some(island)) = (&self.swarm, self.electable_island()) else {
+        let Some(island) = self.electable_island() else {
             return;
         };
-        let candidates: Vec<Key> = swarm
+        let candidates: Vec<Key> = self
+            .swarm
             .voters
             .iter()
             .filter(|node| self.node_island(**node) == Some(island))
-            .filter_map(|node| swarm.entries.get(node)?.machine)
+            .filter_map(|node| self.swarm.entries.get(node)?.machine)
             .collect();
         let chosen = self.random.below(candidates.len() as u64);
-        if let Some(leader) = usize::try_from(chosen)
-            .ok()
-            .and_then(|index| candidates.get(index))
-        {
-            self.set_leader(*leader, true);
-        }
+        self.set_leader(candidates[chosen as usize], true);
     }
 
     /// Makes the machine the leader, with or without an election.
     pub(crate) fn set_leader(&mut self, leader: Key, elected: bool) {
-        let now = self.now();
-        let (Some(swarm), Some(machine)) = (&mut self.swarm, self.machines.get(&leader)) else {
-            return;
-        };
+        let (swarm, machine, now) = (&mut self.swarm, &self.machines[&leader], self.now);
         let moved = swarm.home != machine.island;
         swarm.leader = Some(leader);
         swarm.last_leader = Some(machine.boot.address.clone());
@@ -311,12 +261,10 @@ impl SimCloud {
             .retain(|key, claim| now < claim.until || frozen(key));
         if elected {
             swarm.elected_at = now;
-        }
-        // Docker rewrites all nodes that are not down. Only the leader's matters to the planner.
-        let mut entries = swarm.entries.values_mut();
-        if elected && let Some(entry) = entries.rfind(|it| it.machine == Some(leader)) {
-            swarm.next_version += 1;
-            entry.version = swarm.next_version;
+            // Docker rewrites all nodes that are not down. The planner needs only the leader's.
+            if let Some(node) = machine.node {
+                swarm.renew_version(node);
+            }
         }
         if moved {
             let nodes: Vec<Key> = swarm.entries.keys().copied().collect();
@@ -332,13 +280,11 @@ impl SimCloud {
     /// Lets a partitioned or frozen leader report itself as leader a little longer after its
     /// repair.
     pub(crate) fn extend_claim(&mut self, key: Key) {
-        let now = self.now();
         let belief = self.settings.belief.pick(&mut self.random);
-        if let Some(swarm) = &mut self.swarm
-            && swarm.leader.is_some_and(|leader| leader != key)
-            && let Some(claim) = swarm.stale_leaders.get_mut(&key)
+        if self.swarm.leader.is_some_and(|leader| leader != key)
+            && let Some(claim) = self.swarm.stale_leaders.get_mut(&key)
         {
-            claim.until = now + belief;
+            claim.until = self.now + belief;
         }
     }
 }

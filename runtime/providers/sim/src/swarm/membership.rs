@@ -1,7 +1,5 @@
 //! Membership of the Swarm: initialization, joins with tickets, returning nodes and role changes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use kit_model::{Approval, Availability, BootReport, NewNodeReason, NodeRole, NodeState};
 
 use super::{Entry, Link, Swarm};
@@ -11,62 +9,35 @@ use crate::records::{DiskSwarm, Key, node_id};
 impl SimCloud {
     /// Initializes the Swarm on the first manager.
     pub(crate) fn init_swarm(&mut self, key: Key) {
-        let now = self.now();
-        let Some(machine) = self.machines.get(&key) else {
-            return;
-        };
-        let (uid, address) = (machine.boot.uid.clone(), machine.boot.address.clone());
-        let former = self.swarm.take();
-        let mut number = 1;
-        if let Some(former) = former {
-            number = former.number + 1;
-            let others = former
-                .entries
-                .values()
-                .any(|entry| entry.address != address);
-            if former.uid == uid && others {
-                let what =
-                    format!("{address} began a second Swarm while the first had other nodes");
-                self.history.violated("I17", what);
-            }
-            for machine in self.machines.values_mut() {
-                machine.node = None;
-            }
+        let machine = &self.machines[&key];
+        let (uid, address) = (Some(machine.boot.uid.clone()), &machine.boot.address);
+        let mut former_nodes = self.swarm.entries.values();
+        if self.swarm.uid == uid && former_nodes.any(|entry| entry.address != *address) {
+            let what = format!("{address} began a second Swarm while the first had other nodes");
+            self.history.violated("I17", what);
         }
-        self.swarm = Some(Swarm {
+        self.swarm = Swarm {
             uid,
-            number,
+            number: self.swarm.number + 1,
             ca: 1,
-            entries: BTreeMap::new(),
-            voters: BTreeSet::new(),
-            leader: None,
-            last_leader: None,
-            home: self.machines.get(&key).map_or(0, |machine| machine.island),
-            elected_at: now,
-            lost_at: now,
-            election_due: None,
-            stale_leaders: BTreeMap::new(),
-            uncommitted: Vec::new(),
-            waiting: BTreeSet::new(),
-            redeemed: BTreeMap::new(),
-            cluster_state: None,
+            home: machine.island,
+            lost_at: self.now,
             next_version: 10,
-            revisions: BTreeMap::new(),
-        });
-        self.add_entry(key, NodeRole::Manager);
-        if let Some(machine) = self.machines.get_mut(&key) {
-            machine.finding = Some(BootReport::CanRejoin);
+            ..Swarm::default()
+        };
+        for machine in self.machines.values_mut() {
+            machine.node = None;
         }
+        self.add_entry(key, NodeRole::Manager);
+        self.machine_mut(key).finding = Some(BootReport::CanRejoin);
         self.set_leader(key, true);
     }
 
     /// Adds the machine as a new node and writes the node's state to its disk.
-    fn add_entry(&mut self, key: Key, role: NodeRole) -> Option<Key> {
+    fn add_entry(&mut self, key: Key, role: NodeRole) {
         let node = self.next_key();
-        let now = self.now();
-        let machine = self.machines.get_mut(&key)?;
-        machine.node = Some(node);
-        let swarm = self.swarm.as_mut()?;
+        self.machine_mut(key).node = Some(node);
+        let (swarm, machine, now) = (&mut self.swarm, &self.machines[&key], self.now);
         swarm.next_version += 1;
         let entry = Entry {
             id: node_id(node),
@@ -98,16 +69,13 @@ impl SimCloud {
             ca: swarm.ca,
         };
         self.write_disk(key, Some(state));
-        Some(node)
     }
 
     /// Lets the machine return as the node that is stored on its disk.
     pub(crate) fn resume_node(&mut self, key: Key, disk: &DiskSwarm) {
-        let (Some(swarm), Some(machine)) = (&mut self.swarm, self.machines.get(&key)) else {
-            return;
-        };
+        let machine = &self.machines[&key];
         let address = &machine.boot.address;
-        let Some(entry) = swarm.entries.get_mut(&disk.node) else {
+        let Some(entry) = self.swarm.entries.get_mut(&disk.node) else {
             return;
         };
         if entry.address != *address {
@@ -123,9 +91,7 @@ impl SimCloud {
         if former != Some(key) {
             // Engine labels belong to the machine, not to the node.
             entry.false_claim = None;
-            // The Swarm stores the new labels, so a late change of the former version fails.
-            swarm.next_version += 1;
-            entry.version = swarm.next_version;
+            self.swarm.renew_version(disk.node);
         }
         if let Some(former) = former.filter(|former| *former != key)
             && let Some(former) = self.machines.get_mut(&former)
@@ -136,53 +102,39 @@ impl SimCloud {
             }
             former.node = None;
         }
-        if let Some(machine) = self.machines.get_mut(&key) {
-            machine.node = Some(disk.node);
-        }
+        self.machine_mut(key).node = Some(disk.node);
     }
 
     /// Separates the machine from its former node. The node stays in the list until it is removed,
     /// as a stale voter if it was a manager.
     pub(crate) fn forget_node(&mut self, key: Key) {
-        let Some(node) = self
-            .machines
-            .get_mut(&key)
-            .and_then(|machine| machine.node.take())
-        else {
+        let Some(node) = self.machine_mut(key).node.take() else {
             return;
         };
-        if let Some(swarm) = &mut self.swarm
-            && let Some(entry) = swarm
-                .entries
-                .get_mut(&node)
-                .filter(|entry| entry.machine == Some(key))
-        {
-            entry.machine = None;
+        if let Some(entry) = self.swarm.entries.get_mut(&node) {
+            entry.machine.take_if(|machine| *machine == key);
         }
         self.update_link(node);
         self.touch();
     }
 
     pub(crate) fn wait_to_join(&mut self, key: Key) {
-        if let Some(swarm) = &mut self.swarm {
-            swarm.waiting.insert(key);
+        if self.swarm.uid.is_some() {
+            self.swarm.waiting.insert(key);
             self.schedule_with_jitter(self.settings.join_time, Timer::Join(key));
         }
     }
 
     /// Lets waiting machines try to join again, after an election or a change of the cluster state.
     pub(crate) fn retry_joins(&mut self) {
-        let Some(swarm) = &self.swarm else { return };
-        for key in swarm.waiting.clone() {
+        for key in self.swarm.waiting.clone() {
             self.schedule_with_jitter(self.settings.join_time, Timer::Join(key));
         }
     }
 
     pub(crate) fn try_join(&mut self, key: Key) {
-        let now = self.now();
-        let ticket_lifetime = self.settings.ticket_lifetime;
         let formed = self.volume_on(key).is_some_and(|volume| volume.formed);
-        let (Some(swarm), Some(machine)) = (&mut self.swarm, self.machines.get(&key)) else {
+        let (swarm, Some(machine)) = (&mut self.swarm, self.machines.get(&key)) else {
             return;
         };
         let (id, address, generation) =
@@ -200,8 +152,7 @@ impl SimCloud {
         let intent = cluster_state.value.intent(address).filter(|it| {
             it.generation == generation && it.kind != kit_model::OperationKind::Remove
         });
-        let begun = intent.map(|intent| intent.begun_at);
-        if begun.is_none_or(|begun_at| now > begun_at + ticket_lifetime) {
+        if intent.is_none_or(|intent| self.now > intent.begun_at + self.settings.ticket_lifetime) {
             return;
         }
         if formed
@@ -226,9 +177,7 @@ impl SimCloud {
             NodeRole::Worker
         };
         self.add_entry(key, role);
-        if let Some(machine) = self.machines.get_mut(&key) {
-            machine.finding = Some(BootReport::CanRejoin);
-        }
+        self.machine_mut(key).finding = Some(BootReport::CanRejoin);
         self.update_node(key);
         if role == NodeRole::Manager {
             self.update_raft();
@@ -238,27 +187,21 @@ impl SimCloud {
     /// Simulates a manager that was wiped and joined again manually: its former node stays as a
     /// stale voter.
     pub(crate) fn rejoin_wiped(&mut self, key: Key) -> Result<(), String> {
-        let swarm = self.swarm.as_ref().ok_or("the Swarm does not exist")?;
+        let swarm = &self.swarm;
         let machine = self
             .machine_with_engine(key)
             .ok_or("Docker does not run on the machine")?;
-        let former = machine
-            .node
-            .filter(|node| swarm.voters.contains(node))
-            .ok_or("the machine is not a Swarm manager")?;
+        if !swarm.has_vote(machine) {
+            return Err("the machine is not a Swarm manager".to_owned());
+        }
         if swarm.leader.is_none_or(|leader| leader == key) || machine.island != swarm.home {
             return Err("the machine is the Swarm leader, or the Swarm has no leader".to_owned());
         }
-        if let Some(swarm) = &mut self.swarm
-            && let Some(entry) = swarm.entries.get_mut(&former)
-        {
-            entry.machine = None;
-        }
-        if let Some(machine) = self.machines.get_mut(&key) {
-            // It gets a new certificate.
-            machine.broken.take_if(|why| why == crate::cloud::EXPIRED);
-        }
-        self.update_link(former);
+        // It gets a new certificate.
+        self.machine_mut(key)
+            .broken
+            .take_if(|why| why == crate::cloud::EXPIRED);
+        self.forget_node(key);
         self.add_entry(key, NodeRole::Manager);
         self.update_node(key);
         self.update_raft();
@@ -268,8 +211,7 @@ impl SimCloud {
     /// Applies a changed role to the Raft group, unless the remaining managers would have no
     /// majority.
     pub(crate) fn role_settles(&mut self, node: Key) {
-        let (role_time, now) = (self.settings.role_time, self.now());
-        let Some(swarm) = &self.swarm else { return };
+        let swarm = &self.swarm;
         let Some(entry) = swarm.entries.get(&node) else {
             return;
         };
@@ -286,37 +228,30 @@ impl SimCloud {
             }
             _ => return,
         };
-        let Some(swarm) = self
-            .swarm
-            .as_mut()
-            .filter(|swarm| is_possible && swarm.leader.is_some())
-        else {
-            return self.schedule(role_time, Timer::RoleSettles(node));
-        };
+        if !is_possible || swarm.leader.is_none() {
+            return self.schedule(self.settings.role_time, Timer::RoleSettles(node));
+        }
+        let swarm = &mut self.swarm;
         if votes {
             swarm.voters.remove(&node);
             if swarm.leader == machine {
                 swarm.leader = None;
-                swarm.lost_at = now;
+                swarm.lost_at = self.now;
             }
         } else {
             swarm.voters.insert(node);
         }
-        swarm.next_version += 1;
-        if let Some(entry) = swarm.entries.get_mut(&node) {
-            entry.version = swarm.next_version;
-        }
+        swarm.renew_version(node);
         self.touch();
         self.update_raft();
     }
 
     /// Removes a node from the list.
     pub(crate) fn remove_entry(&mut self, node: Key) {
-        let Some(swarm) = &mut self.swarm else { return };
-        let Some(entry) = swarm.entries.remove(&node) else {
+        let Some(entry) = self.swarm.entries.remove(&node) else {
             return;
         };
-        swarm.voters.remove(&node);
+        self.swarm.voters.remove(&node);
         if let Some(machine) = entry
             .machine
             .and_then(|machine| self.machines.get_mut(&machine))

@@ -20,14 +20,15 @@ pub use by_hand::NodeChange;
 pub(crate) use election::RaftState;
 pub use election::RaftView;
 pub(crate) use store::TIMED_OUT;
-pub(crate) use view::refusal;
+pub use view::refusal;
 
 use crate::records::Key;
 
-/// State of the Swarm.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// State of the Swarm. It is empty until the first manager initializes it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Swarm {
-    pub(crate) uid: ClusterUid,
+    /// Its cluster. `None` before the initialization.
+    pub(crate) uid: Option<ClusterUid>,
     /// Number of this Swarm in the cloud. The disks of an earlier one are not valid in it.
     #[serde(rename = "incarnation")]
     pub(crate) number: u64,
@@ -125,8 +126,24 @@ pub(crate) struct UncommittedWrite {
 pub(crate) struct StoredRevision {
     #[serde(rename = "kept_ms")]
     pub(crate) stored_at: Timestamp,
-    #[serde(with = "store::bytes_as_text")]
-    pub(crate) bytes: Arc<[u8]>,
+    pub(crate) bytes: StoredBytes,
+}
+
+/// Bytes of a revision. In a file, text needs a quarter of the size of a list of numbers.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum StoredBytes {
+    Text(Arc<str>),
+    Binary(Arc<[u8]>),
+}
+
+impl StoredRevision {
+    fn content(&self) -> Arc<[u8]> {
+        match self.bytes.clone() {
+            StoredBytes::Text(text) => text.into(),
+            StoredBytes::Binary(bytes) => bytes,
+        }
+    }
 }
 
 /// Content of a write.
@@ -138,6 +155,16 @@ pub(crate) enum Write {
         cluster_state: Arc<ClusterState>,
     },
     Call(Action),
+}
+
+impl Swarm {
+    /// Gives a node a new version, so that a late change of the former one fails.
+    fn renew_version(&mut self, node: Key) {
+        self.next_version += 1;
+        if let Some(entry) = self.entries.get_mut(&node) {
+            entry.version = self.next_version;
+        }
+    }
 }
 
 impl Entry {

@@ -8,10 +8,9 @@ use kit_model::{
     Address, ClusterState, CommitResult, RevisionId, StateError, StateVersion, StoreError,
     Timestamp, Versioned,
 };
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::election::RaftState;
-use super::{StoredRevision, Swarm, UncommittedWrite, Write};
+use super::{StaleLeader, StoredBytes, StoredRevision, Swarm, UncommittedWrite, Write};
 use crate::cloud::SimCloud;
 
 /// Maximum size of a revision: a Swarm config can hold 1,000 KiB, including Kit's own data.
@@ -40,55 +39,27 @@ impl SimCloud {
     /// # Errors
     /// When Docker on `via` does not answer, is not a manager, or has no leader.
     pub fn cluster_state(
-        &mut self,
+        &self,
         via: &Address,
-        now: Timestamp,
-    ) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        Ok(self
-            .shared_state(via, now)?
-            .map(|state| state.map(Arc::unwrap_or_clone)))
-    }
-
-    /// Reads the cluster state like [`Self::cluster_state`], without copying it.
-    ///
-    /// # Errors
-    /// See [`Self::cluster_state`].
-    pub fn shared_state(
-        &mut self,
-        via: &Address,
-        now: Timestamp,
     ) -> Result<Option<Versioned<Arc<ClusterState>>>, StoreError> {
-        self.advance(now);
-        let stale_leader = self.readable_state(via)?;
-        Ok(self.swarm.as_ref().and_then(|swarm| match stale_leader {
-            // A partitioned leader answers with its outdated state.
-            Some(key) => swarm.stale_leaders.get(&key)?.cluster_state.clone(),
-            None => swarm.cluster_state.clone(),
-        }))
+        Ok(match self.readable_state(via)? {
+            Some(stale_leader) => stale_leader.cluster_state.clone(),
+            None => self.swarm.cluster_state.clone(),
+        })
     }
 
-    /// Returns only the version of the cluster state.
-    ///
-    /// # Errors
-    /// See [`Self::cluster_state`].
-    pub fn state_version(
-        &mut self,
-        via: &Address,
-        now: Timestamp,
-    ) -> Result<Option<StateVersion>, StoreError> {
-        Ok(self.shared_state(via, now)?.map(|state| state.version))
-    }
-
-    /// Returns the key of the leader if it is partitioned and answers reads with outdated state.
-    pub(crate) fn readable_state(&self, via: &Address) -> Result<Option<u64>, StoreError> {
+    /// Returns the outdated state with which `via` answers reads, if it is a partitioned leader.
+    pub(crate) fn readable_state(&self, via: &Address) -> Result<Option<&StaleLeader>, StoreError> {
         self.stale_leader_at(via).map_err(StoreError::Unavailable)
     }
 
     /// Same as [`Self::readable_state`], with the reason why the store does not answer as text.
-    fn stale_leader_at(&self, via: &Address) -> Result<Option<u64>, String> {
+    fn stale_leader_at(&self, via: &Address) -> Result<Option<&StaleLeader>, String> {
         match self.raft_state(via) {
             RaftState::Leader | RaftState::Follower => Ok(None),
-            RaftState::StaleLeader => Ok(self.machine_of(via)),
+            RaftState::StaleLeader => Ok(self
+                .machine_of(via)
+                .map(|key| &self.swarm.stale_leaders[&key])),
             RaftState::Down => Err(format!("Docker on {via} does not answer")),
             RaftState::NotManager => Err(format!("{via} is not a Swarm manager")),
             RaftState::StaleFollower => Err("the leader did not answer in time".to_owned()),
@@ -96,30 +67,9 @@ impl SimCloud {
         }
     }
 
-    /// Creates the cluster state through Docker on `via`.
-    pub fn create_state(
-        &mut self,
-        via: &Address,
-        cluster_state: &ClusterState,
-        now: Timestamp,
-    ) -> CommitResult {
-        self.advance(now);
-        self.write_state(via, None, cluster_state)
-    }
-
-    /// Replaces version `base` of the cluster state through Docker on `via`.
-    pub fn update_state(
-        &mut self,
-        via: &Address,
-        base: StateVersion,
-        cluster_state: &ClusterState,
-        now: Timestamp,
-    ) -> CommitResult {
-        self.advance(now);
-        self.write_state(via, Some(base), cluster_state)
-    }
-
-    fn write_state(
+    /// Replaces version `base` of the cluster state through Docker on `via`. Without a version, it
+    /// creates the cluster state.
+    pub fn write_state(
         &mut self,
         via: &Address,
         base: Option<StateVersion>,
@@ -151,15 +101,8 @@ impl SimCloud {
         base: Option<StateVersion>,
         cluster_state: Arc<ClusterState>,
     ) -> CommitResult {
-        let Some(swarm) = &mut self.swarm else {
-            return CommitResult::Stale;
-        };
-        if swarm
-            .cluster_state
-            .as_ref()
-            .map(|cluster_state| cluster_state.version)
-            != base
-        {
+        let swarm = &mut self.swarm;
+        if swarm.cluster_state.as_ref().map(|state| state.version) != base {
             return CommitResult::Stale;
         }
         swarm.next_version += 1;
@@ -178,10 +121,8 @@ impl SimCloud {
     /// leader.
     pub(crate) fn store_uncommitted(&mut self, via: &Address, write: Write) {
         let survives = self.random.chance(self.settings.late_commit_permille);
-        let now = self.now();
-        if let Some(swarm) = &mut self.swarm
-            && swarm.uncommitted.len() < MAX_UNCOMMITTED
-        {
+        let (swarm, now) = (&mut self.swarm, self.now);
+        if swarm.uncommitted.len() < MAX_UNCOMMITTED {
             let tries_until = swarm.leader.is_some().then(|| now + ENGINE_TRIES_FOR);
             swarm.uncommitted.push(UncommittedWrite {
                 by: via.clone(),
@@ -195,12 +136,8 @@ impl SimCloud {
     /// Commits the writes that a machine's engine still retries, in order, after it reaches the
     /// leader again.
     pub(crate) fn retry_uncommitted(&mut self, key: u64) {
-        let now = self.now();
-        let Some(machine) = self.machines.get(&key) else {
-            return;
-        };
+        let (swarm, machine, now) = (&mut self.swarm, &self.machines[&key], self.now);
         let (by, island) = (&machine.boot.address, machine.island);
-        let Some(swarm) = &mut self.swarm else { return };
         let reaches = swarm.home == island && swarm.leader.is_some_and(|leader| leader != key);
         let mut due = Vec::new();
         swarm.uncommitted.retain(|entry| match entry.tries_until {
@@ -216,7 +153,7 @@ impl SimCloud {
 
     /// Commits the writes in the log of the new leader, in order.
     pub(crate) fn commit_replicated(&mut self, elected: bool) {
-        let Some(swarm) = &mut self.swarm else { return };
+        let swarm = &mut self.swarm;
         let (in_log, tried): (Vec<_>, _) = std::mem::take(&mut swarm.uncommitted)
             .into_iter()
             .partition(|one| one.tries_until.is_none());
@@ -246,26 +183,19 @@ impl SimCloud {
     /// Returns the committed revision, also if no manager could read it now.
     #[must_use]
     pub fn committed_revision(&self) -> Option<Arc<[u8]>> {
-        let swarm = self.swarm.as_ref()?;
-        let committed = &swarm.cluster_state.as_ref()?.value.revision;
-        Some(Arc::clone(&swarm.revisions.get(committed)?.bytes))
+        let committed = &self.swarm.cluster_state.as_ref()?.value.revision;
+        Some(self.swarm.revisions.get(committed)?.content())
     }
 
     /// Reads a revision through Docker on `via`.
     ///
     /// # Errors
     /// When the store does not answer, or the revision does not exist.
-    pub fn revision(
-        &mut self,
-        via: &Address,
-        revision: &RevisionId,
-        now: Timestamp,
-    ) -> Result<Arc<[u8]>, StoreError> {
-        self.advance(now);
+    pub fn revision(&self, via: &Address, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
         self.readable_state(via)?;
-        self.swarm
-            .as_ref()
-            .and_then(|swarm| Some(Arc::clone(&swarm.revisions.get(revision)?.bytes)))
+        let stored = self.swarm.revisions.get(revision);
+        stored
+            .map(StoredRevision::content)
             .ok_or_else(|| StoreError::NoRevision(revision.to_string()))
     }
 
@@ -278,23 +208,18 @@ impl SimCloud {
         via: &Address,
         revision: &RevisionId,
         bytes: &[u8],
-        now: Timestamp,
     ) -> Result<(), StoreError> {
-        self.advance(now);
         StoreError::check_size(bytes, MAX_REVISION_BYTES)?;
         if self.readable_state(via)?.is_some() {
             return Err(StoreError::Unavailable(TIMED_OUT.to_owned()));
         }
-        let stored_at = self.now();
+        let (swarm, stored_at) = (&mut self.swarm, self.now);
         let is_graph = |bytes: &[u8]| kit_graph::Graph::from_bytes(bytes).is_ok();
-        let Some(swarm) = &mut self.swarm else {
-            return Ok(());
-        };
         match swarm.revisions.get_mut(revision) {
             // Its minimum age starts again.
-            Some(stored) if *stored.bytes == *bytes => stored.stored_at = stored_at,
+            Some(stored) if *stored.content() == *bytes => stored.stored_at = stored_at,
             // As in a real Swarm, only a damaged revision is written again.
-            Some(stored) if is_graph(&stored.bytes) || !is_graph(bytes) => {
+            Some(stored) if is_graph(&stored.content()) || !is_graph(bytes) => {
                 return Err(StoreError::Corrupt(format!(
                     "revision {revision} already exists with different content"
                 )));
@@ -302,7 +227,10 @@ impl SimCloud {
             Some(_) | None => {
                 let stored = StoredRevision {
                     stored_at,
-                    bytes: Arc::from(bytes),
+                    bytes: match str::from_utf8(bytes) {
+                        Ok(text) => StoredBytes::Text(text.into()),
+                        Err(_) => StoredBytes::Binary(bytes.into()),
+                    },
                 };
                 swarm.revisions.insert(revision.clone(), stored);
                 swarm.prune(stored_at);
@@ -316,18 +244,9 @@ impl SimCloud {
     ///
     /// # Errors
     /// When the store does not answer.
-    pub fn revisions(
-        &mut self,
-        via: &Address,
-        now: Timestamp,
-    ) -> Result<Vec<RevisionId>, StoreError> {
-        self.advance(now);
+    pub fn revisions(&self, via: &Address) -> Result<Vec<RevisionId>, StoreError> {
         self.readable_state(via)?;
-        Ok(self
-            .swarm
-            .as_ref()
-            .map(|swarm| swarm.revisions.keys().cloned().collect())
-            .unwrap_or_default())
+        Ok(self.swarm.revisions.keys().cloned().collect())
     }
 }
 
@@ -351,31 +270,5 @@ impl Swarm {
         for (_, id) in old.into_iter().take(surplus) {
             self.revisions.remove(&id);
         }
-    }
-}
-
-/// Serialization of bytes as text, which needs a quarter of the size of a list of numbers.
-pub(super) mod bytes_as_text {
-    use super::{Arc, Deserialize, Deserializer, Serialize, Serializer};
-
-    #[derive(Serialize, Deserialize)]
-    #[serde(untagged)]
-    enum Kept {
-        Text(String),
-        Bytes(Vec<u8>),
-    }
-
-    pub(crate) fn serialize<S: Serializer>(bytes: &Arc<[u8]>, out: S) -> Result<S::Ok, S::Error> {
-        match std::str::from_utf8(bytes) {
-            Ok(text) => out.serialize_str(text),
-            Err(_) => bytes.serialize(out),
-        }
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Arc<[u8]>, D::Error> {
-        Ok(match Kept::deserialize(input)? {
-            Kept::Text(text) => Arc::from(text.into_bytes()),
-            Kept::Bytes(bytes) => Arc::from(bytes),
-        })
     }
 }

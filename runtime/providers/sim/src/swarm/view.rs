@@ -5,27 +5,24 @@ use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, BootReport, CallError, ErrorClass, Leadership, ManagerStatus,
-    Node, NodeId, NodeRole, NodeState, Reachability, SwarmView, Timestamp, TrafficReport, Workload,
-    millis,
+    Node, NodeId, NodeRole, NodeState, Reachability, StoreError, SwarmView, Timestamp,
+    TrafficReport, Workload, millis,
 };
 
+use super::Entry;
 use super::election::RaftState;
-use super::{Entry, Swarm};
 use crate::cloud::{SimCloud, Timer};
 use crate::records::{Key, node_key};
 
 impl SimCloud {
     /// Returns the leadership as reported by Docker on `via`.
-    pub fn leadership(&mut self, via: &Address, now: Timestamp) -> Leadership {
-        self.advance(now);
-        let last = || {
-            self.swarm
-                .as_ref()
-                .and_then(|swarm| swarm.last_leader.clone())
-        };
+    #[must_use]
+    pub fn leadership(&self, via: &Address) -> Leadership {
         match self.raft_state(via) {
             RaftState::Leader | RaftState::StaleLeader => Leadership::Leader,
-            RaftState::Follower | RaftState::StaleFollower => Leadership::Follower(last()),
+            RaftState::Follower | RaftState::StaleFollower => {
+                Leadership::Follower(self.swarm.last_leader.clone())
+            }
             RaftState::NoLeader => {
                 Leadership::NoLeader("the Swarm does not have a leader".to_owned())
             }
@@ -38,18 +35,9 @@ impl SimCloud {
     ///
     /// # Errors
     /// When Docker on `via` does not answer, is not a manager, or has no leader.
-    pub fn nodes(&mut self, via: &Address, now: Timestamp) -> Result<SwarmView, String> {
-        self.advance(now);
-        match self
-            .readable_state(via)
-            .map_err(|error| error.to_string())?
-        {
-            Some(key) => Ok(self
-                .swarm
-                .as_ref()
-                .and_then(|swarm| swarm.stale_leaders.get(&key))
-                .map(|claim| (*claim.nodes).clone())
-                .unwrap_or_default()),
+    pub fn nodes(&self, via: &Address) -> Result<SwarmView, StoreError> {
+        match self.readable_state(via)? {
+            Some(stale_leader) => Ok(SwarmView::clone(&stale_leader.nodes)),
             None => {
                 let mut swarm = self.true_nodes();
                 let managers = swarm.nodes.iter().filter(|node| node.manager.is_some());
@@ -62,7 +50,7 @@ impl SimCloud {
     /// Returns the report of a node that reaches the leader. It has followed each order at once.
     #[must_use]
     pub fn traffic_of(&self, node: &Node) -> Option<(NodeId, TrafficReport)> {
-        let entry = self.swarm.as_ref()?.entries.get(&node_key(&node.id)?)?;
+        let entry = self.swarm.entries.get(&node_key(&node.id)?)?;
         let report = TrafficReport {
             generation: entry.generation,
             serves: true,
@@ -76,13 +64,11 @@ impl SimCloud {
     /// Returns the leader's list of nodes.
     #[must_use]
     pub fn true_nodes(&self) -> SwarmView {
-        let Some(swarm) = &self.swarm else {
-            return SwarmView::default();
-        };
-        let nodes = swarm
+        let nodes = self
+            .swarm
             .entries
             .iter()
-            .map(|(node, entry)| self.node_of(swarm, *node, entry))
+            .map(|(node, entry)| self.node_of(*node, entry))
             .collect();
         // Its tasks belong to no service.
         SwarmView {
@@ -94,9 +80,7 @@ impl SimCloud {
 
     /// Calls `note` with each time at which the leadership or the list of nodes changes by itself.
     pub(crate) fn note_swarm_changes(&self, note: &mut impl FnMut(Timestamp)) {
-        let (Some(swarm), settings) = (&self.swarm, &self.settings) else {
-            return;
-        };
+        let (swarm, settings) = (&self.swarm, &self.settings);
         note(swarm.elected_at + settings.reachability_unknown_for);
         note(swarm.elected_at + settings.unknown_for);
         if swarm.leader.is_none() {
@@ -129,14 +113,19 @@ impl SimCloud {
         }
     }
 
-    fn node_of(&self, swarm: &Swarm, node: Key, entry: &Entry) -> Node {
-        let state = entry
+    /// Returns the state of a node that the leader reports.
+    fn reported_state(&self, node: Key, entry: &Entry) -> NodeState {
+        entry
             .link
-            .state(node, swarm.elected_at, self.now(), &self.settings);
+            .state(node, self.swarm.elected_at, self.now, &self.settings)
+    }
+
+    fn node_of(&self, node: Key, entry: &Entry) -> Node {
+        let (swarm, state) = (&self.swarm, self.reported_state(node, entry));
         let leads = entry.machine.is_some() && swarm.leader == entry.machine;
         let manager = swarm.voters.contains(&node).then(|| ManagerStatus {
             leader: leads,
-            reachability: self.reachability(swarm, entry, leads),
+            reachability: self.reachability(entry, leads),
         });
         Node {
             id: entry.id.clone(),
@@ -161,8 +150,9 @@ impl SimCloud {
 
     /// Returns the reachability of a manager. The leader checks only the IP address, so a stale
     /// voter is reachable if another node uses its address.
-    fn reachability(&self, swarm: &Swarm, entry: &Entry, leads: bool) -> Reachability {
-        if !leads && self.now() < swarm.elected_at + self.settings.reachability_unknown_for {
+    fn reachability(&self, entry: &Entry, leads: bool) -> Reachability {
+        let swarm = &self.swarm;
+        if !leads && self.now < swarm.elected_at + self.settings.reachability_unknown_for {
             return Reachability::Unknown;
         }
         let answers = entry.link.up
@@ -174,7 +164,7 @@ impl SimCloud {
                     other.link.up && other.address == entry.address && other.ip == entry.ip
                 });
         let recent = entry.machine.is_some()
-            && self.now() < entry.link.since + self.settings.unreachable_after;
+            && self.now < entry.link.since + self.settings.unreachable_after;
         if answers || recent {
             Reachability::Reachable
         } else {
@@ -187,7 +177,7 @@ impl SimCloud {
             return 0;
         }
         let tasks = self.settings.tasks_per_node;
-        let passed = self.now() - entry.availability_since;
+        let passed = self.now - entry.availability_since;
         match entry.availability {
             Availability::Active | Availability::Pause => tasks,
             Availability::Drain => {
@@ -201,16 +191,18 @@ impl SimCloud {
 
     /// Returns the boot reports that the leader received from machines that did not join, and from
     /// machines with a volume.
-    pub fn boot_reports(&mut self, via: &Address, now: Timestamp) -> Vec<(Address, BootReport)> {
-        self.advance(now);
-        if self.readable_state(via) != Ok(None) {
+    #[must_use]
+    pub fn boot_reports(&self, via: &Address) -> Vec<(Address, BootReport)> {
+        if !matches!(
+            self.raft_state(via),
+            RaftState::Leader | RaftState::Follower
+        ) {
             return Vec::new();
         }
-        let home = self.home();
         let mut found: Vec<(Address, BootReport)> = self
             .machines
             .values()
-            .filter(|machine| machine.runs() && machine.island == home)
+            .filter(|machine| machine.runs() && machine.island == self.swarm.home)
             .filter(|machine| {
                 machine.boot.data.is_none() && (machine.boot.has_volume || machine.node.is_none())
             })
@@ -225,10 +217,7 @@ impl SimCloud {
     /// Returns the results of `health` scripts, which always pass, from the new machines of open
     /// operations.
     fn health_reports(&self) -> impl Iterator<Item = (Address, BootReport)> {
-        let state = self
-            .swarm
-            .as_ref()
-            .and_then(|swarm| swarm.cluster_state.as_ref());
+        let state = self.swarm.cluster_state.as_ref();
         let joined = self
             .machines
             .values()
@@ -243,134 +232,103 @@ impl SimCloud {
 
     /// Applies a Swarm request on the leader.
     pub(crate) fn apply_to_swarm(&mut self, action: &Action) -> Result<(), CallError> {
+        let now = self.now;
         match action {
             Action::SetAvailability {
                 node,
                 version,
                 availability,
             } => {
-                let now = self.now();
-                self.change_node(node, *version, |entry| {
+                let key = self.find_node(node)?;
+                self.change_node(key, *version, |entry| {
                     let differs = entry.availability != *availability;
                     if differs {
                         entry.availability = *availability;
                         entry.availability_since = now;
                     }
                     differs
-                })
-                .map(drop)
+                })?;
             }
             Action::SetLabels {
                 node,
                 version,
                 labels,
-            } => self
-                .change_node(node, *version, |entry| {
+            } => {
+                let key = self.find_node(node)?;
+                self.change_node(key, *version, |entry| {
                     let differs = *entry.labels != *labels;
                     entry.labels = labels.clone().into();
                     differs
-                })
-                .map(drop),
+                })?;
+            }
             Action::SetRole {
                 node,
                 version,
                 role,
             } => {
-                let (swarm, key) = self.find_node(node)?;
-                if *role == NodeRole::Worker
-                    && swarm.voters.len() == 1
-                    && swarm.voters.contains(&key)
-                {
+                let (voters, key) = (&self.swarm.voters, self.find_node(node)?);
+                if *role == NodeRole::Worker && voters.len() == 1 && voters.contains(&key) {
                     let why = format!("node {node} is the last manager of the Swarm");
                     return Err(refusal(ErrorClass::Fatal, "FailedPrecondition", why));
                 }
-                let has_changed = self.change_node(node, *version, |entry| {
-                    let differs = entry.role != *role;
-                    entry.role = *role;
-                    differs
+                let has_changed = self.change_node(key, *version, |entry| {
+                    std::mem::replace(&mut entry.role, *role) != *role
                 })?;
                 if has_changed {
                     self.schedule_with_jitter(self.settings.role_time, Timer::RoleSettles(key));
                 }
-                Ok(())
             }
             Action::RemoveNode { node, force } => {
-                let (swarm, key) = self.find_node(node)?;
-                if swarm.voters.contains(&key) {
+                let key = self.find_node(node)?;
+                if self.swarm.voters.contains(&key) {
                     let why = format!("node {node} is a manager. Demote it before removing it");
                     return Err(refusal(ErrorClass::NotYet, "FailedPrecondition", why));
                 }
-                let down = swarm.entries.get(&key).is_some_and(|entry| {
-                    entry
-                        .link
-                        .state(key, swarm.elected_at, self.now(), &self.settings)
-                        == NodeState::Down
-                });
-                if !down && !force {
+                if !force && self.reported_state(key, &self.swarm.entries[&key]) != NodeState::Down
+                {
                     let why = format!("node {node} is not down and cannot be removed");
                     return Err(refusal(ErrorClass::NotYet, "FailedPrecondition", why));
                 }
                 self.remove_entry(key);
-                Ok(())
             }
-            _ => Err(refusal(
-                ErrorClass::Fatal,
-                "Unimplemented",
-                "unsupported Swarm request",
-            )),
+            _ => {
+                let why = "unsupported Swarm request";
+                return Err(refusal(ErrorClass::Fatal, "Unimplemented", why));
+            }
         }
+        Ok(())
     }
 
-    fn find_node(&self, node: &NodeId) -> Result<(&Swarm, Key), CallError> {
-        self.swarm
-            .as_ref()
-            .zip(node_key(node))
-            .filter(|(swarm, key)| swarm.entries.contains_key(key))
-            .ok_or_else(|| no_such_node(node))
+    fn find_node(&self, node: &NodeId) -> Result<Key, CallError> {
+        let key = node_key(node).filter(|key| self.swarm.entries.contains_key(key));
+        key.ok_or_else(|| {
+            let why = format!("node {node} does not exist in the Swarm");
+            refusal(ErrorClass::Fatal, "NotFound", why)
+        })
     }
 
-    /// Changes a node, and returns false if it was already so.
+    /// Changes this version of a node, and returns false if it was already so.
     fn change_node(
         &mut self,
-        node: &NodeId,
+        node: Key,
         version: u64,
         change: impl FnOnce(&mut Entry) -> bool,
     ) -> Result<bool, CallError> {
-        let (swarm, key) = self
-            .swarm
-            .as_mut()
-            .zip(node_key(node))
-            .ok_or_else(|| no_such_node(node))?;
-        let entry = swarm
-            .entries
-            .get_mut(&key)
-            .ok_or_else(|| no_such_node(node))?;
-        if entry.version != version {
-            return Err(refusal(
-                ErrorClass::NotYet,
-                "Unknown",
-                "update out of sequence",
-            ));
-        }
+        let entry = self.swarm.entries.get_mut(&node);
+        let entry = entry
+            .filter(|entry| entry.version == version)
+            .ok_or_else(|| refusal(ErrorClass::NotYet, "Unknown", "update out of sequence"))?;
         let has_changed = change(entry);
         if has_changed {
-            swarm.next_version += 1;
-            entry.version = swarm.next_version;
+            self.swarm.renew_version(node);
             self.touch();
         }
         Ok(has_changed)
     }
 }
 
-fn no_such_node(node: &NodeId) -> CallError {
-    refusal(
-        ErrorClass::Fatal,
-        "NotFound",
-        format!("node {node} does not exist in the Swarm"),
-    )
-}
-
-pub(crate) fn refusal(class: ErrorClass, code: &str, message: impl Into<String>) -> CallError {
+/// Returns the error of a refused request.
+pub fn refusal(class: ErrorClass, code: &str, message: impl Into<String>) -> CallError {
     CallError {
         class,
         code: code.to_owned(),

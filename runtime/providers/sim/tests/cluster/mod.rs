@@ -41,6 +41,14 @@ pub fn exact() -> SimSettings {
     }
 }
 
+/// Restores the network of all machines.
+pub fn mend_all(cloud: &mut SimCloud) {
+    let cut_off = cloud.machines().filter(|machine| machine.is_cut_off());
+    for address in Vec::from_iter(cut_off.map(|machine| machine.ownership.address.clone())) {
+        cloud.inject(&CloudFault::Mend(address)).expect("a machine");
+    }
+}
+
 pub fn member(number: u8) -> Address {
     Address::new(format!("managers.m{number}"))
 }
@@ -69,6 +77,7 @@ impl TestCluster {
             calls: 0,
             size: 3,
         };
+        cluster.pass(Duration::ZERO);
         let network = cluster.network();
         assert_eq!(cluster.call("net", network), Outcome::Done);
         cluster.pass(Duration::from_secs(1));
@@ -89,7 +98,7 @@ impl TestCluster {
         cluster.create_manager(1, 0, true);
         let first = ClusterState::first(cluster.uid.clone(), "sha256:1".into());
         assert!(matches!(
-            cluster.cloud.create_state(&member(1), &first, cluster.now),
+            cluster.cloud.write_state(&member(1), None, &first),
             CommitResult::Committed(_)
         ));
         let volume = cluster.volume(1);
@@ -238,7 +247,7 @@ impl TestCluster {
             not_after: kit_model::BootInstant::MAX,
             action,
         };
-        self.cloud.execute(from, &self.uid.clone(), &call, self.now)
+        self.cloud.execute(from, &self.uid.clone(), &call)
     }
 
     pub fn refused(&mut self, address: &str, action: Action) -> CallError {
@@ -250,7 +259,7 @@ impl TestCluster {
 
     pub fn inject(&mut self, fault: CloudFault) {
         self.cloud
-            .inject(&fault, self.now)
+            .inject(&fault)
             .unwrap_or_else(|error| panic!("{fault:?}: {error}"));
     }
 
@@ -259,10 +268,10 @@ impl TestCluster {
         let via = self.cloud.leader().expect("a leader");
         let cluster_state = self
             .cloud
-            .cluster_state(&via, self.now)
+            .cluster_state(&via)
             .expect("readable")
             .expect("a cluster state");
-        let mut next = cluster_state.value;
+        let mut next = Arc::unwrap_or_clone(cluster_state.value);
         next.epoch = Epoch(next.epoch.0.max(generation));
         next.operations.insert(
             address.clone(),
@@ -279,7 +288,7 @@ impl TestCluster {
         );
         let result = self
             .cloud
-            .update_state(&via, cluster_state.version, &next, self.now);
+            .write_state(&via, Some(cluster_state.version), &next);
         assert!(matches!(result, CommitResult::Committed(_)), "{result:?}");
     }
 
@@ -290,7 +299,7 @@ impl TestCluster {
             wall: self.now,
         };
         self.cloud
-            .list(&Sender::Operator, &self.uid.clone(), &ips, at, self.now)
+            .list(&Sender::Operator, &self.uid.clone(), &ips, at)
             .expect("a listing")
     }
 
@@ -323,7 +332,7 @@ impl TestCluster {
     /// Lists the nodes through the leader.
     pub fn nodes(&mut self) -> Vec<Node> {
         let via = self.cloud.leader().expect("a leader");
-        self.cloud.nodes(&via, self.now).expect("readable").nodes
+        self.cloud.nodes(&via).expect("readable").nodes
     }
 
     pub fn node(&mut self, number: u8) -> Node {
@@ -353,7 +362,7 @@ impl TestCluster {
     pub fn epoch_at(&mut self, number: u8) -> u64 {
         let cluster_state = self
             .cloud
-            .cluster_state(&member(number), self.now)
+            .cluster_state(&member(number))
             .expect("readable")
             .expect("a cluster state");
         cluster_state.value.epoch.0

@@ -7,7 +7,6 @@ use std::time::Duration;
 use kit_model::{Address, ClusterState, LocalData, MachineId, NodeId, TaskState, Timestamp};
 
 use super::{Host, HostsById, RunningService, Slot};
-use crate::history::Event;
 use crate::simulation::Simulation;
 use crate::stack::DataOutcome;
 
@@ -97,7 +96,7 @@ impl Simulation {
             .iter_mut()
             .filter(|service| !service.listed.data.is_empty())
         {
-            let name = &service.settings.name;
+            let name = &service.listed.name;
             let running = Vec::from_iter(
                 service
                     .tasks_in(TaskState::Running)
@@ -154,9 +153,10 @@ impl Simulation {
                 {
                     None => service.data.stopped.push((slot, homes)),
                     Some(address) if homes.contains(address) => {}
-                    Some(address) => self.check_invariants(Event::DataLost(&format!(
-                        "{name} starts on {address}, away from its data"
-                    ))),
+                    Some(address) => self.report_violation(
+                        "I29",
+                        format!("{name} starts on {address}, away from its data"),
+                    ),
                 }
             }
         }
@@ -171,7 +171,7 @@ impl Simulation {
     ) {
         let mut services = std::mem::take(&mut self.scheduler.services);
         for service in &mut services {
-            let name = &service.settings.name;
+            let name = &service.listed.name;
             if new.guard.may_lose_data_of(name) {
                 service.data.stopped.clear();
                 service.data.consent_at = Some(self.at);
@@ -218,9 +218,10 @@ impl Simulation {
                     && !self.outlives_machine(&service.listed.data, &machine.ownership.address)
             };
             if let Some((machine, _)) = service.data.machines.iter().find(is_deleted) {
-                self.check_invariants(Event::DataLost(&format!(
-                    "{machine} is terminated with data of {name}"
-                )));
+                self.report_violation(
+                    "I29",
+                    format!("{machine} is terminated with data of {name}"),
+                );
             }
         }
         self.scheduler.services = services;

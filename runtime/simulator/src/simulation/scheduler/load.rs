@@ -24,7 +24,7 @@ impl Scheduler {
             let tasks = service.tasks.iter();
             for task in tasks.filter(|task| task.state != TaskState::Failed) {
                 if let Some(free) = task.node.as_ref().and_then(|node| free.get_mut(node)) {
-                    *free = free.without(service.settings.reserved);
+                    *free = free.without(service.listed.reserved);
                 }
             }
         }
@@ -40,10 +40,10 @@ impl Simulation {
         scheduler.disturbed_at = Some(at);
         let factor = if scheduler.loads > 0 { LOAD_FACTOR } else { 1 };
         for service in &mut scheduler.services {
-            let ServiceMode::Replicated(usual) = service.settings.mode else {
+            let ServiceMode::Replicated(usual) = service.settings.listed.mode else {
                 continue;
             };
-            if service.settings.reserved == Resources::NONE {
+            if service.listed.reserved == Resources::NONE {
                 continue;
             }
             service.listed.mode = ServiceMode::Replicated(usual * factor);
@@ -86,7 +86,7 @@ impl Simulation {
                 Some(Condition::NoRoom { .. })
             );
             if service.tasks_in(TaskState::Unplaced).next().is_some() && !is_named {
-                let name = &service.settings.name;
+                let name = &service.listed.name;
                 return Some(format!("a task of service {name} waits without a reason"));
             }
         }

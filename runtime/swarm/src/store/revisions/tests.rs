@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kit_model::{ClusterState, CommitResult, StateStore};
 use kit_swarm_conformance::StoreWorld;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
-use crate::{ManagerEngine, RETAINED_REVISIONS, ServiceCommands};
+use crate::store::RETAINED_REVISIONS;
+use crate::store::pruning::{PENDING_DELETION_LABEL, PUT_LABEL};
 
 /// Configs by ID, and the index of the last change.
 #[derive(Default)]
@@ -130,12 +133,8 @@ fn world() -> World {
             .unwrap_or_else(PoisonError::into_inner)
             .answer(request)
     });
-    let store = ManagerEngine::new(
-        fake.engine.clone(),
-        "contract".into(),
-        Arc::new(ServiceCommands::of_systemd()),
-    )
-    .expect("it fits");
+    let store =
+        ManagerEngine::without_service(fake.engine.clone(), "contract".into()).expect("it fits");
     World {
         configs,
         store,

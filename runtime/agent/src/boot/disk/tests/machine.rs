@@ -77,7 +77,7 @@ impl Machine {
     pub(super) fn new() -> Self {
         run("mount", &["-t", "tmpfs", "kit-test", "/mnt"]);
         let root = PathBuf::from("/mnt");
-        for directory in ["dev/disk/by-id", "block", "place", "state"] {
+        for directory in ["dev/disk/by-id", "sys/class/block", "place", "state"] {
             fs::create_dir_all(root.join(directory)).unwrap();
         }
         Self {
@@ -121,7 +121,7 @@ impl Machine {
     /// Adds the disk under a device name, and optionally a link by its ID.
     pub(super) fn attach(&self, disk: &Loop, name: &str, id: Option<&str>) {
         symlink(&disk.device, self.path("dev").join(name)).unwrap();
-        fs::create_dir_all(self.path("block").join(name)).unwrap();
+        fs::create_dir_all(self.path("sys/class/block").join(name)).unwrap();
         if let Some(id) = id {
             symlink(&disk.device, self.path("dev/disk/by-id").join(id)).unwrap();
         }
@@ -129,17 +129,17 @@ impl Machine {
 
     /// Sets the serial number in the format of NVMe.
     pub(super) fn says_serial(&self, name: &str, serial: &str) {
-        let device = self.path("block").join(name).join("device");
+        let device = self.path("sys/class/block").join(name).join("device");
         fs::create_dir_all(&device).unwrap();
         fs::write(device.join("serial"), format!("{serial}  \n")).unwrap();
     }
 
     pub(super) fn detach(&self) {
-        for directory in ["dev/disk", "dev", "block"] {
+        for directory in ["dev/disk", "dev", "sys/class/block"] {
             fs::remove_dir_all(self.path(directory)).unwrap();
         }
         fs::create_dir_all(self.path("dev/disk/by-id")).unwrap();
-        fs::create_dir_all(self.path("block")).unwrap();
+        fs::create_dir_all(self.path("sys/class/block")).unwrap();
     }
 
     /// Replaces the machine. The new one has the same disks and has mounted none of them.
@@ -149,28 +149,19 @@ impl Machine {
 
     pub(super) async fn mount(&self, it: &Boot) -> Result<MountedDisk, OperatorError> {
         let place = self.path("place");
-        let shown = DevicePaths {
-            by_id: self.path("dev/disk/by-id"),
-            block: self.path("block"),
-            dev: self.path("dev"),
-        };
+        let root = self.path("");
         let disk = Disk {
             disk: &it.disk,
             name: DiskName::of(&it.uid.into(), &it.member.into()),
             place: &place,
             memory: self.path("state/disk.json"),
-            shown,
+            root: &root,
             time_limit: it.time_limit,
-            // Only inotify events cause a new search.
-            search_interval: Duration::from_secs(3600),
         };
-        let mounted = Command::new("mountpoint")
-            .arg("-q")
-            .arg(&place)
-            .status()
-            .unwrap()
-            .success();
-        disk.mount(mounted).await
+        let events = Events::default();
+        disk.mount(&mut Steps::new(&it.member.into(), &events))
+            .await?;
+        Ok(events.0.into_inner())
     }
 
     pub(super) fn unmount(&self) {
@@ -273,4 +264,39 @@ pub(super) async fn with_a_file() -> (Machine, Loop) {
     fs::write(machine.path("place/kit"), "kept").unwrap();
     machine.unmount();
     (machine, disk)
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) enum Outcome {
+    #[default]
+    AlreadyMounted,
+    Mounted,
+    Formatted,
+}
+
+/// Result of a mount, as its events show it.
+#[derive(Debug, Default)]
+pub(super) struct MountedDisk {
+    pub(super) how: Outcome,
+    pub(super) device: String,
+    pub(super) warnings: Vec<String>,
+}
+
+#[derive(Default)]
+struct Events(parking_lot::Mutex<MountedDisk>);
+
+impl kit_system::event_log::EventSink for Events {
+    fn event(&self, event: &kit_system::event_log::EventRecord) {
+        let (mut disk, message) = (self.0.lock(), &event.report.message);
+        if event.report.level == kit_model::Level::Warn {
+            disk.warnings.push(message.clone());
+            return;
+        }
+        disk.device = message.split(['(', ')']).nth(1).unwrap().to_owned();
+        if message.starts_with("formatted ") {
+            disk.how = Outcome::Formatted;
+        } else if message.starts_with("mounted ") && disk.how != Outcome::Formatted {
+            disk.how = Outcome::Mounted;
+        }
+    }
 }

@@ -6,21 +6,21 @@ mod promises;
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_conformance::{CloudWorld, Promise};
-use kit_graph::{Instance, Properties, Value};
+use kit_graph::{Graph, Instance, Properties, SecretText, Value};
 use kit_model::{Address, ClusterUid, ContentHash, MachineId, Provider, ResourceSpec, Spec};
+use kit_plugin::protocol::{Machine, Resource, State, Target, Verb};
+use kit_plugin::{Caller, Plugin, claim_name};
 use kit_provider::labels::{self, Labels};
-use kit_provider::{Cloud as _, CloudError, CloudProvider, CloudResult, Exec as _};
+use kit_provider::{Cloud as _, CloudError, CloudProvider, CloudResult, Credentials, Exec as _};
 use parking_lot::Mutex;
-
-use crate::Plugin;
-use crate::listing::claim_name;
-use crate::protocol::{Resource, State, Target, Verb};
 
 /// Maximum time for which a machine may be `starting` or `stopping`.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,8 +34,21 @@ const IP_COUNT: usize = 3;
 /// Maximum length of the description of a broken promise, in characters.
 const MAX_FINDING_LENGTH: usize = 600;
 
+/// The entry for authors of plugins. `docs/contributing/plugin-protocol.md` has its command.
+#[tokio::test]
+#[ignore = "needs a cluster's file in KIT_PLUGIN_CLUSTER, and its platform"]
+async fn own_plugin() {
+    let file = std::env::var_os("KIT_PLUGIN_CLUSTER").expect("a file in KIT_PLUGIN_CLUSTER");
+    let filter = std::env::var("KIT_PLUGIN_FILTER").unwrap_or_default();
+    let directory = tempfile::tempdir().unwrap();
+    let mut compile = Command::new(env!("CARGO_BIN_EXE_kitc"));
+    compile.arg("compile").arg(file);
+    let broken = Suite::new(compile, directory.path()).run(&filter).await;
+    assert!(broken.is_empty(), "broken promises: {broken:?}");
+}
+
 /// The tests of one plugin.
-pub struct Suite {
+pub(super) struct Suite {
     plugin: Plugin,
     provider: Arc<dyn Provider>,
     /// The name of the tests' cluster, and its ID. It is the same in each run, so that a run deletes
@@ -50,55 +63,79 @@ pub struct Suite {
     free_ips: Mutex<Vec<IpAddr>>,
 }
 
-/// Description of a broken promise.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Broken(String);
-
 impl Suite {
-    /// Returns the tests with the machine and the volume of the first manager. None if `spec` has no
-    /// manager with a volume and a declared network.
-    #[must_use]
-    pub fn new(mut plugin: Plugin, spec: &Spec) -> Option<Self> {
-        let manager = spec.seed()?;
-        let Some(Value::Ref(network)) = manager.machine.properties.get("network") else {
-            return None;
+    /// Returns the tests with the machine and the volume of the first manager, in the graph that
+    /// `compile` prints. The plugin gets the secrets that are in variables `KIT_PARAM_NAME`, and
+    /// runs below `directory`.
+    pub(super) fn new(mut compile: Command, directory: &Path) -> Self {
+        let output = compile.output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{errors}");
+        let graph = Graph::from_bytes(&output.stdout).unwrap();
+        let spec = Spec::from_graph(&graph).unwrap();
+        let manager = spec.seed().expect("the file has no manager");
+        let network = match manager.machine.properties.get("network") {
+            Some(Value::Ref(address)) => spec.resource(&address.as_str().into()),
+            _ => None,
         };
-        let network = spec
-            .resources
-            .iter()
-            .find(|it| it.address.as_str() == network)?;
+        let network = network.expect("the manager's `network` is no declared resource");
+
+        let secret = |name: &str| {
+            let text = std::env::var(format!("KIT_PARAM_{}", name.to_uppercase())).ok()?;
+            Some((name.to_owned(), SecretText::new(text)))
+        };
+        let credentials = Credentials::default();
+        credentials.set(graph.secrets().into_iter().filter_map(secret).collect());
         let digest = ContentHash::of(&[spec.cluster.as_bytes()]);
         let name = format!("conformance-{}", &digest.as_str()[..10]);
-        plugin.cluster.clone_from(&name);
-        Some(Self {
+        let (provider, directory) = (&graph.cluster.provider, directory.to_owned());
+        let plugin = Plugin::new(&name, provider, Caller::Operator, credentials, directory);
+        let plugin = plugin.expect("the provider is no plugin");
+        Self {
             provider: CloudProvider::for_operator(&name, plugin.clone()).provider,
             plugin,
             name,
             resources: in_order(&spec.resources),
             network: network.clone(),
             machine: Arc::clone(&manager.machine),
-            volume: manager.volume.clone()?,
+            volume: manager.volume.clone().expect("the manager has no volume"),
             pinned_ips: spec.pinned_ips().iter().copied().collect(),
             free_ips: Mutex::default(),
-        })
+        }
     }
 
-    /// Returns all tests with their names. Those of the protocol come first, because their failures
-    /// cause others.
-    #[must_use]
-    pub fn promises() -> Vec<Promise<Self>> {
-        let mut all = [promises::ALL.to_vec(), kit_conformance::cloud_promises()].concat();
+    /// Runs the tests with `filter` in their names one at a time, and prints a line for each.
+    /// Returns the names of those that have failed.
+    #[expect(
+        clippy::print_stdout,
+        reason = "a run on a real platform takes minutes"
+    )]
+    pub(super) async fn run(&self, filter: &str) -> Vec<String> {
+        // Those of the protocol come first, because their failures cause others.
+        let mut promises = [promises::ALL.to_vec(), kit_conformance::cloud_promises()].concat();
         // The protocol has no snapshots.
-        all.retain(|(name, _)| !name.starts_with("snapshot"));
-        all
+        promises.retain(|(name, _)| !name.starts_with("snapshot"));
+        promises.retain(|(name, _)| name.contains(&filter.replace(' ', "_")));
+        assert!(!promises.is_empty(), "no test has {filter:?} in its name");
+        let not_deleted = "cannot list and delete the objects of the tests";
+        self.clean().await.expect(not_deleted);
+        let mut broken = Vec::new();
+        for promise in promises {
+            let name = promise.0.replace('_', " ");
+            match self.check(promise).await {
+                Ok(()) => println!("ok     {name}"),
+                Err(finding) => {
+                    println!("BROKEN {name}\n       {finding}");
+                    broken.push(name);
+                }
+            }
+            self.clean().await.expect(not_deleted);
+        }
+        broken
     }
 
-    /// Runs one test. Call [`Self::clean`] before and after it. The panic hook sees each failure.
-    ///
-    /// # Errors
-    /// If the plugin breaks the promise.
-    pub async fn run(&self, (_, test): Promise<Self>) -> Result<(), Broken> {
+    /// Runs one test. The error describes the broken promise.
+    async fn check(&self, (_, test): Promise<Self>) -> Result<(), String> {
         let mut run = Box::pin(async {
             self.set_up().await;
             test(self).await;
@@ -117,15 +154,12 @@ impl Suite {
             let text = text.replace(" left: ", " found: ");
             let text = text.replace(" right: ", " expected: ");
             let words = Vec::from_iter(text.split_whitespace());
-            Broken(words.join(" ").chars().take(MAX_FINDING_LENGTH).collect())
+            words.join(" ").chars().take(MAX_FINDING_LENGTH).collect()
         })
     }
 
     /// Deletes the objects of the tests, and no others.
-    ///
-    /// # Errors
-    /// If the plugin does not list or delete them.
-    pub async fn clean(&self) -> CloudResult {
+    async fn clean(&self) -> CloudResult {
         let is_own = |labels: &Labels| labels.get(labels::UID) == Some(&self.name);
         let mut previous_count = usize::MAX;
         // One object may have kept another one in use, or out of a partial listing.
@@ -134,9 +168,9 @@ impl Suite {
             let mut verbs = Vec::new();
             for machine in listing.machines.iter().filter(|it| is_own(&it.labels)) {
                 if machine.state != State::Stopped {
-                    verbs.push(Verb::StopMachine(machine.target()));
+                    verbs.push(Verb::StopMachine(target(machine)));
                 }
-                verbs.push(Verb::DeleteMachine(machine.target()));
+                verbs.push(Verb::DeleteMachine(target(machine)));
             }
             let volumes = listing.volumes.iter().filter(|it| is_own(&it.labels));
             verbs.extend(volumes.map(|it| Verb::DeleteVolume(Target::volume(&it.id))));
@@ -198,6 +232,13 @@ impl Suite {
     }
 }
 
+fn target(machine: &Machine) -> Target {
+    Target {
+        id: machine.id.clone(),
+        name: machine.name.clone(),
+    }
+}
+
 /// Sorts resources so that each comes after those that it depends on. A graph has no cycles.
 fn in_order(resources: &[ResourceSpec]) -> Vec<ResourceSpec> {
     let (mut open, mut sorted) = (resources.to_vec(), Vec::new());
@@ -243,7 +284,6 @@ impl CloudWorld for Suite {
         self.free_ips.lock()[usize::from(number) - 1]
     }
 
-    /// A listing must not lag, so only a machine that starts or stops needs the whole time.
     async fn host_name(&self, id: &MachineId) -> Option<String> {
         let machines = self.plugin.machines(kit_provider::Scope::All).await.ok()?;
         let machine = machines.iter().find(|machine| machine.id == *id)?;
@@ -259,6 +299,7 @@ impl CloudWorld for Suite {
         name.trim().split('.').next().map(str::to_owned)
     }
 
+    /// A listing must not lag, so only a machine that starts or stops needs the whole time.
     async fn pass(&self, duration: Duration) {
         let listing = self.plugin.latest();
         let mut machines = listing.machines.iter();

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use kit_conformance::{CloudWorld as _, Promise};
+use kit_plugin::UNSUPPORTED;
+use kit_plugin::protocol::{Launch, Listing, Machine, State, Target, Verb, Volume};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{CloudError, CloudResult};
 use serde_json::json;
 
-use super::{Suite, TIMEOUT};
-use crate::client::UNSUPPORTED;
-use crate::protocol::{Launch, Listing, Machine, State, Target, Verb, Volume};
+use super::{Suite, TIMEOUT, target};
 
 /// Number of listings while a machine starts or stops.
 const ATTEMPTS: u32 = 40;
@@ -172,7 +172,7 @@ impl Suite {
     async fn prepared_machine(&self, volume: Option<Volume>) -> Target {
         self.done(self.new_machine(1, "first", volume.clone()))
             .await;
-        let machine = self.listed_machine().await.target();
+        let machine = target(&self.listed_machine().await);
         let prepare = Verb::PrepareMachine {
             machine: machine.clone(),
             launch: self.launch(1, volume),
@@ -334,7 +334,7 @@ async fn running_machine_has_exec(suite: &Suite) {
 }
 
 async fn stopped_machine_has_run_and_starts_again(suite: &Suite) {
-    let target = suite.running_machine().await.target();
+    let target = target(&suite.running_machine().await);
     let stop = Verb::StopMachine(target.clone());
     let machine = suite.change_state(stop, State::Stopped).await;
     assert!(
@@ -350,7 +350,7 @@ async fn stopped_machine_has_run_and_starts_again(suite: &Suite) {
 }
 
 async fn running_machine_is_not_deleted(suite: &Suite) {
-    let delete = Verb::DeleteMachine(suite.running_machine().await.target());
+    let delete = Verb::DeleteMachine(target(&suite.running_machine().await));
     suite.refused(delete, "a machine that runs").await;
     let state = suite.listed_machine().await.state;
     assert!(state == State::Running, "the machine is now {state:?}");
