@@ -52,9 +52,10 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> CheckResul
     let revisions = state
         .revisions()
         .filter(|it| **it == state.revision || !state.history.contains(it));
-    let groups =
-        revisions.filter_map(|revision| input.history.specs.get(revision)?.group_of(address));
-    let wanted = groups.map(|group| group.count).max().unwrap_or(0);
+    // The history has the counts of the last commit, which may be later than the lease.
+    let spec_of = |revision| Some(input.history.specs.get(revision)?.scaled(state));
+    let counts = revisions.filter_map(|revision| Some(spec_of(revision)?.group_of(address)?.count));
+    let wanted = counts.max().unwrap_or(0);
     let is_gone = |state| matches!(state, MachineState::Terminated | MachineState::ShuttingDown);
     let counts =
         |machine: &&SimMachine| machine.ownership.token != *token && !is_gone(machine.state);
@@ -70,11 +71,9 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> CheckResul
         .machines()
         .filter(|machine| machine.ownership.address.group() == address.group());
     // Removed machines stay as long as services need them.
+    let planned = spec_of(&state.revision);
     let is_counted = |address: &&Address| {
-        input.history.tasks.is_none()
-            || input
-                .planned_spec()
-                .is_some_and(|spec| spec.contains(address))
+        input.history.tasks.is_none() || planned.iter().any(|spec| spec.contains(address))
     };
     let slots = machines
         .filter(counts)
