@@ -16,7 +16,7 @@ services:
       TRAEFIK_PING: "true"
       TRAEFIK_PROVIDERS_SWARM_EXPOSEDBYDEFAULT: "false"
       TRAEFIK_PROVIDERS_SWARM_NETWORK: web
-      TRAEFIK_PROVIDERS_SWARM_REFRESHSECONDS: 3
+      TRAEFIK_PROVIDERS_SWARM_REFRESHSECONDS: 5
       TRAEFIK_SERVERSTRANSPORT_FORWARDINGTIMEOUTS_DIALTIMEOUT: 2s
     secrets: [dns-token]
     # Without the routing mesh, Traefik sees the address of the client.
@@ -29,7 +29,6 @@ services:
       - certificates:/data
     healthcheck:
       test: [CMD, wget, -q, --spider, "http://127.0.0.1:8080/ping"]
-      interval: 5s
       start_period: 1m
     deploy:
       mode: global
@@ -43,7 +42,6 @@ services:
     networks: [web, database]
     healthcheck:
       test: [CMD, wget, -q, --spider, "http://127.0.0.1/"]
-      interval: 5s
       start_period: 1m
     # A task must answer until each Traefik knows that it stops. nginx ignores this signal.
     stop_signal: SIGCONT
@@ -74,7 +72,6 @@ services:
     volumes: [db:/var/lib/postgresql/data]
     healthcheck:
       test: [CMD, pg_isready, -h, 127.0.0.1]
-      interval: 5s
       start_period: 5m
     stop_grace_period: 1m
     deploy:
