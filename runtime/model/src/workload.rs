@@ -347,6 +347,14 @@ impl SwarmService {
         self.ports.iter().filter(is_probed).map(|port| port.number)
     }
 
+    /// True if a slot has a second task. Tasks without a node count, because `replicas` has their
+    /// slots.
+    #[must_use]
+    pub fn has_successor(&self) -> bool {
+        let tasks = self.tasks.iter().filter(|task| task.is_wanted()).count();
+        matches!(self.mode, ServiceMode::Replicated(replicas) if tasks > replicas as usize)
+    }
+
     /// Returns the next change that ends a move, or `None` while Docker has to start or stop a task first.
     ///
     /// Of two tasks in one slot that both fit, Docker keeps one by chance, healthy or not (26.1.5 and
@@ -358,9 +366,7 @@ impl SwarmService {
             let tasks = tasks.filter(|task| states.contains(&task.state));
             BTreeSet::from_iter(tasks.filter_map(|task| task.node.clone()))
         };
-        let tasks = self.task_nodes().count();
-        let has_successor =
-            matches!(self.mode, ServiceMode::Replicated(replicas) if tasks > replicas as usize);
+        let has_successor = self.has_successor();
         let running = nodes_in(&[TaskState::Running]);
         if has_successor && !nodes_in(&[TaskState::Starting]).is_disjoint(&running) {
             // That node cannot be excluded, and the service is known to start there.

@@ -2,7 +2,7 @@
 //! reservations, constraints, platforms, `max_replicas_per_node` and host ports. Plugins and generic
 //! resources are unknown here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
     Address, GroupSpec, Node, NodeId, Resources, ServiceMode, Spec, SwarmService, TaskState,
@@ -58,10 +58,15 @@ impl<'a> Load<'a> {
         self.by_node.get(&node.id).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the tasks that need another node if `node` goes.
+    /// Returns the tasks that need another node if `node` goes. A task that is being moved already
+    /// has its successor there.
     pub(crate) fn moving_from(&self, node: &Node) -> impl Iterator<Item = Demand<'a>> {
+        let mut moved = BTreeSet::new();
         let tasks = self.on(node).iter().copied();
-        tasks.filter(|task| task.service.mode != ServiceMode::Global)
+        tasks.filter(move |&Demand { service, .. }| {
+            let is_moving = service.is_leaving(&node.id) && service.has_successor();
+            service.mode != ServiceMode::Global && !(is_moving && moved.insert(&service.name))
+        })
     }
 
     /// Returns what the tasks on `node` leave of `size`.
