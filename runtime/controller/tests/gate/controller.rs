@@ -94,15 +94,15 @@ async fn runs_a_controller_as_child_process() {
     let graph = std::fs::read(directory.join(GRAPH)).expect("a graph");
     let graph = Graph::from_bytes(&graph).expect("a graph");
     let spec = Spec::from_graph(&graph).expect("a spec");
-    let beside = ManagerEngine::without_service(Engine::at(socket), uid.clone()).expect("it fits");
-    let beside = Arc::new(beside);
+    let manager = ManagerEngine::without_service(Engine::at(socket), uid.clone()).expect("it fits");
+    let manager = Arc::new(manager);
     let controller = Controller {
         context: Context {
             cluster: spec.cluster.clone(),
             provider: Arc::new(Cloud { uid, spec }),
-            detector: Arc::clone(&beside) as _,
-            swarm: Arc::clone(&beside) as _,
-            store: beside,
+            detector: Arc::clone(&manager) as _,
+            swarm: Arc::clone(&manager) as _,
+            store: manager,
             host: Arc::new(Machine(BootId::new(format!("boot of {member}")))),
             clock: Arc::new(SystemClock),
         },
