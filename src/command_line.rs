@@ -75,7 +75,7 @@ pub(crate) enum Command {
     /// Write a snapshot of the data sources
     Metadata(Deferred<commands::metadata::Metadata>),
 
-    /// Print IAM policies, or export a CloudFormation template
+    /// Print the IAM policies of a cluster on EC2
     Aws(Deferred<commands::aws::Aws>),
 
     /// Show the changes that applying a file would make

@@ -4,7 +4,6 @@
 //! - A missing value is an answer; a failed query is an error.
 //! - Errors never contain answers, because an answer may be a secret.
 
-mod docker;
 mod env;
 mod file;
 mod http;
@@ -18,7 +17,6 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(crate) use docker::DockerSource;
 pub(crate) use env::EnvSource;
 pub(crate) use file::FileSource;
 pub(crate) use http::HttpSource;
@@ -28,8 +26,7 @@ use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 pub(crate) use resolver::*;
 pub(crate) use terraform::TerraformSource;
 
-/// Timeout of one query. A healthy server or Docker Engine answers within a second, a registry
-/// within five.
+/// Timeout of one query. A healthy server answers within seconds.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Maximum size of one value. The resource graph contains the values and is stored on every

@@ -13,10 +13,9 @@ pub(crate) fn is_local(path: &str) -> bool {
     matches!(path.split('.').next(), Some("env" | "file" | "terraform"))
 }
 
-/// True if a lookup sends its arguments to a host that they name: a web server or an image
-/// registry.
+/// True if a lookup sends its arguments to a host that they name.
 pub(crate) fn is_sent(path: &str) -> bool {
-    path.starts_with("http.") || path == "docker.image"
+    path.starts_with("http.")
 }
 
 /// Returns the fields of a type of machine that `kitc plan` and `kitc status` send to a host that

@@ -1,6 +1,5 @@
 //! `kitc aws`: commands that only clusters on EC2 have.
 
-pub(crate) mod export;
 pub(crate) mod iam;
 
 use std::fmt::Display;
@@ -9,7 +8,7 @@ use clap::{Args, Subcommand};
 
 use crate::{Console, Exit, Failure};
 
-/// EC2: print IAM policies, or export a CloudFormation template
+/// Print the IAM policies of a cluster on EC2
 #[derive(Debug, Args)]
 pub(crate) struct Aws {
     #[command(subcommand)]
@@ -20,9 +19,6 @@ pub(crate) struct Aws {
 enum AwsCommand {
     /// Print the IAM policies that a cluster needs, or create its managers' role
     Iam(iam::Iam),
-    /// Print a CloudFormation template: the IAM role, the network, the managers' volumes and the
-    /// first manager, which creates the rest
-    Export(export::CloudFormation),
 }
 
 /// Returns the error of a command that cannot do its work on EC2.
@@ -34,7 +30,6 @@ impl Aws {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         match self.command {
             AwsCommand::Iam(command) => command.run(console).await,
-            AwsCommand::Export(command) => command.run(console),
         }
     }
 }

@@ -12,8 +12,7 @@ use kit_sim::SimSource;
 
 use crate::codes;
 use crate::data_sources::{
-    DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, argument,
-    query,
+    EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, argument, query,
 };
 use crate::input::load::cluster_file;
 use crate::providers::PROVIDERS;
@@ -59,10 +58,6 @@ impl DataSourceResolver {
             Arc::new(HttpSource::default()),
             Arc::new(TerraformSource {
                 directory: directory.to_owned(),
-            }),
-            Arc::new(DockerSource {
-                default_socket: kit_swarm::engine_socket()
-                    .map_err(|why| MetadataError::new(why.to_string())),
             }),
         ];
         sources.extend(

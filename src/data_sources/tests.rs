@@ -1,14 +1,12 @@
-//! Tests of the data sources with real files, HTTP servers on loopback, and a Unix socket.
+//! Tests of the data sources with real files, and HTTP servers on loopback.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::sync::Mutex;
 
-use kit_graph::Instance;
 use kit_loader::{Fetcher, Limits};
 use kit_model::MetadataValue;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
@@ -44,12 +42,6 @@ fn absent(answer: Result<MetadataAnswer, MetadataError>) -> String {
 
 fn why(answer: Result<MetadataAnswer, MetadataError>) -> String {
     answer.expect_err("no answer").why
-}
-
-fn docker_source() -> DockerSource {
-    DockerSource {
-        default_socket: Err(kit_model::MetadataError::new("no socket")),
-    }
 }
 
 #[test]
@@ -347,127 +339,6 @@ fn http_reports_errors() {
         .local_addr()
         .expect("an address");
     assert!(refused(&format!("http://{closed}/")).contains("refused"));
-}
-
-/// A Docker Engine's socket with these answers.
-fn engine(socket: &Path, answers: &[(&str, Reply)]) -> Instance {
-    let listener = UnixListener::bind(socket).expect("a socket");
-    let replies: Replies = Arc::new(Mutex::new(
-        answers
-            .iter()
-            .map(|(path, reply)| ((*path).to_owned(), reply.clone()))
-            .collect(),
-    ));
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let replies = Arc::clone(&replies);
-            thread::spawn(move || serve(stream, &replies));
-        }
-    });
-    provider(&format!("unix://{}", socket.display()))
-}
-
-fn provider(host: &str) -> Instance {
-    let mut properties = kit_graph::Properties::new();
-    properties.insert("host".to_owned(), Value::String(host.to_owned()));
-    Instance {
-        kind: "docker.Provider".to_owned(),
-        properties,
-    }
-}
-
-fn json(body: &str) -> Reply {
-    Reply::Body(body.as_bytes().to_vec())
-}
-
-#[test]
-fn docker_returns_versions_and_image_digests() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let provider = engine(
-        &directory.path().join("docker.sock"),
-        &[
-            (
-                "/version",
-                json(r#"{"Version": "29.1.0", "ApiVersion": "1.52"}"#),
-            ),
-            (
-                "/v1.52/distribution/debian:12/json",
-                json(r#"{"Descriptor": {"digest": "sha256:00ff"}}"#),
-            ),
-            (
-                "/v1.52/distribution/own:1/json",
-                Reply::Status("403 Forbidden"),
-            ),
-            (
-                "/v1.52/images/own:1/json",
-                json(r#"{"RepoDigests": ["registry.example/own@sha256:0a0a"]}"#),
-            ),
-            ("/v1.52/images/built:1/json", json(r#"{"RepoDigests": []}"#)),
-            ("/v1.52/images/odd:1/json", json(r#"{"Repo"#)),
-        ],
-    );
-    let ask = |path: &str, image: Option<&str>| {
-        docker_source().look_up(&MetadataQuery {
-            provider: Some(provider.clone()),
-            ..question(path, image)
-        })
-    };
-    let data =
-        |answer: Result<MetadataAnswer, MetadataError>| match answer.expect("an answer").value {
-            MetadataValue::Data(Value::String(text)) => text,
-            other => panic!("{other:?}"),
-        };
-    assert_eq!(data(ask("version", None)), "29.1.0");
-    assert_eq!(
-        data(ask("image", Some("debian:12"))),
-        "debian:12@sha256:00ff"
-    );
-    // The registry refuses access, but the Engine has the image.
-    assert_eq!(data(ask("image", Some("own:1"))), "own:1@sha256:0a0a");
-    assert!(why(ask("image", Some("built:1"))).contains("has no registry digest"));
-    assert!(
-        absent(ask("image", Some("nowhere:1"))).contains("image nowhere:1 does not exist locally")
-    );
-    assert!(
-        why(ask("image", Some("odd:1"))).contains("not valid JSON"),
-        "{:?}",
-        ask("image", Some("odd:1"))
-    );
-    for bad in ["", "a b", "../containers", "a?b", "a\r\nb"] {
-        assert!(
-            why(ask("image", Some(bad))).contains("not a valid image name"),
-            "{bad:?}"
-        );
-    }
-}
-
-#[test]
-fn docker_reports_a_missing_engine() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let ask = |host: &str| {
-        why(docker_source().look_up(&MetadataQuery {
-            provider: Some(provider(host)),
-            ..question("version", None)
-        }))
-    };
-    let missing = ask(&format!(
-        "unix://{}",
-        directory.path().join("docker.sock").display()
-    ));
-    assert!(
-        missing.starts_with("cannot query Docker at") && missing.contains("No such file"),
-        "{missing}"
-    );
-    assert!(ask("ssh://host").contains("only over a Unix socket of this machine"));
-    let other = engine(
-        &directory.path().join("other.sock"),
-        &[("/version", json("[]"))],
-    );
-    let answer = docker_source().look_up(&MetadataQuery {
-        provider: Some(other),
-        ..question("version", None)
-    });
-    assert!(why(answer).contains("is not a Docker Engine: unexpected response to /version"));
 }
 
 #[test]

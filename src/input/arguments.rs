@@ -163,13 +163,6 @@ impl InputArgs {
         self
     }
 
-    /// Returns the inputs with another value for a parameter.
-    #[cfg(feature = "aws")]
-    pub(crate) fn with(mut self, name: &str, text: &str) -> Self {
-        self.set.push(format!("{name}={text}"));
-        self
-    }
-
     /// Returns the inputs without any environment variable.
     pub(crate) fn without_variables(mut self) -> Self {
         self.declared = Some(BTreeSet::new());

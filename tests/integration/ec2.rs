@@ -212,8 +212,7 @@ lab('calls-clear')",
         "{shown}"
     );
     assert!(is_silent(&shown), "{shown}");
-    let calls = account
-        .by_hand("print(*[call['action'] for call in json.loads(lab('calls')) if 'DryRun' not in call['params']])");
+    let calls = account.by_hand("print(*[call['action'] for call in json.loads(lab('calls'))])");
     let reads = |call: &String| call.starts_with("Describe") || call.contains(":Get");
     assert!(
         !calls.is_empty() && calls.iter().all(reads),
@@ -435,64 +434,4 @@ fn run_offline(arguments: &[&str], file: &str) -> std::process::Output {
         .env("KIT_PARAM_ADMINS", "10.0.0.0/8")
         .output()
         .expect("it runs")
-}
-
-#[test]
-fn export_is_refused_if_the_first_manager_cannot_get_kitc() {
-    let output = run_offline(&["aws", "export"], EXAMPLE);
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(error.contains("cannot get kitc"), "{error}");
-    assert!(output.stdout.is_empty());
-}
-
-#[test]
-fn stack_parameters_give_the_graph_of_the_file() {
-    let template = offline(&["aws", "export", "--image-has-kitc"], EXAMPLE);
-    let parts = template["Resources"]["Seed"]["Properties"]["UserData"]["Fn::Base64"]["Fn::Join"]
-        [1]
-    .as_array();
-    let parts = parts
-        .expect("parts")
-        .iter()
-        .map(|part| match part["Ref"].as_str() {
-            Some("Size") => "9",
-            Some("SshKey") => "it's \"mine\"",
-            Some("MachineType") => "m6i.large",
-            Some("Image") => "ami-0123456789abcdef0",
-            _ => part.as_str().unwrap_or_default(),
-        });
-    let script: String = parts.collect();
-    let file = |name| {
-        script
-            .split(name)
-            .nth(1)
-            .and_then(|it| it.split_once('\n')?.1.split("\nKIT").next())
-            .expect(name)
-    };
-    let graph =
-        kit_graph::Graph::from_bytes(file("/revision.json\" <<").as_bytes()).expect("a graph");
-    let graph = serde_json::json!(
-        graph
-            .with_values(file("/parameters\" <<"))
-            .expect("valid values")
-    );
-    let compile = [
-        "compile",
-        "--set=size=9",
-        "--set=ssh_key=it's \"mine\"",
-        "--set=machine_type=m6i.large",
-    ];
-    assert_eq!(graph["groups"], offline(&compile, EXAMPLE)["groups"]);
-    assert_eq!(graph["lookups"]["param"]["size"], 9);
-}
-
-#[test]
-fn stack_offers_no_value_with_other_effects() {
-    let file = EXAMPLE.replace("25%", "if size > 6 then 10% else 25%") + "output key = ssh_key\n";
-    let parameters = &offline(&["aws", "export", "--image-has-kitc"], &file)["Parameters"];
-    assert_eq!(
-        parameters["Size"]["AllowedValues"],
-        serde_json::json!(["4", "5", "6"])
-    );
-    assert!(parameters["SshKey"].is_null());
 }

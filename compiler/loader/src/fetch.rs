@@ -1,9 +1,8 @@
 //! HTTPS client with limits on time, size and redirects. Plain HTTP is possible only to loopback
-//! addresses and Unix sockets.
+//! addresses.
 
 use std::error::Error as _;
 use std::io::Read as _;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use reqwest::blocking::{Client, ClientBuilder};
@@ -72,15 +71,13 @@ enum Reach {
     Https,
     /// HTTPS, and plain HTTP to loopback addresses.
     HttpsOrLoopback,
-    /// Plain HTTP over a Unix socket.
-    Socket,
 }
 
 impl Reach {
     /// Returns true if the URL may be fetched. `before` contains the URLs that redirected to it.
     fn allows(self, url: &Url, before: &[Url]) -> bool {
         match (self, url.scheme()) {
-            (Self::Socket, "http") | (_, "https") => true,
+            (_, "https") => true,
             // A remote server must not redirect to services that only this machine can reach.
             (Self::HttpsOrLoopback, "http") => {
                 is_loopback(url)
@@ -142,23 +139,6 @@ impl Fetcher {
             direct,
             limits,
             reach,
-        })
-    }
-
-    /// Creates a fetcher that sends all requests as plain HTTP over a Unix socket, regardless of
-    /// the URL's host.
-    ///
-    /// # Errors
-    /// If the HTTP client cannot be created.
-    pub fn over_socket(socket: &Path, limits: Limits) -> Result<Self, FetchError> {
-        let client = client(Reach::Socket, None, limits, |builder| {
-            builder.unix_socket(socket).no_proxy()
-        })?;
-        Ok(Self {
-            client,
-            direct: None,
-            limits,
-            reach: Reach::Socket,
         })
     }
 

@@ -168,7 +168,8 @@ impl SimulatedCluster {
     }
 
     /// False for faults of a cloud's API and of its resources, if the cluster has hosts.
-    pub(crate) const fn can_have(&self, kind: FaultKind) -> bool {
+    #[must_use]
+    pub const fn can_have(&self, kind: FaultKind) -> bool {
         use FaultKind::{
             Capacity, Lag, LoseVolume, PartialListing, Pin, Restore, Scale, Throttle,
             UnmanagedResource,
@@ -209,7 +210,8 @@ impl SimulatedCluster {
     }
 
     /// Managers, in the order of the file.
-    pub(crate) fn managers(&self) -> &[Address] {
+    #[must_use]
+    pub fn managers(&self) -> &[Address] {
         self.spec.managers()
     }
 
@@ -228,7 +230,8 @@ impl SimulatedCluster {
     }
 
     /// Members and slots of all other groups.
-    pub(crate) fn others(&self) -> Vec<Address> {
+    #[must_use]
+    pub fn others(&self) -> Vec<Address> {
         let leader = self.spec.leader.as_deref();
         self.spec
             .groups

@@ -25,7 +25,8 @@ pub enum Shape {
 }
 
 impl Shape {
-    pub(crate) const fn has_target(self) -> bool {
+    #[must_use]
+    pub const fn has_target(self) -> bool {
         matches!(self, Self::At | Self::For)
     }
 
@@ -174,7 +175,8 @@ impl FaultKind {
     }
 
     /// True if a manager with this fault loses its Swarm state or its vote.
-    pub(crate) const fn loses_state(self) -> bool {
+    #[must_use]
+    pub const fn loses_state(self) -> bool {
         matches!(
             self,
             Self::LoseVolume
@@ -223,7 +225,8 @@ impl FaultKind {
     }
 
     /// True if it concerns only the `kitc` process on a manager.
-    pub(crate) const fn hits_controller(self) -> bool {
+    #[must_use]
+    pub const fn hits_controller(self) -> bool {
         matches!(
             self,
             Self::Freeze

@@ -3,4 +3,5 @@
 mod clusters;
 mod mutations;
 mod regressions;
+mod search;
 mod services;

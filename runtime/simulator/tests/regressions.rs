@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kit_model::Policy;
-use kit_simulator::{Fault, FaultKind, SearchNode, SimulatedCluster, Simulator};
+use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator};
 
 use crate::clusters::{Shapes as _, shape_of};
 
@@ -369,30 +369,5 @@ fn managers_without_tasks_converge() {
     assert_eq!(
         simulator.run(1, &[update], Duration::ZERO, false).violation,
         None
-    );
-}
-
-#[test]
-fn search_crashes_the_leader_at_each_request_of_a_repair() {
-    let cluster = SimulatedCluster::of_size(3, 0).expect("a cluster");
-    let simulator = Simulator::new(cluster.clone(), Policy::default());
-    let kill = Fault::parse(FaultKind::Kill, "managers.m2@10s").expect("a fault");
-    let (repair, _) = SearchNode::run(&simulator, vec![kill]);
-    let mut interrupted = Vec::new();
-    for fault in repair.next_faults(&cluster, &[FaultKind::CrashOnSend].into()) {
-        let run = simulator.run(0, &repair.with(fault), Duration::ZERO, true);
-        assert_eq!(run.violation, None);
-        let crash = run
-            .lines
-            .iter()
-            .position(|line| line.kind == "crash")
-            .unwrap_or(0);
-        let step = run.lines[..crash].iter().rfind(|line| line.kind == "step");
-        interrupted.extend(step.and_then(|line| Some(line.what.split_once(':')?.0.to_owned())));
-    }
-    interrupted.dedup();
-    assert_eq!(
-        interrupted,
-        ["force-detach volume", "create machine", "attach volume"]
     );
 }

@@ -59,10 +59,6 @@ const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 /// it.
 pub const REVISION: &str = "revision.json";
 
-/// File with the parameters of a CloudFormation stack, in the same directory.
-/// [`Graph::with_values`] reads it.
-const PARAMETERS: &str = "parameters";
-
 /// Reads the boot document of this machine, at `document`.
 ///
 /// # Errors
@@ -81,20 +77,10 @@ pub fn read_boot_document(document: &Path) -> Result<BootDocument, OperatorError
 /// the boot document.
 #[must_use]
 pub fn boot_revision(document: &Path, revision: &RevisionId) -> Option<Graph> {
-    first_revision(document)
-        .ok()
-        .filter(|graph| graph.hash == revision.as_str())
-}
-
-/// Reads the first revision, with the parameters of a stack. `document` is the path of the boot
-/// document.
-fn first_revision(document: &Path) -> io::Result<Graph> {
-    let read = |name| atomic_file::read_limited(&document.with_file_name(name), MAX_REVISION_BYTES);
-    let graph = Graph::from_bytes(&read(REVISION)?.ok_or(io::ErrorKind::NotFound)?)
-        .map_err(io::Error::other)?;
-    let parameters = read(PARAMETERS)?.unwrap_or_default();
-    let graph = graph.with_values(&String::from_utf8_lossy(&parameters));
-    graph.map_err(|why| io::Error::other(format!("invalid parameters of the stack: {why}")))
+    let path = document.with_file_name(REVISION);
+    let bytes = atomic_file::read_limited(&path, MAX_REVISION_BYTES).ok()??;
+    let graph = Graph::from_bytes(&bytes).ok()?;
+    (graph.hash == revision.as_str()).then_some(graph)
 }
 
 /// Reads the boot document at `path`. None if it does not exist.
@@ -102,15 +88,7 @@ fn first_revision(document: &Path) -> io::Result<Graph> {
 /// # Errors
 /// If it cannot be read, or is invalid.
 pub fn boot_document_at(path: &Path) -> io::Result<Option<BootDocument>> {
-    let Some(mut document) = atomic_file::read_json::<BootDocument>(path, MAX_DOCUMENT_BYTES)?
-    else {
-        return Ok(None);
-    };
-    if document.seed && path.with_file_name(PARAMETERS).exists() {
-        // CloudFormation cannot compute the hash.
-        document.revision = RevisionId::new(first_revision(path)?.hash);
-    }
-    Ok(Some(document))
+    atomic_file::read_json(path, MAX_DOCUMENT_BYTES)
 }
 
 #[cfg(test)]

@@ -16,7 +16,6 @@
 mod account;
 mod addresses;
 mod cloud;
-mod cloudformation;
 mod cluster_claim;
 mod connection;
 mod definition;
@@ -37,7 +36,6 @@ mod resources;
 mod secrets;
 mod security_groups;
 mod snapshots;
-mod stack_parameters;
 mod stacks;
 mod subnets;
 mod tags;
@@ -45,9 +43,7 @@ mod trace;
 mod volumes;
 
 pub use cloud::{Account, PROVIDER};
-pub use cloudformation::{Stack, TemplateError};
 pub use definition::{DEFINITION, release};
 pub use errors::{ErrorMeaning, known_codes, meaning_of};
 pub use metadata::AwsSource;
 pub use policy::{of_administrator, of_managers, of_operator};
-pub use stack_parameters::StackParameter;

@@ -33,8 +33,6 @@ def run_verb(account, verb, argument, body):
         return {"ami": AMI, "run": account.options.run_id, "machines": machines}
     if verb == "calls":
         return account.call_log.calls
-    if verb == "signal":  # the presigned URL of a wait condition
-        return account.signals.setdefault(argument, json.loads(body)) if body else account.signals.get(argument)
     if verb == "denied":
         return account.call_log.denials()
     if verb == "calls-clear":

@@ -6,25 +6,23 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kit_model::{Address, Role, Timestamp};
+use itertools::Itertools as _;
+use kit_model::{Address, Policy, Role, Timestamp};
+use kit_simulator::{
+    FAULTS, Fault, FaultKind, Moment, Origin, Run, SimulatedCluster, Simulator, Target,
+};
 
-use crate::{Fault, FaultKind, Origin, Run, SimulatedCluster, Simulator, Target};
+use crate::clusters::Shapes as _;
+
+/// Number of pairs of faults that are tried for each operation, after all single ones.
+const PAIRS: usize = 1_000;
 
 /// Time in which a cluster has shrunk, before it grows again.
 const SHRINKING_TIME: Duration = Duration::from_mins(10);
 
-/// A commit or a request of a controller.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Moment {
-    pub(crate) at: Timestamp,
-    pub(crate) actor: Address,
-    /// Address of the request. `None` for a commit.
-    pub(crate) subject: Option<Address>,
-}
-
 /// A schedule, with the commits and requests that follow its last event.
 #[derive(Debug, Clone)]
-pub struct SearchNode {
+struct SearchNode {
     faults: Vec<Fault>,
     from: Origin,
     /// Time at which `from` is.
@@ -32,45 +30,41 @@ pub struct SearchNode {
     moments: Vec<Moment>,
 }
 
-impl SimulatedCluster {
-    /// Returns the operations that the search covers by default, each with its name and schedule.
-    #[must_use]
-    pub fn search_scenarios(&self) -> Vec<(&'static str, Vec<Fault>)> {
-        use FaultKind::{Kill, Resize, Scale, Update};
-        let event = |kind, target, at| Fault {
-            kind,
-            target,
-            from: Origin::Ready,
-            at,
-            duration: Duration::ZERO,
-        };
-        let now = |kind| event(kind, None, Duration::ZERO);
-        let later = |kind| event(kind, None, SHRINKING_TIME);
-        let lost = self
-            .others()
-            .into_iter()
-            .take(1)
-            .map(Target::Address)
-            .chain([Target::Leader]);
-        vec![
-            ("creation", Vec::new()),
-            ("update", vec![now(Update)]),
-            ("growth", vec![now(Resize), later(Resize), later(Scale)]),
-            // The second change of the count is the smaller one.
-            ("shrinking", vec![now(Scale), later(Scale), later(Resize)]),
-            (
-                "repair",
-                lost.map(|target| event(Kill, Some(target), Duration::ZERO))
-                    .collect(),
-            ),
-        ]
-    }
+/// Returns the operations that the search covers, each with its name and schedule.
+fn scenarios(cluster: &SimulatedCluster) -> Vec<(&'static str, Vec<Fault>)> {
+    use FaultKind::{Kill, Resize, Scale, Update};
+    let event = |kind, target, at| Fault {
+        kind,
+        target,
+        from: Origin::Ready,
+        at,
+        duration: Duration::ZERO,
+    };
+    let now = |kind| event(kind, None, Duration::ZERO);
+    let later = |kind| event(kind, None, SHRINKING_TIME);
+    let lost = cluster
+        .others()
+        .into_iter()
+        .take(1)
+        .map(Target::Address)
+        .chain([Target::Leader]);
+    vec![
+        ("creation", Vec::new()),
+        ("update", vec![now(Update)]),
+        ("growth", vec![now(Resize), later(Resize), later(Scale)]),
+        // The second change of the count is the smaller one.
+        ("shrinking", vec![now(Scale), later(Scale), later(Resize)]),
+        (
+            "repair",
+            lost.map(|target| event(Kill, Some(target), Duration::ZERO))
+                .collect(),
+        ),
+    ]
 }
 
 impl SearchNode {
     /// Runs a schedule. An empty one covers the creation of the cluster.
-    #[must_use]
-    pub fn run(simulator: &Simulator, faults: Vec<Fault>) -> (Self, Run) {
+    fn run(simulator: &Simulator, faults: Vec<Fault>) -> (Self, Run) {
         let mut run = simulator.run(0, &faults, Duration::ZERO, false);
         let last = faults
             .iter()
@@ -95,14 +89,8 @@ impl SearchNode {
         )
     }
 
-    /// Number of its commits and requests. A run with a violation has none.
-    #[must_use]
-    pub const fn moments(&self) -> usize {
-        self.moments.len()
-    }
-
     /// Returns each fault of these kinds at each of its moments.
-    pub fn next_faults<'a>(
+    fn next_faults<'a>(
         &'a self,
         cluster: &'a SimulatedCluster,
         kinds: &'a BTreeSet<FaultKind>,
@@ -134,8 +122,7 @@ impl SearchNode {
     }
 
     /// Returns its schedule with one more fault.
-    #[must_use]
-    pub fn with(&self, fault: Fault) -> Vec<Fault> {
+    fn with(&self, fault: Fault) -> Vec<Fault> {
         self.faults.iter().cloned().chain([fault]).collect()
     }
 
@@ -172,4 +159,63 @@ impl SearchNode {
             _ => true,
         }
     }
+}
+
+#[test]
+fn search_crashes_the_leader_at_each_request_of_a_repair() {
+    let cluster = SimulatedCluster::of_size(3, 0).expect("a cluster");
+    let simulator = Simulator::new(cluster.clone(), Policy::default());
+    let kill = Fault::parse(FaultKind::Kill, "managers.m2@10s").expect("a fault");
+    let (repair, _) = SearchNode::run(&simulator, vec![kill]);
+    let mut interrupted = Vec::new();
+    for fault in repair.next_faults(&cluster, &[FaultKind::CrashOnSend].into()) {
+        let run = simulator.run(0, &repair.with(fault), Duration::ZERO, true);
+        assert_eq!(run.violation, None);
+        let crash = run
+            .lines
+            .iter()
+            .position(|line| line.kind == "crash")
+            .unwrap_or(0);
+        let step = run.lines[..crash].iter().rfind(|line| line.kind == "step");
+        interrupted.extend(step.and_then(|line| Some(line.what.split_once(':')?.0.to_owned())));
+    }
+    interrupted.dedup();
+    assert_eq!(
+        interrupted,
+        ["force-detach volume", "create machine", "attach volume"]
+    );
+}
+
+#[test]
+#[ignore = "takes minutes, even with --release"]
+fn no_fault_at_any_step_breaks_an_invariant() {
+    let cluster = SimulatedCluster::of_size(3, 2).expect("a cluster");
+    let simulator = Simulator::new(cluster.clone(), Policy::default());
+    let kinds = FAULTS.iter().map(|info| info.kind).collect();
+    let mut broken = Vec::new();
+    for (name, events) in scenarios(&cluster) {
+        let mut run = |faults: Vec<Fault>| {
+            let (node, run) = SearchNode::run(&simulator, faults);
+            let flags = run.faults.iter().join(" ");
+            broken.extend(
+                run.violation
+                    .map(|violation| format!("{name}: {flags}: {violation}")),
+            );
+            node
+        };
+        let root = run(events);
+        let faults = root.next_faults(&cluster, &kinds);
+        let singles = faults.map(|fault| run(root.with(fault))).collect_vec();
+        assert!(!singles.is_empty(), "{name} has no step");
+        let pairs = || {
+            singles.iter().flat_map(|node| {
+                node.next_faults(&cluster, &kinds)
+                    .map(move |fault| (node, fault))
+            })
+        };
+        for (node, fault) in pairs().step_by(pairs().count() / PAIRS + 1) {
+            run(node.with(fault));
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
 }
