@@ -276,6 +276,8 @@ pub fn resume(
             || spec.volume(address).is_some()
             || state.operations.contains_key(address)
             || state.failures.contains_key(address)
+            // Autoscaling may have removed the slot that stopped an update.
+            || state.stopped_updates.values().any(|stopped| stopped.because == *address)
             || state
                 .guard
                 .stopped

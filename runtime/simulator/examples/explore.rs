@@ -53,9 +53,7 @@ fn main() {
         }
         .expect("clusters");
         if std::env::args().any(|argument| argument == "--mesh") {
-            for (index, cluster) in clusters.iter_mut().enumerate() {
-                *cluster = cluster.with_mesh(index % 2 == 0).expect("a cluster");
-            }
+            clusters = SimulatedCluster::all_with_mesh(&clusters).expect("clusters");
         }
         if std::env::args().any(|argument| argument == "--no-tokens") {
             let in_cloud = clusters.into_iter().filter(|cluster| !cluster.has_hosts());

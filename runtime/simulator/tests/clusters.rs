@@ -63,6 +63,12 @@ pub trait Shapes: Sized {
     /// service that publishes a port. If the mesh `breaks`, that does not answer on updated machines.
     fn with_mesh(&self, breaks: bool) -> Result<Self, SimulatedClusterError>;
 
+    /// Returns all `clusters` with a mesh, which breaks in every second one.
+    fn all_with_mesh(clusters: &[Self]) -> Result<Vec<Self>, SimulatedClusterError> {
+        let with_mesh = |(index, cluster): (usize, &Self)| cluster.with_mesh(index % 2 == 0);
+        clusters.iter().enumerate().map(with_mesh).collect()
+    }
+
     /// Returns the same cluster with a stateful service of this number of members.
     fn with_service(&self, members: u32) -> Result<Self, SimulatedClusterError>;
 

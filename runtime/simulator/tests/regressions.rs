@@ -11,7 +11,7 @@ use crate::clusters::{Shapes as _, shape_of};
 
 /// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first
 /// three, the seed selects the cluster. `--no-tokens`, `--dense` or `--autoscale` at the start is
-/// that flag of `explore`.
+/// that flag of `explore`, and `--mesh` is `--mesh --dense`.
 const SCHEDULES: &str = include_str!("regressions/schedules.txt");
 
 fn shapes_without_tokens() -> Vec<SimulatedCluster> {
@@ -34,6 +34,8 @@ fn fixed_schedules_break_nothing() {
     let shapes_without_tokens = simulators(shapes_without_tokens());
     let combinations = simulators(SimulatedCluster::combinations().expect("the clusters"));
     let autoscaled = simulators(SimulatedCluster::autoscaled().expect("the clusters"));
+    let with_mesh = SimulatedCluster::combinations().expect("the clusters");
+    let with_mesh = simulators(SimulatedCluster::all_with_mesh(&with_mesh).expect("the clusters"));
     let mut by_size = BTreeMap::new();
     let mut broken = Vec::new();
     for line in SCHEDULES
@@ -43,6 +45,7 @@ fn fixed_schedules_break_nothing() {
         let (rest, shapes) = match line.strip_prefix("--no-tokens") {
             Some(rest) => (rest, &shapes_without_tokens),
             None if let Some(rest) = line.strip_prefix("--autoscale") => (rest, &autoscaled),
+            None if let Some(rest) = line.strip_prefix("--mesh") => (rest, &with_mesh),
             None => line
                 .strip_prefix("--dense")
                 .map_or((line, &shapes), |rest| (rest, &combinations)),

@@ -34,7 +34,7 @@ pub(crate) mod traffic;
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Address, Approval, Condition, Machine, MachineState, Node, NodeId, Operation, Role,
+    Address, Approval, Condition, Machine, MachineState, Node, NodeId, Operation, Phase, Role,
     ServiceStage,
 };
 
@@ -349,10 +349,17 @@ impl<'s> Planner<'s> {
         );
         others.remove(&member.address);
         let others = || others.iter().copied();
-        // Two promoted workers with operations would wait for each other.
+        // A promoted worker with an operation must not wait for a voter that waits for it: another
+        // such worker, or a manager that is back and must be replaced again.
+        let is_back = |other: &Address, operation: &Operation| {
+            operation.phase == Phase::Join && input.is_stable(other)
+        };
         wait_for(others().find(|other| {
-            state.operations.contains_key(*other)
-                && (member.is_manager() || input.is_manager(other) || self.has_step(other))
+            state.operations.get(*other).is_some_and(|operation| {
+                member.is_manager()
+                    || self.has_step(other)
+                    || (input.is_manager(other) && !is_back(other, operation))
+            })
         }))?;
         wait_for(others().find(|other| {
             state.paused_members.contains_key(*other)

@@ -18,7 +18,11 @@ impl Simulation {
             Condition::NeedsOutage => {
                 self.cluster.managers().len() == 1 || self.has_fault(FaultKind::Resize)
             }
-            Condition::UpdateStopped { .. } if self.has_fault(FaultKind::Capacity) => true,
+            Condition::UpdateStopped { .. }
+                if self.has_fault(FaultKind::Capacity) || self.has_harmful_image() =>
+            {
+                true
+            }
             Condition::Paused { .. } => self.has_fault(FaultKind::Pause),
             Condition::ServiceWouldEnd { .. }
             | Condition::DataAtRisk { .. }
@@ -54,6 +58,12 @@ impl Simulation {
                     || self.has_short_start_timeout()
             }
         }
+    }
+
+    /// True if a service does not work on updated machines.
+    pub(super) fn has_harmful_image(&self) -> bool {
+        let mut services = self.cluster.stack().iter();
+        services.any(|service| service.fails_on_new_machines || service.is_silent_on_new_machines)
     }
 
     fn has_short_start_timeout(&self) -> bool {

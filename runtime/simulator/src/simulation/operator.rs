@@ -456,12 +456,8 @@ impl Simulation {
     fn solve_problems(&mut self) {
         let is_over = self.at >= self.faults_over_at;
         let image = |spec: &Spec| spec.manager_group().map(|group| group.content.clone());
-        let is_harmful = self
-            .cluster
-            .stack()
-            .iter()
-            .any(|service| service.fails_on_new_machines || service.is_silent_on_new_machines)
-            && image(&self.wanted) != image(self.cluster.spec());
+        let is_harmful =
+            self.has_harmful_image() && image(&self.wanted) != image(self.cluster.spec());
         let problem = |blocked: &BlockedCondition| {
             let resume = |address: Option<&Address>| ResumeOptions::from(address.cloned());
             let allow = |permission| {

@@ -670,7 +670,9 @@ impl RunningService {
         let is_stopped = |task: &&SimTask| {
             let is_taken = |host: &Host| new.iter().any(|new| new.listed.id == host.listed.id);
             task.host(hosts).is_some_and(|host| {
-                is_taken(host) || (self.is_leaving(task) && self.is_rejected(host))
+                // A promotion stops a task that needs a worker, and never waits for it.
+                let is_promoted = host.listed.role == NodeRole::Manager && !self.fits(host);
+                is_taken(host) || (self.is_leaving(task) && self.is_rejected(host) && !is_promoted)
             })
         };
         let is_alone =

@@ -2,7 +2,7 @@
 
 use kit_model::{
     Action, Address, Approval, Availability, Condition, Machine, MachineState, Node, NodeState,
-    Operation, OperationKind,
+    Operation, OperationKind, Spec,
 };
 
 use crate::budget::ServiceHealth;
@@ -223,18 +223,20 @@ impl<'s> Planner<'s> {
                 .replace(member, Cause::Broken, OperationKind::Update, why)
                 .map(Progress::sent);
         }
-        if !operation.is_update() {
-            return Ok(Progress::Done);
-        }
-        if !is_stopped {
+        // Otherwise a repair would create the same machine again.
+        let can_return = |former: &&Spec| {
+            operation.is_update() || !self.needs_new_data_volume(group, address, former)
+        };
+        let former = input.last_good(&group.name).filter(can_return);
+        let former = former.and_then(|former| former.content_of(address));
+        let own = member.observed.newest().map(|it| &it.ownership.content);
+        let has_former = former.is_some() && former != own;
+        // A repair, too, can create the first machine of a new configuration.
+        if !is_stopped && (operation.is_update() || has_former) {
             self.next_state.fail(address, why);
             self.next_state.stop_update(&group.name, address);
         }
-        let former = input
-            .last_good(&group.name)
-            .and_then(|it| it.content_of(address));
-        let own = member.observed.newest().map(|it| &it.ownership.content);
-        if former.is_none() || former == own {
+        if !has_former {
             return Ok(Progress::Done);
         }
         self.replace(member, Cause::Broken, OperationKind::Repair, why)
