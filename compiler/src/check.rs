@@ -28,7 +28,7 @@ use std::rc::Rc;
 use indexmap::IndexMap;
 use kit_lang::{Code, Diagnostic, SourceId, Span};
 
-pub(crate) use self::access::{attribute, attributes_of};
+pub(crate) use self::access::attributes_of;
 use self::blocks::Owner;
 pub(crate) use self::files::FileUse;
 pub(crate) use self::json::JSON;
@@ -36,8 +36,8 @@ pub(crate) use self::literals::literal_hint;
 pub(crate) use self::methods::{method_names, method_of};
 pub(crate) use self::recorded_types::RecordedTypes;
 use crate::hir::{
-    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, FieldTy, Item, MAX_DEPENDENCY_DEPTH,
-    MemberDecl, MemberId, Program, Target, TextSpan, Ty, UnaryOp,
+    BinaryOp, DefKind, DefRef, Expr, ExprId, FieldTy, Item, MAX_DEPENDENCY_DEPTH, MemberDecl,
+    MemberId, Program, Target, TextSpan, Ty, UnaryOp,
 };
 use crate::names::{FxIndexMap, Name, own};
 use crate::report::Report;
@@ -268,17 +268,6 @@ impl<'a> Checker<'a> {
     }
 
     pub(crate) fn finish(mut self) -> Checked {
-        if let Some(recorded) = &mut self.checked.recorded {
-            let type_of = |state: &State| match state {
-                State::Done(ty) => Some(ty.clone()),
-                State::New | State::Open => None,
-            };
-            recorded.definitions = self
-                .states
-                .iter()
-                .map(|states| states.iter().map(type_of).collect())
-                .collect();
-        }
         self.constants_of_cluster();
         self.params_files();
         self.checked
@@ -292,10 +281,6 @@ impl<'a> Checker<'a> {
                 span: field.span,
             },
         );
-    }
-
-    fn record_built_in(&self, written: Span, name: BuiltIn) {
-        self.program.record_use(written, Target::BuiltIn(name));
     }
 
     /// The type of a definition. `from` is the expression that uses it.
@@ -331,6 +316,9 @@ impl<'a> Checker<'a> {
             return error.clone();
         }
         *state = State::Done(ty.clone());
+        if let Some(recorded) = &mut self.checked.recorded {
+            recorded.definitions.insert(def, ty.clone());
+        }
         ty
     }
 
@@ -703,7 +691,7 @@ impl Checker<'_> {
             };
             let schema = role.map(|role| (role, program.schema(role)));
             if schema.is_none_or(|(_, schema)| schema.field(*name).is_none()) {
-                self.record_built_in(self.span(*span), BuiltIn::FieldOfGroup);
+                program.record_use(self.span(*span), Target::BuiltInField);
             }
             match (*name, schema) {
                 (own::MACHINE, _) => {
@@ -804,7 +792,7 @@ mod tests {
         let mut sources = Sources::new();
         let root = sources.add("lost.kit", FILE);
         let mut report = Report::default();
-        let (program, mut checked) = load(&mut sources, root, &mut report);
+        let (program, mut checked) = load(&mut sources, root, &Inputs::new(), &mut report);
         let count = program
             .module(0)
             .exprs
@@ -834,7 +822,7 @@ mod tests {
             b = { cidr = 10.2.0.0/16, subnet = 10.2.0.0/24 } }\n";
         let root = sources.add("lost.kit", format!("{FILE}{resources}"));
         let mut report = Report::default();
-        let (program, mut checked) = load(&mut sources, root, &mut report);
+        let (program, mut checked) = load(&mut sources, root, &Inputs::new(), &mut report);
         assert!(!checked.completed.is_empty());
         checked.completed.clear();
         let Step::Failed(found) =

@@ -3,7 +3,7 @@
 use kit_lang::{Diagnostic, Severity, SourceId, Span};
 
 use crate::codes;
-use crate::compile::{Findings, Step, evaluate_and_lower, load_with};
+use crate::compile::{Findings, Step, evaluate_and_lower, load};
 use crate::hir::{Program, TestDecl};
 use crate::inputs::{Answer, Inputs, MAX_LOOKUP_ROUNDS};
 use crate::lookups::Lookup;
@@ -52,7 +52,7 @@ pub fn run_tests<A: Into<Answer>>(
     mut answer: impl FnMut(&[Lookup]) -> Result<Vec<(String, A)>, Vec<Diagnostic>>,
 ) -> TestRun {
     let mut report = Report::default();
-    let (program, checked) = load_with(sources, root, inputs, &mut report);
+    let (program, checked) = load(sources, root, inputs, &mut report);
     let findings = Findings::of(report);
     let tests = &program.module(0).tests;
     let mut run = TestRun {

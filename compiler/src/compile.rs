@@ -43,10 +43,9 @@ impl Findings {
     }
 
     pub(crate) fn of(report: Report) -> Self {
-        let omitted = report.dropped();
         Self {
+            omitted: report.dropped,
             diagnostics: report.into_sorted(),
-            omitted,
         }
     }
 }
@@ -55,8 +54,6 @@ impl Findings {
 #[derive(Debug)]
 pub struct Compiled {
     pub graph: Graph,
-    /// The canonical bytes of the graph, from which its hash is computed.
-    pub bytes: Vec<u8>,
     /// The values of secrets, by their names in the graph. Only machines with the key of the
     /// cluster get them.
     pub secrets: BTreeMap<String, SecretText>,
@@ -150,7 +147,7 @@ pub(crate) fn checked(
 /// Checks a file with the given parameters. A snapshot of data sources must be complete.
 pub fn check_with(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Findings {
     let mut report = Report::default();
-    let (program, checked) = load_with(sources, root, inputs, &mut report);
+    let (program, checked) = load(sources, root, inputs, &mut report);
 
     let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, inputs);
     let expanded = evaluator.expand();
@@ -166,7 +163,7 @@ pub fn check_with(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Fin
 /// Compiles a file, or returns the lookups that it needs.
 pub fn compile(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Step {
     let mut report = Report::default();
-    let (program, checked) = load_with(sources, root, inputs, &mut report);
+    let (program, checked) = load(sources, root, inputs, &mut report);
 
     evaluate_and_lower(&program, &checked, sources, report, inputs, None)
 }
@@ -229,9 +226,8 @@ fn lower(
     let secrets = std::mem::take(&mut evaluator.secrets);
     match graph {
         // A module has no graph. Its tests pass if there are no errors.
-        Some((graph, bytes)) if !found.has_errors() => Step::Done(Box::new(Compiled {
+        Some(graph) if !found.has_errors() => Step::Done(Box::new(Compiled {
             graph,
-            bytes,
             secrets,
             parameters,
             warnings: found.diagnostics,
@@ -259,17 +255,9 @@ fn parameters(evaluator: &mut Evaluator<'_>, inputs: &Inputs) -> Vec<ParameterVa
     program.params(0).map(value_of).collect()
 }
 
-/// Reads a file and its modules, resolves their names and checks their types.
+/// Reads a file, its modules and the parameter files, resolves their names and checks their types.
+/// It hides the secrets of the inputs in the sources.
 pub(crate) fn load(
-    sources: &mut Sources,
-    root: SourceId,
-    report: &mut Report,
-) -> (Program, Checked) {
-    load_with(sources, root, &Inputs::new(), report)
-}
-
-/// Like [`load`], with parameter files. It hides the secrets of the inputs in the sources.
-pub(crate) fn load_with(
     sources: &mut Sources,
     root: SourceId,
     inputs: &Inputs,
@@ -278,7 +266,7 @@ pub(crate) fn load_with(
     load_into(Program::new(), sources, root, &[], inputs, report)
 }
 
-/// Like [`load_with`], with the policies for the cluster of the file. The file is the module 0.
+/// Like [`load`], with the policies for the cluster of the file. The file is the module 0.
 pub(crate) fn load_into(
     mut program: Program,
     sources: &mut Sources,
@@ -340,7 +328,7 @@ pub struct Identity {
 /// missing parameters.
 pub fn identify(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Identity {
     let mut report = Report::default();
-    let (program, checked) = load_with(sources, root, inputs, &mut report);
+    let (program, checked) = load(sources, root, inputs, &mut report);
     let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, inputs);
     let expanded = evaluator.cluster();
     let mut needed = needed(&evaluator, &expanded);
@@ -372,7 +360,7 @@ mod tests {
             include_str!("../../examples/swarm-sim.kit"),
         );
         let mut report = Report::default();
-        let (program, _) = load(&mut sources, root, &mut report);
+        let (program, _) = load(&mut sources, root, &Inputs::new(), &mut report);
         let mut checker = Checker::new(&program, &mut report);
         let lines = program.defs(0).map(|(at, def)| {
             let ty = match &def.kind {
@@ -397,7 +385,7 @@ mod tests {
     fn empty_default_in_a_rule_of_the_standard_library_is_a_map() {
         let mut sources = Sources::new();
         let root = sources.add("tags.kit", "use std/aws\n");
-        let (program, checked) = load(&mut sources, root, &mut Report::default());
+        let (program, checked) = load(&mut sources, root, &Inputs::new(), &mut Report::default());
         // The `tags ?? {}` in the rules of `aws.Machine`.
         let is_map = |(module, contents): (u16, &Module)| {
             (0..).zip(&contents.exprs).any(|(index, expr)| {
@@ -427,7 +415,7 @@ mod tests {
         let mut sources = Sources::new();
         let root = sources.add("all.kit", uses);
         let mut report = Report::default();
-        let (program, _) = load(&mut sources, root, &mut report);
+        let (program, _) = load(&mut sources, root, &Inputs::new(), &mut report);
         let files = program
             .modules
             .iter()

@@ -3,7 +3,7 @@
 use itertools::Itertools as _;
 use kit_lang::{Diagnostic, Span};
 
-use crate::hir::{DeclKind, FieldTy, MAX_DEPENDENCY_DEPTH, Program};
+use crate::hir::{FieldTy, MAX_DEPENDENCY_DEPTH, Program, SymbolKind};
 use crate::report::{listed, suggest};
 use crate::{codes, stdlib};
 
@@ -57,7 +57,7 @@ pub(crate) fn shadowed(span: Span, first: Span, name: &str) -> Diagnostic {
 pub(crate) fn not_visible(
     span: Span,
     in_component: bool,
-    (kind, name): (DeclKind, &str),
+    (kind, name): (SymbolKind, &str),
     constant: Option<&str>,
 ) -> Diagnostic {
     let (code, user, help) = match in_component {

@@ -12,7 +12,8 @@ use ipnet::IpNet;
 pub(crate) use kit_lang::ast::{BinaryOp, UnaryOp};
 use kit_lang::{SourceId, Span, to_u32};
 
-pub(crate) use self::name_use::{BuiltIn, NameUse, Target};
+pub(crate) use self::name_use::Target;
+pub use self::name_use::{SymbolId, Use};
 pub(crate) use self::program::{ParamsFile, Program};
 pub(crate) use self::types::{FieldTy, Lit, RecordTy, Ty};
 use crate::error_regions::ErrorRegions;
@@ -130,7 +131,7 @@ pub(crate) struct Unused {
     pub(crate) name: Name,
     pub(crate) span: TextSpan,
     /// The constants of a test count as variables.
-    pub(crate) kind: DeclKind,
+    pub(crate) kind: SymbolKind,
 }
 
 /// A comment that allows warnings in a line: `# allow KIT6001: reason`.
@@ -172,7 +173,7 @@ impl Module {
         self.clusters.is_empty()
             && self.metadata.is_empty()
             && !self.defs.is_empty()
-            && !kinds.any(|kind| kind.is_of_cluster() || kind == DeclKind::Output)
+            && !kinds.any(|kind| kind.is_of_cluster() || kind == SymbolKind::Output)
     }
 }
 
@@ -257,26 +258,26 @@ pub(crate) enum DefKind {
 }
 
 impl DefKind {
-    pub(crate) fn kind(&self) -> DeclKind {
+    pub(crate) fn kind(&self) -> SymbolKind {
         match self {
-            Self::Param { .. } => DeclKind::Param,
-            Self::Let { .. } => DeclKind::Let,
-            Self::Type { .. } => DeclKind::Type,
-            Self::Fn { .. } => DeclKind::Fn,
-            Self::Resource { .. } => DeclKind::Resource,
-            Self::Group { .. } => DeclKind::Group,
-            Self::ExternResource { .. } => DeclKind::ResourceType,
-            Self::ExternRole { .. } => DeclKind::Role,
-            Self::Component { .. } => DeclKind::Component,
-            Self::Output { .. } => DeclKind::Output,
-            Self::Error => DeclKind::Error,
+            Self::Param { .. } => SymbolKind::Param,
+            Self::Let { .. } => SymbolKind::Let,
+            Self::Type { .. } => SymbolKind::Type,
+            Self::Fn { .. } => SymbolKind::Fn,
+            Self::Resource { .. } => SymbolKind::Resource,
+            Self::Group { .. } => SymbolKind::Group,
+            Self::ExternResource { .. } => SymbolKind::ResourceType,
+            Self::ExternRole { .. } => SymbolKind::Role,
+            Self::Component { .. } => SymbolKind::Component,
+            Self::Output { .. } => SymbolKind::Output,
+            Self::Error => SymbolKind::Error,
         }
     }
 }
 
-/// The kind of a declaration.
+/// The kind of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeclKind {
+pub enum SymbolKind {
     Param,
     Let,
     Type,
@@ -289,10 +290,17 @@ pub(crate) enum DeclKind {
     Output,
     Module,
     Variable,
+    Member,
+    Field,
+    RuntimeField,
+    BuiltInField,
+    Method,
+    Metadata,
+    /// A declaration with an error.
     Error,
 }
 
-impl DeclKind {
+impl SymbolKind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Param => "parameter",
@@ -307,12 +315,17 @@ impl DeclKind {
             Self::Output => "output",
             Self::Module => "module",
             Self::Variable => "variable",
+            Self::Member => "member",
+            Self::Field | Self::RuntimeField | Self::BuiltInField => "field",
+            Self::Method => "method",
+            Self::Metadata => "data source",
             Self::Error => "error",
         }
     }
 
     /// True for declarations of one cluster. Functions and components cannot use them.
-    pub(crate) fn is_of_cluster(self) -> bool {
+    #[must_use]
+    pub fn is_of_cluster(self) -> bool {
         matches!(self, Self::Param | Self::Resource | Self::Group)
     }
 }

@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 
 use kit_lang::{SourceId, Span};
 
-pub use describe::{Known, Named, Seen, SymbolKind};
+pub use describe::{Known, Named, Seen};
 pub use names::Completed;
 
 use crate::check::{Checked, RecordedTypes};
 use crate::eval::RecordedValues;
-use crate::hir::{DefRef, ExprId, Module, NameUse, Program, Target, Ty};
+use crate::hir::{DefRef, ExprId, Module, Program, SymbolId, Target, Ty, Use};
 
 /// Recorded names, types and values.
 #[derive(Debug)]
@@ -26,10 +26,6 @@ pub struct Index {
     values: RecordedValues,
     uses: BTreeMap<SourceId, Vec<Use>>,
 }
-
-/// The target of a name. Names with the same target are equal.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SymbolId(Target);
 
 impl SymbolId {
     /// The definition, if the symbol is one.
@@ -41,31 +37,11 @@ impl SymbolId {
     }
 }
 
-/// A name in a source text.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Use {
-    /// The place of the name.
-    pub span: Span,
-    /// Its target.
-    pub symbol: SymbolId,
-    /// True if the name is declared here.
-    pub declares: bool,
-}
-
 impl Index {
     pub(crate) fn new(mut program: Program, checked: Checked, values: RecordedValues) -> Self {
         let mut uses: BTreeMap<SourceId, Vec<Use>> = BTreeMap::new();
-        for NameUse {
-            span,
-            target,
-            declares,
-        } in program.take_names_used()
-        {
-            uses.entry(span.source).or_default().push(Use {
-                span,
-                symbol: SymbolId(target),
-                declares,
-            });
+        for name in program.take_names_used() {
+            uses.entry(name.span.source).or_default().push(name);
         }
         for uses in uses.values_mut() {
             // Components are recorded once for each instance.

@@ -55,7 +55,8 @@ pub use compile::{
     compile, identify,
 };
 pub use files::{FilePath, file_paths, normalized_text};
-pub use index::{Completed, Index, Known, Named, Seen, SymbolId, SymbolKind, Use};
+pub use hir::{SymbolId, SymbolKind, Use};
+pub use index::{Completed, Index, Known, Named, Seen};
 pub use inputs::{Answer, InputSource, Inputs, MAX_LOOKUP_ROUNDS, ParamValue};
 pub use kit_graph::address_below;
 pub use lookups::Lookup;

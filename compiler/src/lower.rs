@@ -56,7 +56,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
     }
 
     /// Returns the graph, or none after an error.
-    pub(crate) fn graph(mut self, expanded: &Expanded) -> Option<(Graph, Vec<u8>)> {
+    pub(crate) fn graph(mut self, expanded: &Expanded) -> Option<Graph> {
         let program = self.program;
         let cluster = self.cluster(expanded)?;
         let mut resources = Vec::new();
@@ -94,11 +94,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
             fingerprints: BTreeMap::new(),
             provenance: self.provenance.into_iter().collect(),
         };
-        Some(
-            graph
-                .at_first_addresses(&expanded.moves)
-                .sealed_with_bytes(),
-        )
+        Some(graph.at_first_addresses(&expanded.moves).sealed())
     }
 
     fn lookups(&self) -> BTreeMap<String, GraphValue> {

@@ -1,9 +1,7 @@
 //! Diagnostics of a compilation, and suggestions for misspelt names.
 
-use std::collections::BTreeMap;
-
 use itertools::Itertools as _;
-use kit_lang::{Code, Diagnostic, DiagnosticSink, Severity, Span};
+use kit_lang::{Code, Diagnostic, MAX_DIAGNOSTICS, Severity, Span};
 
 /// The maximum number of names compared for one suggestion.
 const MAX_COMPARISONS: usize = 1_000;
@@ -22,12 +20,36 @@ pub(crate) struct Cause {
     pub(crate) expr: u32,
 }
 
-/// The diagnostics so far.
+/// A diagnostic that the report keeps.
+#[derive(Debug)]
+struct Kept {
+    diagnostic: Diagnostic,
+    cause: Option<Cause>,
+    /// The number of later diagnostics with the same cause, code and place.
+    repetitions: usize,
+}
+
+impl Kept {
+    fn new(diagnostic: Diagnostic) -> Self {
+        Self {
+            diagnostic,
+            cause: None,
+            repetitions: 0,
+        }
+    }
+
+    fn is_error(&self) -> bool {
+        self.diagnostic.severity == Severity::Error
+    }
+}
+
+/// The diagnostics so far. It keeps the first `MAX_DIAGNOSTICS` errors, and counts further ones. It
+/// keeps as many warnings of each code, so that those of one code cannot hide a denied one.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    sink: DiagnosticSink,
-    /// Causes and numbers of repetitions, by the index of the first diagnostic.
-    repetitions: BTreeMap<usize, (Cause, usize)>,
+    kept: Vec<Kept>,
+    /// The number of errors that were not kept.
+    pub(crate) dropped: usize,
 
     /// The declaration of the instance of a component that is being evaluated.
     pub(crate) instance: Option<Span>,
@@ -41,32 +63,32 @@ impl Report {
         self.push_with(|| diagnostic);
     }
 
-    /// True if a further warning would be dropped, so that its suggestion is not worth computing.
+    /// True if a further error would be dropped, so that its suggestion is not worth computing.
     pub(crate) fn is_full(&self) -> bool {
-        self.sink.is_full()
+        self.kept.iter().filter(|kept| kept.is_error()).count() >= MAX_DIAGNOSTICS
+    }
+
+    /// True if a further warning with this code would be dropped.
+    pub(crate) fn has_enough(&self, code: &str) -> bool {
+        let same = self
+            .kept
+            .iter()
+            .filter(|kept| kept.diagnostic.code.as_str() == code);
+        same.count() >= MAX_DIAGNOSTICS
     }
 
     /// Like [`Self::push`], for a diagnostic with a suggestion. It is not created if the report is
     /// full: 5,000 unknown names would need millions of comparisons.
     pub(crate) fn push_with(&mut self, create: impl FnOnce() -> Diagnostic) {
-        if self.sink.is_full() {
-            if self
-                .sink
-                .as_slice()
-                .iter()
-                .all(|earlier| earlier.severity == Severity::Error)
-            {
-                self.sink.count_dropped();
-                return;
-            }
-            let diagnostic = self.with_context(create());
-            if let Some(index) = self.sink.replace_warning(diagnostic) {
-                self.repetitions.remove(&index);
-            }
+        if self.is_full() {
+            self.dropped += 1;
             return;
         }
         let diagnostic = self.with_context(create());
-        let is_same = |earlier: &Diagnostic| {
+        let is_same = |Kept {
+                           diagnostic: earlier,
+                           ..
+                       }: &Kept| {
             (earlier.span, earlier.code, &earlier.message)
                 == (diagnostic.span, diagnostic.code, &diagnostic.message)
         };
@@ -74,8 +96,8 @@ impl Report {
             text.source == diagnostic.span.source
                 && (text.start..text.end).contains(&diagnostic.span.start)
         };
-        if !self.sink.as_slice().iter().any(is_same) && !self.misplaced.iter().any(is_inside) {
-            self.sink.push(diagnostic);
+        if !self.kept.iter().any(is_same) && !self.misplaced.iter().any(is_inside) {
+            self.extend([diagnostic]);
         }
     }
 
@@ -88,34 +110,26 @@ impl Report {
         span: Span,
         create: impl FnOnce() -> Diagnostic,
     ) {
-        let diagnostics = self.sink.as_slice();
-        let same = self.repetitions.iter_mut().find(|(index, (known, _))| {
-            let earlier = &diagnostics[**index];
-            (*known, earlier.code, earlier.span) == (cause, code, span)
+        let same = self.kept.iter().position(|kept| {
+            (kept.cause, kept.diagnostic.code, kept.diagnostic.span) == (Some(cause), code, span)
         });
-        let Some((&first, (_, count))) = same else {
-            let index = diagnostics.len();
+        let Some(first) = same else {
+            let index = self.kept.len();
             self.push_with(create);
-            if self.sink.as_slice().len() > index {
-                self.repetitions.insert(index, (cause, 0));
+            if let Some(new) = self.kept.get_mut(index) {
+                new.cause = Some(cause);
             }
             return;
         };
-        *count += 1;
-        if *count <= MAX_MERGED {
-            let labels = self.with_context(create()).labels;
-            self.sink.amend(first, |diagnostics| {
-                for label in labels {
-                    if diagnostics.labels.len() < MAX_LABELS
-                        && diagnostics
-                            .labels
-                            .iter()
-                            .all(|known| known.span != label.span)
-                    {
-                        diagnostics.labels.push(label);
-                    }
+        self.kept[first].repetitions += 1;
+        if self.kept[first].repetitions <= MAX_MERGED {
+            for label in self.with_context(create()).labels {
+                let labels = &mut self.kept[first].diagnostic.labels;
+                if labels.len() < MAX_LABELS && labels.iter().all(|known| known.span != label.span)
+                {
+                    labels.push(label);
                 }
-            });
+            }
         }
     }
 
@@ -145,7 +159,7 @@ impl Report {
         message: impl Into<String>,
         help: impl Into<String>,
     ) {
-        if !self.sink.is_full() {
+        if !self.is_full() {
             self.push(Diagnostic::warning(code, span, message).with_help(help));
         }
     }
@@ -155,49 +169,45 @@ impl Report {
         self.push(Diagnostic::error(code, span, message));
     }
 
+    /// Adds diagnostics as they are, without a search for duplicates.
     pub(crate) fn extend(&mut self, diagnostics: impl IntoIterator<Item = Diagnostic>) {
-        self.sink.extend(diagnostics);
+        for new in diagnostics.into_iter().map(Kept::new) {
+            if new.is_error() && self.is_full() {
+                self.dropped += 1;
+            } else if new.is_error() || !self.has_enough(new.diagnostic.code.as_str()) {
+                self.kept.push(new);
+            }
+        }
     }
 
-    pub(crate) fn retain_warnings(&mut self, keep: impl FnMut(&Diagnostic) -> bool) {
-        self.sink.retain_warnings(keep);
+    /// Removes the warnings for which `keep` returns false.
+    pub(crate) fn retain_warnings(&mut self, mut keep: impl FnMut(&Diagnostic) -> bool) {
+        self.kept
+            .retain(|kept| kept.is_error() || keep(&kept.diagnostic));
     }
 
     /// True if there is a diagnostic with this code.
     pub(crate) fn has(&self, code: Code) -> bool {
-        self.sink
-            .as_slice()
-            .iter()
-            .any(|diagnostic| diagnostic.code == code)
+        self.kept.iter().any(|kept| kept.diagnostic.code == code)
     }
 
     pub(crate) fn has_errors(&self) -> bool {
-        self.sink.has_errors()
+        self.dropped > 0 || self.kept.iter().any(Kept::is_error)
     }
 
     /// The number of errors with their repetitions, and of dropped diagnostics.
     pub(crate) fn error_count(&self) -> usize {
-        let diagnostics = self.sink.as_slice().iter().enumerate();
-        let errors = diagnostics.filter(|(_, diagnostic)| diagnostic.severity == Severity::Error);
-        let repetitions = |index| self.repetitions.get(&index).map_or(0, |(_, count)| *count);
-        errors
-            .map(|(index, _)| 1 + repetitions(index))
-            .sum::<usize>()
-            + self.sink.dropped()
-    }
-
-    pub(crate) fn dropped(&self) -> usize {
-        self.sink.dropped()
+        let errors = self.kept.iter().filter(|kept| kept.is_error());
+        errors.map(|kept| 1 + kept.repetitions).sum::<usize>() + self.dropped
     }
 
     /// The diagnostics, sorted by their places.
     pub(crate) fn into_sorted(mut self) -> Vec<Diagnostic> {
-        for (index, (_, count)) in self.repetitions.iter().filter(|(_, (_, count))| *count > 0) {
-            self.sink.amend(*index, |first| {
-                first.message.push_str(&format!(" (and {count} more)"))
-            });
+        self.kept.sort_by_key(|kept| kept.diagnostic.span);
+        for kept in self.kept.iter_mut().filter(|kept| kept.repetitions > 0) {
+            kept.diagnostic.message += &format!(" (and {} more)", kept.repetitions);
         }
-        self.sink.into_sorted()
+        self.kept.into_iter().map(|kept| kept.diagnostic).collect()
     }
 }
 

@@ -22,7 +22,7 @@ use self::components::Outer;
 use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
 use crate::hir::{
-    Binding, DeclKind, Def, DefKind, DefRef, Expr, ExprId, Module, ParamsFile, Program, Target,
+    Binding, Def, DefKind, DefRef, Expr, ExprId, Module, ParamsFile, Program, SymbolKind, Target,
     TextSpan, Ty, Unused,
 };
 use crate::names::{FxIndexMap, Name};
@@ -34,7 +34,7 @@ type Bindings = FxIndexMap<Name, Binding>;
 /// The definition or module that a name refers to.
 #[derive(Clone, Copy, Debug)]
 enum Found {
-    Def(DefRef, DeclKind),
+    Def(DefRef, SymbolKind),
     /// None if the module was not found, which is reported.
     Module(Option<u16>),
 }
@@ -46,7 +46,7 @@ struct Resolver<'a> {
     module: u16,
     /// The module so far. The program gets it at the end.
     built: Module,
-    kinds: Vec<DeclKind>,
+    kinds: Vec<SymbolKind>,
     name_spans: Vec<(Name, TextSpan)>,
     /// The names of the top level that are used.
     used: RefCell<BTreeSet<Name>>,
@@ -255,21 +255,21 @@ impl Resolver<'_> {
             .filter(|(name, _)| !used.contains(name))
         {
             let (kind, span) = match *binding {
-                Binding::Module(Some(_), span) => (DeclKind::Module, span),
+                Binding::Module(Some(_), span) => (SymbolKind::Module, span),
                 Binding::Module(None, _) => continue,
                 Binding::Def(index) => match (
                     self.kinds[index as usize],
                     self.name_spans[index as usize].1,
                 ) {
                     (
-                        DeclKind::Resource
-                        | DeclKind::Group
-                        | DeclKind::ResourceType
-                        | DeclKind::Role
-                        | DeclKind::Error,
+                        SymbolKind::Resource
+                        | SymbolKind::Group
+                        | SymbolKind::ResourceType
+                        | SymbolKind::Role
+                        | SymbolKind::Error,
                         _,
                     ) => continue,
-                    (_, span) if self.built.is_test => (DeclKind::Variable, span),
+                    (_, span) if self.built.is_test => (SymbolKind::Variable, span),
                     declared => declared,
                 },
             };
@@ -279,7 +279,7 @@ impl Resolver<'_> {
         all.extend(variables.map(|(&span, &(name, _))| Unused {
             name,
             span,
-            kind: DeclKind::Variable,
+            kind: SymbolKind::Variable,
         }));
         all
     }
@@ -322,7 +322,7 @@ impl Resolver<'_> {
         let first_span = match first {
             Binding::Def(index) => {
                 // Uses of the name would be ambiguous.
-                self.kinds[index as usize] = DeclKind::Error;
+                self.kinds[index as usize] = SymbolKind::Error;
                 self.name_spans[index as usize].1
             }
             Binding::Module(_, span) => span,

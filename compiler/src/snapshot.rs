@@ -28,20 +28,11 @@ impl Snapshot {
     /// The text of the file: one value a line, sorted by key, which is easy to compare.
     #[must_use]
     pub fn to_text(&self) -> String {
-        let mut all = serde_json::Map::new();
-        all.insert("version".to_owned(), VERSION.into());
+        let mut lines = vec![line("version", &Value::Int(VERSION))];
         if let Some(asked_at) = &self.asked_at {
-            all.insert("asked_at".to_owned(), asked_at.as_str().into());
+            lines.push(line("asked_at", &asked_at.as_str().into()));
         }
-        let mut lines: Vec<String> = all
-            .iter()
-            .map(|(key, value)| line(key, &value.to_string()))
-            .collect();
-        lines.extend(
-            self.answers
-                .iter()
-                .map(|(key, value)| line(key, &serde_json::to_string(value).unwrap_or_default())),
-        );
+        lines.extend(self.answers.iter().map(|(key, value)| line(key, value)));
         format!("{{\n{}\n}}\n", lines.join(",\n"))
     }
 }
@@ -96,7 +87,8 @@ impl Inputs {
     }
 }
 
-fn line(key: &str, value: &str) -> String {
+fn line(key: &str, value: &Value) -> String {
+    let value = serde_json::to_string(value).unwrap_or_default();
     format!("  {}: {value}", serde_json::Value::from(key))
 }
 

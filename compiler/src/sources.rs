@@ -65,12 +65,7 @@ impl Sources {
 
     /// Replaces a whole text by `*`.
     pub fn hide_all(&mut self, id: SourceId) {
-        self.hide(Span::from_bytes(id, 0..self.text(id).len()));
-    }
-
-    /// Replaces a part of a text by `*`, for secrets. Line breaks stay, so positions do not change.
-    pub fn hide(&mut self, span: Span) {
-        self.hide_each([span]);
+        self.hide_each([Span::from_bytes(id, 0..self.text(id).len())]);
     }
 
     /// Restores a text with hidden parts.
@@ -80,7 +75,7 @@ impl Sources {
         }
     }
 
-    /// Replaces several parts. Each text is copied only once.
+    /// Replaces parts of texts by `*`, for secrets. Line breaks stay, so positions do not change.
     pub(crate) fn hide_each(&mut self, spans: impl IntoIterator<Item = Span>) {
         let mut by_source: BTreeMap<SourceId, Vec<Span>> = BTreeMap::new();
         for span in spans {
@@ -129,12 +124,6 @@ impl Sources {
         target: Option<SourceId>,
     ) {
         self.file_links.insert((reader, path.into()), target);
-    }
-
-    /// Returns the text that `file("path")` reads in the text `reader`.
-    #[must_use]
-    pub fn linked_file(&self, reader: SourceId, path: &str) -> Option<SourceId> {
-        *self.file_links.get(&(reader, path.to_owned()))?
     }
 
     pub(crate) fn file_links(&self) -> &BTreeMap<(SourceId, String), Option<SourceId>> {

@@ -73,6 +73,7 @@ pub(crate) fn find(program: &Program, sources: &Sources, report: &mut Report) {
 mod tests {
     use super::*;
     use crate::compile::load;
+    use crate::inputs::Inputs;
 
     #[test]
     fn too_many_warnings_are_not_errors() {
@@ -87,6 +88,20 @@ mod tests {
     }
 
     #[test]
+    fn many_warnings_of_one_code_cause_and_hide_no_other() {
+        let allowed: String = (0..101)
+            .map(|number| format!("let unused_{number} = 1 # allow KIT6001: for later\n"))
+            .collect();
+        let mut sources = Sources::new();
+        let cluster = "use std/sim\ncluster { name = \"demo\", provider = sim.Provider {} }\n";
+        let last = "let last = 1 # allow KIT9999: there is no such warning\n";
+        let root = sources.add("many.kit", format!("{cluster}{allowed}{last}"));
+        let found = crate::check(&mut sources, root).diagnostics;
+        let codes = Vec::from_iter(found.iter().map(|diagnostic| diagnostic.code));
+        assert_eq!(codes, [crate::codes::NO_SUCH_WARNING]);
+    }
+
+    #[test]
     fn standard_library_has_no_warnings() {
         let uses: String = crate::stdlib::MODULES
             .iter()
@@ -95,7 +110,7 @@ mod tests {
         let mut sources = Sources::new();
         let root = sources.add("all.kit", uses);
         let mut report = Report::default();
-        let (program, _) = load(&mut sources, root, &mut report);
+        let (program, _) = load(&mut sources, root, &Inputs::new(), &mut report);
         let mut report = Report::default();
         for (index, module) in program
             .modules

@@ -32,14 +32,12 @@ mod wrap;
 
 pub use codes::CODES;
 pub use depth::MAX_DEPTH;
-pub use diagnostic::{
-    Code, CodeInfo, Diagnostic, DiagnosticSink, Fix, Label, MAX_DIAGNOSTICS, Severity,
-};
+pub use diagnostic::{Code, CodeInfo, Diagnostic, Fix, Label, MAX_DIAGNOSTICS, Severity};
 pub use format::{format, format_parsed};
 pub use keywords::{KEYWORDS, Keyword, KeywordClass};
 pub use parse::{Parse, parse};
 pub use plain_token::names_a_type;
 pub use rowan::{NodeOrToken, TextRange, TextSize};
-pub use source::{LineColumn, LineIndex, MAX_SOURCE_BYTES, Source, SourceId, Span, decode, to_u32};
+pub use source::{LineColumn, MAX_SOURCE_BYTES, Source, SourceId, Span, decode, to_u32};
 pub use syntax_kind::{Kit, SyntaxKind, SyntaxNode, SyntaxToken};
 pub use wrap::format_within;

@@ -59,8 +59,8 @@ pub struct Source {
     pub name: String,
     /// Content.
     pub text: String,
-    /// Computed on first use, because files without errors do not need it.
-    lines: OnceLock<LineIndex>,
+    /// Computed on first use, because files without errors do not need them.
+    line_starts: OnceLock<Vec<u32>>,
 }
 
 impl Source {
@@ -70,18 +70,49 @@ impl Source {
             id,
             name: name.into(),
             text: text.into(),
-            lines: OnceLock::new(),
+            line_starts: OnceLock::new(),
         }
     }
 
-    /// Returns the line index.
-    pub fn lines(&self) -> &LineIndex {
-        self.lines.get_or_init(|| LineIndex::new(&self.text))
+    fn line_starts(&self) -> &[u32] {
+        self.line_starts.get_or_init(|| {
+            let newlines = self
+                .text
+                .bytes()
+                .enumerate()
+                .filter(|(_, byte)| *byte == b'\n');
+            std::iter::once(0)
+                .chain(newlines.map(|(at, _)| to_u32(at + 1)))
+                .collect()
+        })
     }
 
-    /// Returns line and column of a byte offset.
+    /// Returns line and column of a byte offset. Offsets after the end count as the end, and
+    /// offsets inside a character as that character.
     pub fn position(&self, offset: u32) -> LineColumn {
-        self.lines().position(&self.text, offset)
+        let at = self.text.floor_char_boundary(offset as usize);
+        let line = to_u32(
+            self.line_starts()
+                .partition_point(|start| *start as usize <= at),
+        );
+        let before = self
+            .line_start(line)
+            .and_then(|start| self.text.get(start..at));
+        let column = before.unwrap_or_default().chars().count();
+        LineColumn {
+            line,
+            column: to_u32(column + 1),
+        }
+    }
+
+    /// Returns the offset at which a line (from 1) starts.
+    pub fn line_start(&self, line: u32) -> Option<usize> {
+        Some(*self.line_starts().get(line.checked_sub(1)? as usize)? as usize)
+    }
+
+    /// Returns a line (from 1) without its newline.
+    pub fn line(&self, line: u32) -> Option<&str> {
+        self.text.get(self.line_start(line)?..)?.split('\n').next()
     }
 }
 
@@ -92,51 +123,6 @@ pub struct LineColumn {
     pub line: u32,
     /// Column in characters, from 1.
     pub column: u32,
-}
-
-/// Start offsets of the lines of a text.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LineIndex {
-    starts: Vec<u32>,
-}
-
-impl LineIndex {
-    /// Computes the index of a text.
-    pub fn new(text: &str) -> Self {
-        let mut starts = vec![0];
-        starts.extend(
-            text.bytes()
-                .enumerate()
-                .filter(|(_, byte)| *byte == b'\n')
-                .map(|(at, _)| to_u32(at + 1)),
-        );
-        Self { starts }
-    }
-
-    /// Returns line and column of a byte offset. Offsets after the end count as the end, and
-    /// offsets inside a character as that character.
-    pub fn position(&self, text: &str, at: u32) -> LineColumn {
-        let at = text.floor_char_boundary(at as usize);
-        let line = to_u32(self.starts.partition_point(|start| *start as usize <= at));
-        let before = self.start(line).and_then(|start| text.get(start..at));
-        let column = before.unwrap_or_default().chars().count();
-        LineColumn {
-            line,
-            column: to_u32(column + 1),
-        }
-    }
-
-    /// Returns the offset at which a line (from 1) starts.
-    pub fn start(&self, line: u32) -> Option<usize> {
-        Some(*self.starts.get(line.checked_sub(1)? as usize)? as usize)
-    }
-
-    /// Returns a line (from 1) without its newline.
-    pub fn line<'text>(&self, text: &'text str, line: u32) -> Option<&'text str> {
-        let start = self.start(line)?;
-        let end = self.start(line + 1).map_or(text.len(), |next| next - 1);
-        text.get(start..end)
-    }
 }
 
 /// Converts an offset, a length or an index. `decode` limits the size of texts to 32 bits.
@@ -177,42 +163,5 @@ pub fn decode(bytes: &[u8], source: SourceId) -> (String, Option<Diagnostic>) {
                 Some(Diagnostic::error(codes::NOT_UTF8, span, message).with_help(help)),
             )
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn columns_count_characters() {
-        let text = "a\néö = 1\n";
-        let lines = LineIndex::new(text);
-        assert_eq!(lines.position(text, 0), LineColumn { line: 1, column: 1 });
-        assert_eq!(lines.position(text, 1), LineColumn { line: 1, column: 2 });
-        assert_eq!(lines.position(text, 7), LineColumn { line: 2, column: 4 });
-        assert_eq!(lines.position(text, 3), LineColumn { line: 2, column: 1 });
-        assert_eq!(
-            lines.position(text, 9_999),
-            LineColumn { line: 3, column: 1 }
-        );
-        assert_eq!(lines.line(text, 2), Some("éö = 1"));
-        assert_eq!(lines.line(text, 4), None);
-    }
-
-    #[test]
-    fn invalid_utf8_has_a_position() {
-        let (text, found) = decode(b"name = \"caf\xe9\"\nx = 1", SourceId(3));
-        let found = found.expect("an error");
-        assert_eq!(
-            found.span,
-            Span {
-                source: SourceId(3),
-                start: 11,
-                end: 14
-            }
-        );
-        assert!(text.ends_with("x = 1"));
-        assert!(decode("grün".as_bytes(), SourceId(0)).1.is_none());
     }
 }

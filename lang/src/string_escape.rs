@@ -18,7 +18,7 @@ pub fn unescape(text: &str) -> String {
 }
 
 /// Returns the bytes of each invalid escape sequence.
-pub(crate) fn bad_escapes(text: &str) -> impl Iterator<Item = Range<usize>> {
+pub fn bad_escapes(text: &str) -> impl Iterator<Item = Range<usize>> {
     sequences(text).filter_map(|(bytes, character)| character.is_none().then_some(bytes))
 }
 
@@ -73,23 +73,4 @@ fn unicode(text: &str) -> Option<(char, usize)> {
         .filter(|end| (1..=MAX_UNICODE_DIGITS).contains(end))?;
     let number = u32::from_str_radix(&digits[..end], 16).ok()?;
     Some((char::from_u32(number)?, end + 3))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unescape_reverses_escape() {
-        let text = "a \"b\" \\ \n ${x} $ \u{1b}";
-        assert_eq!(unescape(&escape(text)), text);
-        assert_eq!(bad_escapes(&escape(text)).next(), None);
-    }
-
-    #[test]
-    fn invalid_escapes_have_positions() {
-        let found = Vec::from_iter(bad_escapes(r"a\qb\u{110000}\"));
-        assert_eq!(found, [1..3, 4..6, 14..15]);
-        assert_eq!(unescape(r"\u{e9}"), "é");
-    }
 }

@@ -39,7 +39,7 @@ fn documentation() {
     );
     let docs: Vec<_> = file
         .declarations()
-        .map(|declaration| declaration.doc())
+        .map(|declaration| kit_lang::ast::doc_above(declaration.syntax()))
         .collect();
     assert_eq!(docs, [Some("Of the parameter.".to_owned()), None]);
     assert_eq!(self::file("## Of a.\nlet a = 1\n\n").documentation(), None);
@@ -289,5 +289,5 @@ fn positions_exclude_whitespace() {
     let shown = |span: kit_lang::Span| &text[span.start as usize..span.end as usize];
     assert_eq!(shown(binding.span(SourceId(0))), "let x = a  +  b");
     assert_eq!(shown(sum.left().unwrap().span(SourceId(0))), "a");
-    assert_eq!(sum.op_token().unwrap().text(), "+");
+    assert_eq!(sum.op(), Some(BinaryOp::Add));
 }

@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use kit_lang::{CODES, LineIndex, SourceId, parse};
+use kit_lang::{CODES, Source, SourceId, parse};
 
 /// Returns the errors of a text as `line:column message (help)`.
 fn errors(text: &str) -> Vec<String> {
-    let lines = LineIndex::new(text);
+    let source = Source::new(SourceId(0), "", text);
     let parsed = parse(text);
     let all = parsed.diagnostics(SourceId(0)).into_iter().map(|found| {
-        let at = lines.position(text, found.span.start);
+        let at = source.position(found.span.start);
         let help = found
             .help
             .map(|help| format!(" ({help})"))

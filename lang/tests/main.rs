@@ -2,5 +2,10 @@
 
 mod ast;
 mod errors;
+mod format;
 mod limits;
+mod literal;
 mod properties;
+mod script_text;
+mod source;
+mod string_escape;

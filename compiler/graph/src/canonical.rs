@@ -51,27 +51,6 @@ impl Graph {
         self
     }
 
-    /// Sets [`Graph::hash`] and returns the canonical bytes. Serializes the content only once: the
-    /// hash and the provenance are inserted into the hashed bytes.
-    #[must_use]
-    pub fn sealed_with_bytes(mut self) -> (Self, Vec<u8>) {
-        let content = to_json(&self.content());
-        self.hash = sha256_hex(&content);
-        // The hash is the second field of a graph, the provenance the last.
-        let head = format!("{{\"version\":{},", self.version);
-        let mut bytes = Vec::with_capacity(content.len() + 128);
-        bytes.extend_from_slice(head.as_bytes());
-        bytes.extend_from_slice(format!("\"hash\":\"{}\",", self.hash).as_bytes());
-        bytes.extend_from_slice(&content[head.len()..content.len() - 1]);
-        if !self.provenance.is_empty() {
-            bytes.extend_from_slice(b",\"provenance\":");
-            // Cannot fail, as in `to_json`.
-            let _ = serde_json::to_writer(&mut bytes, &self.provenance);
-        }
-        bytes.extend_from_slice(b"}\n");
-        (self, bytes)
-    }
-
     fn content(&self) -> Content<'_> {
         Content {
             version: self.version,

@@ -16,7 +16,7 @@
 //! // Remote modules come only from their locked copies.
 //! let project = kit_loader::Project::of(&path);
 //! let mut remotes = kit_loader::Locked::in_files(&project, Some(&path));
-//! let findings = kit_loader::load(&mut sources, root, Some(&path), &project, &mut remotes);
+//! let findings = kit_loader::load(&mut sources, root, Some(&path), &project, &mut remotes).found;
 //! assert!(!findings.has_errors() && sources.is_linked(root, "./sizes.kit"));
 //! # Ok::<(), std::io::Error>(())
 //! ```
@@ -43,7 +43,7 @@ pub use disk::Disk;
 #[cfg(feature = "fetch")]
 pub use fetch::{FetchError, Fetcher, Limits, MAX_REDIRECTS};
 pub use files::Files;
-pub use load::{Loaded, MAX_PROGRAM_BYTES, load, load_with_locations};
+pub use load::{Loaded, MAX_PROGRAM_BYTES, load};
 pub use lock::{LOCK_NAME, Lock, MAX_LOCK_BYTES, NoLock, Pin};
 pub use locked::{COPIES_NAME, Locked};
 #[cfg(feature = "fetch")]

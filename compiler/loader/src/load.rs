@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use kit_compiler::{Findings, MAX_MODULES, Sources};
-use kit_lang::{Diagnostic, DiagnosticSink, MAX_SOURCE_BYTES, SourceId, Span, ast};
+use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, MAX_SOURCE_BYTES, SourceId, Span, ast};
 use url::Url;
 
 use crate::codes;
@@ -28,17 +28,6 @@ pub const MAX_PROGRAM_BYTES: usize = MAX_SOURCE_BYTES;
 /// so a file is one module even if it is used by several paths. Also reads the file of each
 /// `file("…")`.
 pub fn load(
-    sources: &mut Sources,
-    root: SourceId,
-    path: Option<&Path>,
-    files: &dyn Files,
-    remotes: &mut dyn Remotes,
-) -> Findings {
-    load_with_locations(sources, root, path, files, remotes).found
-}
-
-/// Like [`load`], but also returns the files of the modules.
-pub fn load_with_locations(
     sources: &mut Sources,
     root: SourceId,
     path: Option<&Path>,
@@ -80,7 +69,7 @@ struct Loader<'a> {
     bytes: usize,
     /// Reported errors in files that are not part of the program, such as the lock file.
     reported_files: Vec<Placed>,
-    found: DiagnosticSink,
+    found: Findings,
 }
 
 /// Error of loading a module; `None` if it was already reported.
@@ -132,7 +121,7 @@ impl<'a> Loader<'a> {
             open,
             bytes,
             reported_files: Vec::new(),
-            found: DiagnosticSink::new(),
+            found: Findings::default(),
         }
     }
 
@@ -152,13 +141,9 @@ impl<'a> Loader<'a> {
                 if self.sources.is_linked(open.source, &path) {
                     continue;
                 }
-                let target = match self.module(&path, span, &open.base) {
-                    Ok(target) => target,
-                    Err(refused) => {
-                        self.found.extend(refused.map(|diagnostic| *diagnostic));
-                        None
-                    }
-                };
+                let target = self
+                    .module(&path, span, &open.base)
+                    .unwrap_or_else(|refused| self.report(refused));
                 self.sources.link(open.source, path, target);
             }
             self.read_files(&open);
@@ -169,17 +154,27 @@ impl<'a> Loader<'a> {
                 files.push((source, path));
             }
         }
-        let found = Findings {
-            omitted: self.found.dropped(),
-            diagnostics: self.found.into_sorted(),
-        };
-        Loaded { found, files }
+        self.found.diagnostics.sort_by_key(|error| error.span);
+        Loaded {
+            found: self.found,
+            files,
+        }
+    }
+
+    /// Keeps an error, or counts it if there are too many. Returns no source.
+    fn report(&mut self, refused: Refused) -> Option<SourceId> {
+        match refused {
+            Some(_) if self.found.diagnostics.len() >= MAX_DIAGNOSTICS => self.found.omitted += 1,
+            Some(error) => self.found.diagnostics.push(*error),
+            None => {}
+        }
+        None
     }
 
     /// Loads the module at a path.
     fn module(&mut self, path: &str, span: Span, base: &Base) -> Result<Option<SourceId>, Refused> {
-        if self.found.is_full() {
-            self.found.count_dropped();
+        if self.found.diagnostics.len() >= MAX_DIAGNOSTICS {
+            self.found.omitted += 1;
             return Err(None);
         }
         let location = locate(path, base).map_err(|invalid| {
@@ -268,8 +263,7 @@ impl<'a> Loader<'a> {
         self.bytes += text.len();
         let source = self.sources.add(name, text);
         if let Some(decode_error) = decode_error {
-            self.found.push(decode_error);
-            return None;
+            return self.report(boxed(decode_error));
         }
         let parsed = self.sources.parse(source);
         if parsed.file().values().next().is_some()

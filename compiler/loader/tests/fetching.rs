@@ -211,7 +211,7 @@ impl Directory {
             fs::read_to_string(self.root()).expect("the file"),
         );
         let Findings { diagnostics, .. } =
-            load(&mut sources, root, Some(&self.root()), &Disk, remotes);
+            load(&mut sources, root, Some(&self.root()), &Disk, remotes).found;
         let mut all = diagnostics;
         all.extend(check(&mut sources, root).diagnostics);
         // Ignore warnings about unused modules.

@@ -41,7 +41,8 @@ impl Directory {
             Some(&path),
             files,
             &mut Locked::for_root(Some(&path)),
-        );
+        )
+        .found;
         (sources, id, found)
     }
 
@@ -290,7 +291,7 @@ fn open_documents_override_files() {
 fn standard_input_uses_current_directory() {
     let mut sources = Sources::new();
     let root = sources.add("<stdin>", "use \"./Cargo.kit\"\n");
-    let found = load(&mut sources, root, None, &Disk, &mut Locked::for_root(None));
+    let found = load(&mut sources, root, None, &Disk, &mut Locked::for_root(None)).found;
     assert_eq!(found.diagnostics.len(), 1);
     assert!(
         Path::new("Cargo.toml").exists(),

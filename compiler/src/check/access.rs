@@ -4,7 +4,7 @@ use kit_lang::{Diagnostic, Span};
 
 use super::secrets::COMPUTED;
 use super::{Checker, MemberInfo, ValueContext};
-use crate::hir::{BuiltIn, DefRef, Expr, ExprId, Target, Ty};
+use crate::hir::{DefRef, Expr, ExprId, Target, Ty};
 use crate::names::{Name, own};
 use crate::report::suggest;
 use crate::types::{base as base_of, general};
@@ -50,21 +50,19 @@ impl Checker<'_> {
             Ty::Secret(_) => return self.secret_used(base, span, COMPUTED),
             Ty::Opt(_) | Ty::None => return self.field_of_none(base, text),
             other => {
-                if let Some(ty) = attribute(&base_of(other), text) {
-                    self.record_built_in(span, BuiltIn::Attribute);
-                    return ty;
+                let attributes = attributes_of(&base_of(other));
+                if let Some((_, ty)) = attributes.iter().find(|(known, _)| *known == text) {
+                    program.record_use(span, Target::BuiltInField);
+                    return ty.clone();
                 }
-                let (owner, known) = (
-                    program.show(&general(other)),
-                    attributes_of(&base_of(other)),
-                );
+                let owner = program.show(&general(other));
                 let by_key = matches!(base_of(other), Ty::Map(_) | Ty::Members(_));
                 let help = by_key.then(|| format!("use a key: `[\"{text}\"]`"));
                 self.report.push(diagnostics::unknown_field(
                     span,
                     &owner,
                     text,
-                    known.iter().copied(),
+                    attributes.iter().map(|(known, _)| *known),
                     help,
                 ));
                 return Ty::Error;
@@ -130,7 +128,7 @@ impl Checker<'_> {
             _ => None,
         };
         if let Some(ty) = built_in {
-            self.record_built_in(span, BuiltIn::OfGroup);
+            program.record_use(span, Target::BuiltInField);
             return ty;
         }
         let info = self.group_info(def);
@@ -139,7 +137,7 @@ impl Checker<'_> {
             return Ty::Member(def);
         }
         if name == own::MACHINE {
-            self.record_built_in(span, BuiltIn::FieldOfGroup);
+            program.record_use(span, Target::BuiltInField);
             return self.machine_of_group(def, span);
         }
         let Some(role) = program.group_role(def) else {
@@ -208,7 +206,7 @@ impl Checker<'_> {
         let own = self.group_info(def).own.or(exact.unwrap_or_default());
         // The ID and the written IP of a member do not depend on its machine.
         if text == "id" || name == own::IP && own.has_ip {
-            self.record_built_in(span, BuiltIn::MemberVolume);
+            program.record_use(span, Target::BuiltInField);
             return if text == "id" { Ty::Str } else { Ty::Ip };
         }
         if self.open_groups.contains(&def) {
@@ -219,7 +217,7 @@ impl Checker<'_> {
                 .push(Diagnostic::error(codes::CYCLE, span, message).with_help(help));
             return Ty::Error;
         }
-        self.record_built_in(span, BuiltIn::MemberVolume);
+        program.record_use(span, Target::BuiltInField);
         let info = self.group_with_machine(def);
         let Some(machine) = info.machine else {
             return Ty::Error;
@@ -284,30 +282,32 @@ impl Checker<'_> {
     }
 }
 
-/// The attributes of a built-in type, which are read without a call.
-pub(crate) fn attributes_of(ty: &Ty) -> &'static [&'static str] {
+/// The attributes of a built-in type, which are read without a call, with their types.
+pub(crate) fn attributes_of(ty: &Ty) -> Vec<(&'static str, Ty)> {
+    let count = ("count", Ty::Int);
     match ty {
-        Ty::Cidr => &["count", "first", "last", "prefix"],
-        Ty::List(_) => &["count", "first", "last"],
-        Ty::Map(_) => &["count", "keys", "values"],
-        Ty::Str => &["length"],
-        Ty::Script => &["length", "compressed_length"],
-        Ty::Members(_) => &["count"],
-        _ => &[],
+        Ty::Cidr => vec![
+            count,
+            ("first", Ty::Ip),
+            ("last", Ty::Ip),
+            ("prefix", Ty::Int),
+        ],
+        Ty::List(element) => {
+            let end = match **element {
+                // `[]` has elements of no type.
+                Ty::Never => Ty::None,
+                _ => Ty::Opt(element.clone()),
+            };
+            vec![count, ("first", end.clone()), ("last", end)]
+        }
+        Ty::Map(value) => vec![
+            count,
+            ("keys", Ty::list(Ty::Str)),
+            ("values", Ty::List(value.clone())),
+        ],
+        Ty::Str => vec![("length", Ty::Int)],
+        Ty::Script => vec![("length", Ty::Int), ("compressed_length", Ty::Int)],
+        Ty::Members(_) => vec![count],
+        _ => Vec::new(),
     }
-}
-
-pub(crate) fn attribute(ty: &Ty, name: &str) -> Option<Ty> {
-    Some(match (ty, name) {
-        (Ty::Cidr, "first" | "last") => Ty::Ip,
-        (Ty::Cidr, "count" | "prefix") => Ty::Int,
-        (Ty::List(_) | Ty::Map(_) | Ty::Members(_), "count") => Ty::Int,
-        // `[]` has elements of no type.
-        (Ty::List(element), "first" | "last") if matches!(**element, Ty::Never) => Ty::None,
-        (Ty::List(element), "first" | "last") => Ty::Opt(element.clone()),
-        (Ty::Map(_), "keys") => Ty::list(Ty::Str),
-        (Ty::Map(value), "values") => Ty::List(value.clone()),
-        (Ty::Str, "length") | (Ty::Script, "length" | "compressed_length") => Ty::Int,
-        _ => return None,
-    })
 }

@@ -7,8 +7,8 @@ use kit_lang::Diagnostic;
 use super::mismatch::declaration;
 use super::{Checker, ValueContext};
 use crate::hir::{
-    BuiltIn, Cluster, DefKind, DefRef, ExprId, FieldTy, FnParam, Item, Program, ROLE_VARIABLES,
-    RecordTy, Refinement, TextSpan, Ty,
+    Cluster, DefKind, DefRef, ExprId, FieldTy, FnParam, Item, Program, ROLE_VARIABLES, RecordTy,
+    Refinement, Target, TextSpan, Ty,
 };
 use crate::types::widen;
 use crate::{codes, diagnostics};
@@ -206,7 +206,7 @@ impl Checker<'_> {
                 continue;
             };
             let at = self.span(*span);
-            self.record_built_in(at, BuiltIn::FieldOfCluster);
+            program.record_use(at, Target::BuiltInField);
             let text = program.names.text(*name);
             if text == "name" {
                 self.check(*value, &Ty::Str, ValueContext::Named(*name));
@@ -243,13 +243,18 @@ fn role_variables(program: &Program) -> [Ty; ROLE_VARIABLES.len()] {
         Some(FieldTy::plain(name, ty, TextSpan::default(), 0))
     };
     let record =
-        |fields: [(&str, Ty); 3]| Ty::record(fields.into_iter().filter_map(field).collect());
-    let member = record([
+        |fields: Vec<(&str, Ty)>| Ty::record(fields.into_iter().filter_map(field).collect());
+    let member = record(vec![
         ("id", Ty::Str),
         ("ip", Ty::optional(Ty::Ip)),
         ("volume", Ty::Any),
     ]);
-    let machine = record([("id", Ty::Str), ("network", Ty::Str), ("cidr", Ty::Cidr)]);
+    let machine = record(vec![
+        ("id", Ty::Str),
+        ("network", Ty::Str),
+        ("cidr", Ty::Cidr),
+        ("subnet", Ty::Cidr),
+    ]);
     [
         Ty::Int,
         Ty::list(member),

@@ -5,7 +5,7 @@ use kit_lang::Diagnostic;
 use super::json::{JSON, text_type, without_notation};
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
-use crate::hir::{BuiltIn, ExprId, Program, Ty};
+use crate::hir::{ExprId, Program, Target, Ty};
 use crate::names::Name;
 use crate::report::suggest;
 use crate::types::{base, general};
@@ -87,7 +87,7 @@ impl Checker<'_> {
         let text = program.names.text(name);
         let span = self.name_span(name, name_start);
         if text == JSON && args.is_empty() {
-            self.record_built_in(span, BuiltIn::Method);
+            program.record_use(span, Target::Method);
             return text_type(self.encoded(receiver));
         }
         let receiver_ty = self.infer(receiver);
@@ -112,9 +112,12 @@ impl Checker<'_> {
                     let message =
                         format!("{} has no method `{text}`", program.show(&general(other)));
                     let error = Diagnostic::error(codes::UNKNOWN_METHOD, span, message);
-                    self.report.push(match super::attribute(other, text) {
-                        Some(_) => error.with_help(format!("use `.{text}` without parentheses")),
-                        None => {
+                    let is_attribute = super::attributes_of(other)
+                        .iter()
+                        .any(|(known, _)| *known == text);
+                    self.report.push(match is_attribute {
+                        true => error.with_help(format!("use `.{text}` without parentheses")),
+                        false => {
                             suggest(error, text, method_names(other).iter().copied(), "methods")
                         }
                     });
@@ -122,7 +125,7 @@ impl Checker<'_> {
             }
             return Ty::Error;
         };
-        self.record_built_in(span, BuiltIn::Method);
+        program.record_use(span, Target::Method);
         for (index, arg) in args.iter().enumerate() {
             match method.params.get(index) {
                 Some(param) => self.check(*arg, param, ValueContext::Named(name)),

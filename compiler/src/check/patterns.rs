@@ -165,7 +165,7 @@ impl<'a> Checker<'a> {
             } else {
                 String::new()
             };
-            let shown = if text.is_empty() {
+            let excluded = if text.is_empty() {
                 "in this range".to_owned()
             } else {
                 format!("`{text}`")
@@ -173,7 +173,7 @@ impl<'a> Checker<'a> {
             let error = Diagnostic::error(
                 codes::MATCH_ARMS,
                 span,
-                format!("unreachable pattern: the value is never {shown}"),
+                format!("unreachable pattern: the value is never {excluded}"),
             );
             self.report.push_with(|| {
                 suggest_literal(error, &text, &allowed.unwrap_or_default(), "values")

@@ -1,14 +1,15 @@
 //! Types recorded for editors.
 
-use crate::hir::{ExprId, Program, Ty};
+use std::collections::BTreeMap;
+
+use crate::hir::{DefRef, ExprId, Program, Ty};
 
 /// The types of expressions, by module and expression.
 #[derive(Debug, Default)]
 pub(crate) struct RecordedTypes {
     found: Vec<Vec<Option<Ty>>>,
     wanted: Vec<Vec<Option<Ty>>>,
-    /// The types of definitions, by module and index.
-    pub(crate) definitions: Vec<Vec<Option<Ty>>>,
+    pub(crate) definitions: BTreeMap<DefRef, Ty>,
 }
 
 impl RecordedTypes {
@@ -21,7 +22,7 @@ impl RecordedTypes {
         Self {
             found: empty.clone(),
             wanted: empty,
-            definitions: Vec::new(),
+            definitions: BTreeMap::new(),
         }
     }
 

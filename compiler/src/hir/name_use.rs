@@ -25,25 +25,22 @@ pub(crate) enum Target {
         name: Name,
     },
     Metadata(MetaPath),
-    BuiltIn(BuiltIn),
-}
-
-/// A built-in name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum BuiltIn {
-    /// An attribute of a built-in type: `net.prefix`.
-    Attribute,
+    /// A field or an attribute that no file declares: `net.prefix`, or `count` of a group.
+    BuiltInField,
     Method,
-    OfGroup,
-    MemberVolume,
-    FieldOfGroup,
-    FieldOfCluster,
 }
 
-/// A name in a source text, and its target.
+/// The target of a name. Names with the same target are equal.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SymbolId(pub(crate) Target);
+
+/// A name in a source text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NameUse {
-    pub(crate) span: Span,
-    pub(crate) target: Target,
-    pub(crate) declares: bool,
+pub struct Use {
+    /// The place of the name.
+    pub span: Span,
+    /// Its target.
+    pub symbol: SymbolId,
+    /// True if the name is declared here.
+    pub declares: bool,
 }

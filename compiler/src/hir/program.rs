@@ -10,7 +10,7 @@ use kit_lang::{SourceId, Span};
 
 use super::{
     Binding, Def, DefKind, DefRef, Expr, ExprId, FieldTy, FnParam, Item, MemberId, MetaEntry,
-    MetaKind, MetaPath, Module, NameUse, RecordTy, Refinement, Target, TextSpan, Ty,
+    MetaKind, MetaPath, Module, RecordTy, Refinement, SymbolId, Target, TextSpan, Ty, Use,
 };
 use crate::files::TextFiles;
 use crate::names::{Name, Names, own};
@@ -40,7 +40,7 @@ pub(crate) struct Program {
     /// Files that `file("…")` reads.
     pub(crate) files: TextFiles,
     /// All names and their targets, for editors.
-    names_used: Option<RefCell<Vec<NameUse>>>,
+    names_used: Option<RefCell<Vec<Use>>>,
 }
 
 /// A parameter file in the Kit language.
@@ -98,16 +98,16 @@ impl Program {
     #[inline]
     fn record_name(&self, span: Span, target: Target, declares: bool) {
         if let Some(names) = &self.names_used {
-            names.borrow_mut().push(NameUse {
+            names.borrow_mut().push(Use {
                 span,
-                target,
+                symbol: SymbolId(target),
                 declares,
             });
         }
     }
 
     /// Removes and returns the recorded names.
-    pub(crate) fn take_names_used(&mut self) -> Vec<NameUse> {
+    pub(crate) fn take_names_used(&mut self) -> Vec<Use> {
         self.names_used
             .take()
             .map(RefCell::into_inner)

@@ -4,39 +4,9 @@ use kit_lang::Span;
 
 use super::{Index, SymbolId, Use};
 use crate::Sources;
-use crate::hir::{BuiltIn, DefKind, DefRef, Expr, ExprId, FnParam, Target, TextSpan, Ty};
+use crate::hir::{DefKind, DefRef, Expr, ExprId, FnParam, SymbolKind, Target, TextSpan, Ty};
 use crate::types::general;
 use crate::value::{Data, RuntimeValue, Unknown, Value, show_value};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SymbolKind {
-    Parameter,
-    Constant,
-    Type,
-    Function,
-    Resource,
-    Group,
-    Member,
-    Component,
-    Output,
-    ResourceType,
-    Role,
-    Module,
-    Variable,
-    Field,
-    RuntimeField,
-    Metadata,
-    BuiltInField,
-    Method,
-}
-
-impl SymbolKind {
-    /// True if the name belongs to a cluster, so that functions and components cannot use it.
-    #[must_use]
-    pub fn is_of_cluster(self) -> bool {
-        matches!(self, Self::Parameter | Self::Resource | Self::Group)
-    }
-}
 
 /// A symbol.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,7 +90,7 @@ impl Index {
                 format!("meta.{}", program.meta_name(path)),
                 program.meta_signature(path).map(|(_, ty)| type_name(ty)),
             ),
-            Target::BuiltIn(_) => (String::new(), None),
+            Target::BuiltInField | Target::Method => (String::new(), None),
         };
         let declared = self.declared(symbol);
         let is_std = |span: Span| {
@@ -140,7 +110,7 @@ impl Index {
     #[must_use]
     pub fn kind(&self, symbol: &SymbolId) -> SymbolKind {
         match &symbol.0 {
-            Target::Def(def) => self.kind_of(*def),
+            Target::Def(def) => self.program.def(*def).kind.kind(),
             Target::Module(_) => SymbolKind::Module,
             Target::Variable { .. } => SymbolKind::Variable,
             Target::Field { module, span } => match self.field_at(*module, *span) {
@@ -149,8 +119,8 @@ impl Index {
             },
             Target::Member { .. } => SymbolKind::Member,
             Target::Metadata(_) => SymbolKind::Metadata,
-            Target::BuiltIn(BuiltIn::Method) => SymbolKind::Method,
-            Target::BuiltIn(_) => SymbolKind::BuiltInField,
+            Target::Method => SymbolKind::Method,
+            Target::BuiltInField => SymbolKind::BuiltInField,
         }
     }
 
@@ -220,7 +190,7 @@ impl Index {
                 program.named_members(*group).find(|(id, _)| id == name)?.1
             }
             Target::Metadata(path) => program.span(path.module, program.meta_entry(path)?.span),
-            Target::BuiltIn(_) => return None,
+            Target::BuiltInField | Target::Method => return None,
         })
     }
 
@@ -322,12 +292,10 @@ impl Index {
             .values()
             .flatten()
             .filter(|name| name.symbol == *symbol && !name.declares);
-        uses.find_map(|name| self.type_at_use(name))
-    }
-
-    fn type_at_use(&self, name: &Use) -> Option<Ty> {
-        let (module, expr) = self.expression_of_use(name)?;
-        self.types.of(module, expr).cloned()
+        uses.find_map(|name| {
+            let (module, expr) = self.expression_of_use(name)?;
+            self.types.of(module, expr).cloned()
+        })
     }
 
     pub(super) fn type_of_def(&self, def: DefRef) -> Option<Ty> {
@@ -339,28 +307,12 @@ impl Index {
             | DefKind::ExternRole { .. }
             | DefKind::Component { .. }
             | DefKind::Error => None,
-            _ => {
-                let known = self.types.definitions.get(usize::from(def.module))?;
-                known
-                    .get(def.index as usize)?
-                    .clone()
-                    .filter(|ty| !matches!(ty, Ty::Error))
-            }
-        }
-    }
-
-    fn kind_of(&self, def: DefRef) -> SymbolKind {
-        match &self.program.def(def).kind {
-            DefKind::Param { .. } => SymbolKind::Parameter,
-            DefKind::Let { .. } | DefKind::Error => SymbolKind::Constant,
-            DefKind::Type { .. } => SymbolKind::Type,
-            DefKind::Fn { .. } => SymbolKind::Function,
-            DefKind::Resource { .. } => SymbolKind::Resource,
-            DefKind::Group { .. } => SymbolKind::Group,
-            DefKind::ExternResource { .. } => SymbolKind::ResourceType,
-            DefKind::ExternRole { .. } => SymbolKind::Role,
-            DefKind::Component { .. } => SymbolKind::Component,
-            DefKind::Output { .. } => SymbolKind::Output,
+            _ => self
+                .types
+                .definitions
+                .get(&def)
+                .cloned()
+                .filter(|ty| *ty != Ty::Error),
         }
     }
 }

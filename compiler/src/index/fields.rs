@@ -2,10 +2,9 @@
 
 use kit_lang::{SourceId, Span};
 
-use super::describe::SymbolKind;
 use super::{Completed, Index, SymbolId};
-use crate::check::{JSON, attribute, attributes_of, method_names, method_of};
-use crate::hir::{DefKind, DefRef, Expr, FieldTy, Lit, RecordTy, TextSpan, Ty};
+use crate::check::{JSON, attributes_of, method_names, method_of};
+use crate::hir::{DefKind, DefRef, Expr, FieldTy, Lit, RecordTy, SymbolKind, TextSpan, Ty};
 use crate::names::own;
 use crate::types::base;
 
@@ -86,10 +85,9 @@ impl Index {
             }
             other => {
                 let other = base(other);
-                let attributes = attributes_of(&other).iter().filter_map(|name| {
-                    let ty = attribute(&other, name)?;
-                    Some(built_in(name, &ty))
-                });
+                let attributes = attributes_of(&other)
+                    .into_iter()
+                    .map(|(name, ty)| built_in(name, &ty));
                 let methods = method_names(&other).iter().filter_map(|name| {
                     let method = method_of(program, &other, name)?;
                     Some(Completed {
@@ -171,11 +169,7 @@ impl Index {
                     && !program.is_optional(ty)
                     && !program.holds_secret(ty),
                 declared: Some(program.def_span(param)),
-                ..Completed::new(
-                    program.def_name(param),
-                    SymbolKind::Parameter,
-                    program.show(ty),
-                )
+                ..Completed::new(program.def_name(param), SymbolKind::Param, program.show(ty))
             })
         });
         fields.collect()

@@ -2,9 +2,8 @@
 
 use kit_lang::{SourceId, Span};
 
-use super::describe::SymbolKind;
 use super::{Index, SymbolId, Target};
-use crate::hir::{Binding, DefRef, FnParam, MetaEntry, MetaKind};
+use crate::hir::{Binding, DefRef, FnParam, MetaEntry, MetaKind, SymbolKind};
 use crate::types::general;
 
 /// A name that can be completed.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit_graph::{Group, Properties, Resource};
+use kit_graph::{Group, Properties, Resource, address_prefixes};
 use kit_lang::Span;
 
 use super::Lowering;
@@ -19,13 +19,7 @@ impl Lowering<'_, '_> {
         let find = |reference: &str| -> Option<String> {
             // A reference is an address with fields: `net.id`, `nets["a"].id`, `zone.net.id`. The
             // longest prefix that is an address counts.
-            let mut at = reference;
-            loop {
-                if let Some(address) = addresses.get(at) {
-                    return Some(address.clone());
-                }
-                at = &at[..at.rfind('.')?];
-            }
+            address_prefixes(reference).find_map(|prefix| addresses.get(prefix).cloned())
         };
         let needs = |all: Vec<&Properties>| {
             let mut needs = BTreeSet::new();

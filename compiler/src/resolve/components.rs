@@ -9,7 +9,7 @@ use kit_lang::ast;
 use super::{Bindings, Found, Resolver};
 use crate::diagnostics;
 use crate::hir::{
-    Binding, DeclKind, Def, DefKind, DefRef, ExprRef, FieldTy, Module, RecordTy, TextSpan,
+    Binding, Def, DefKind, DefRef, ExprRef, FieldTy, Module, RecordTy, SymbolKind, TextSpan,
 };
 use crate::names::Name;
 
@@ -18,7 +18,7 @@ use crate::names::Name;
 pub(super) struct Outer<'a> {
     pub(super) module: u16,
     pub(super) name_spans: &'a [(Name, TextSpan)],
-    kinds: &'a [DeclKind],
+    kinds: &'a [SymbolKind],
     pub(super) by_name: &'a Bindings,
     used: &'a RefCell<BTreeSet<Name>>,
     /// True in a test, which can also use the parameters, resources and groups.
@@ -51,7 +51,7 @@ impl Outer<'_> {
         let (_, span) = self.name_spans[index as usize];
         match self.kinds[index as usize] {
             _ if self.sees_all => Some((span, None)),
-            DeclKind::Let => Some((
+            SymbolKind::Let => Some((
                 span,
                 Some(DefRef {
                     module: self.module,
@@ -149,13 +149,13 @@ impl Resolver<'_> {
     /// Declares an output. Outputs have a namespace of their own.
     pub(super) fn declare_output(&mut self, name: Name, span: TextSpan, index: u32) -> Option<u32> {
         let first = (self.kinds.iter().zip(&self.name_spans))
-            .find(|(kind, (known, _))| **kind == DeclKind::Output && *known == name)
+            .find(|(kind, (known, _))| **kind == SymbolKind::Output && *known == name)
             .map(|(_, (_, span))| *span);
         if let Some(first) = first {
             self.conflict(name, span, first, diagnostics::declared_twice);
             return None;
         }
-        self.kinds.push(DeclKind::Output);
+        self.kinds.push(SymbolKind::Output);
         self.name_spans.push((name, span));
         Some(index)
     }
@@ -178,7 +178,7 @@ impl Resolver<'_> {
     }
 
     /// Reports a component that uses a parameter, resource or group of its file.
-    pub(super) fn check_visible(&mut self, def: DefRef, kind: DeclKind, span: TextSpan) -> bool {
+    pub(super) fn check_visible(&mut self, def: DefRef, kind: SymbolKind, span: TextSpan) -> bool {
         if self
             .outer
             .as_ref()

@@ -224,7 +224,14 @@ fn unknown<'n>(
     let declare = DECLARED_BY_FILES
         .contains(&name)
         .then(|| format!("declare its values: `metadata {name} {{ … }}`"));
-    match diagnostics::add_use(name).or(declare) {
+    let declaration = format!("\nmetadata {name} ");
+    let is_in_stdlib = crate::stdlib::MODULES
+        .iter()
+        .any(|module| module.text.contains(&declaration));
+    match diagnostics::add_use(name)
+        .filter(|_| is_in_stdlib)
+        .or(declare)
+    {
         Some(help) if prefix.is_empty() => error.with_help(help),
         _ => suggest(error, name, known, "known names"),
     }

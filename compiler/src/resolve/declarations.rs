@@ -5,7 +5,7 @@ use kit_lang::ast::{self, AstNode, Decl};
 
 use super::Resolver;
 use crate::hir::{
-    Binding, Cluster, DeclKind, DefKind, FieldTy, FnParam, Item, MovedDecl, Refinement, Target,
+    Binding, Cluster, DefKind, FieldTy, FnParam, Item, MovedDecl, Refinement, SymbolKind, Target,
     TextSpan, Ty,
 };
 use crate::names::BUILT_IN_NAMES;
@@ -17,16 +17,16 @@ impl Resolver<'_> {
     /// Declares the name of a declaration and returns its index among the definitions.
     pub(super) fn declare(&mut self, declaration: &Decl) -> Option<u32> {
         let kind = match declaration {
-            Decl::Param(_) => DeclKind::Param,
-            Decl::Let(_) => DeclKind::Let,
-            Decl::Type(_) => DeclKind::Type,
-            Decl::Fn(_) => DeclKind::Fn,
-            Decl::Resource(_) => DeclKind::Resource,
-            Decl::Group(_) => DeclKind::Group,
-            Decl::ExternResource(_) => DeclKind::ResourceType,
-            Decl::ExternRole(_) => DeclKind::Role,
-            Decl::Component(_) => DeclKind::Component,
-            Decl::Output(_) => DeclKind::Output,
+            Decl::Param(_) => SymbolKind::Param,
+            Decl::Let(_) => SymbolKind::Let,
+            Decl::Type(_) => SymbolKind::Type,
+            Decl::Fn(_) => SymbolKind::Fn,
+            Decl::Resource(_) => SymbolKind::Resource,
+            Decl::Group(_) => SymbolKind::Group,
+            Decl::ExternResource(_) => SymbolKind::ResourceType,
+            Decl::ExternRole(_) => SymbolKind::Role,
+            Decl::Component(_) => SymbolKind::Component,
+            Decl::Output(_) => SymbolKind::Output,
             _ => return None,
         };
         if self.outer.is_some() && !is_allowed_in_component(declaration) {
@@ -44,7 +44,7 @@ impl Resolver<'_> {
             );
         }
         let index = u32::try_from(self.kinds.len()).ok()?;
-        if kind == DeclKind::Output {
+        if kind == SymbolKind::Output {
             self.declare_output(name, span, index)?;
         } else {
             self.kinds.push(kind);
@@ -334,7 +334,7 @@ impl Resolver<'_> {
         let mut role = None;
         if let Some(path) = group.role() {
             match self.type_path(&path, "a role") {
-                Some((def, DeclKind::Role)) => role = Some(def),
+                Some((def, SymbolKind::Role)) => role = Some(def),
                 Some((def, kind)) => {
                     self.wrong_definition(Self::text_span(&path), "a role", def, kind);
                 }

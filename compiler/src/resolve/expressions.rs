@@ -5,7 +5,7 @@ use kit_lang::to_u32;
 
 use super::data_sources::path_in_meta;
 use super::{Found, Resolver, types};
-use crate::hir::{Arm, DeclKind, DefRef, Expr, ExprId, Pattern, Target, TextSpan};
+use crate::hir::{Arm, DefRef, Expr, ExprId, Pattern, SymbolKind, Target, TextSpan};
 use crate::{codes, diagnostics};
 
 /// The maximum depth of an expression, including chains of operators and fields. Later passes are
@@ -58,10 +58,12 @@ impl Resolver<'_> {
                     .and_then(|path| self.type_path(&path, expected));
                 let items = self.block(construct.block());
                 match found {
-                    Some((def, DeclKind::ResourceType | DeclKind::Component)) => Expr::Construct {
-                        def,
-                        items: items.into(),
-                    },
+                    Some((def, SymbolKind::ResourceType | SymbolKind::Component)) => {
+                        Expr::Construct {
+                            def,
+                            items: items.into(),
+                        }
+                    }
                     Some((def, kind)) => self.wrong_definition(span, expected, def, kind),
                     None => Expr::Error,
                 }
@@ -189,7 +191,7 @@ impl Resolver<'_> {
         &mut self,
         written: &ast::Name,
         expected: &str,
-    ) -> Option<(DefRef, DeclKind)> {
+    ) -> Option<(DefRef, SymbolKind)> {
         let name = self.intern(written);
         match self.find(name) {
             Some(Found::Def(def, kind)) => {
@@ -200,7 +202,7 @@ impl Resolver<'_> {
                 self.wrong_kind(
                     Self::name_span(written),
                     expected,
-                    DeclKind::Module,
+                    SymbolKind::Module,
                     written.text(),
                 );
             }
@@ -210,12 +212,12 @@ impl Resolver<'_> {
         None
     }
 
-    fn definition_as_value(&mut self, def: DefRef, kind: DeclKind, span: TextSpan) -> Expr {
+    fn definition_as_value(&mut self, def: DefRef, kind: SymbolKind, span: TextSpan) -> Expr {
         if !self.check_visible(def, kind, span) {
             return Expr::Error;
         }
         match kind {
-            DeclKind::Param | DeclKind::Resource | DeclKind::Group if self.only_constants => {
+            SymbolKind::Param | SymbolKind::Resource | SymbolKind::Group if self.only_constants => {
                 let path = self.path_of(def);
                 self.report.push(diagnostics::not_visible(
                     self.span(span),
@@ -225,7 +227,7 @@ impl Resolver<'_> {
                 ));
                 Expr::Error
             }
-            DeclKind::Param | DeclKind::Let | DeclKind::Resource | DeclKind::Group => {
+            SymbolKind::Param | SymbolKind::Let | SymbolKind::Resource | SymbolKind::Group => {
                 Expr::Def(def)
             }
             _ => self.wrong_definition(span, "a value", def, kind),
@@ -312,7 +314,7 @@ impl Resolver<'_> {
                 let at = Self::name_span(&written);
                 let name = self.intern(&written);
                 if self.is_variable(name) {
-                    return self.wrong_kind(at, "a function", DeclKind::Variable, written.text());
+                    return self.wrong_kind(at, "a function", SymbolKind::Variable, written.text());
                 }
                 let found = self.find_definition(&written, "a function");
                 found.map_or(Expr::Error, |(def, kind)| self.call_of(def, kind, args, at))
@@ -327,8 +329,8 @@ impl Resolver<'_> {
         }
     }
 
-    fn call_of(&mut self, def: DefRef, kind: DeclKind, args: Vec<ExprId>, at: TextSpan) -> Expr {
-        if kind == DeclKind::Fn {
+    fn call_of(&mut self, def: DefRef, kind: SymbolKind, args: Vec<ExprId>, at: TextSpan) -> Expr {
+        if kind == SymbolKind::Fn {
             return Expr::CallFn {
                 function: def,
                 args: args.into(),

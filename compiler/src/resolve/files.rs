@@ -4,7 +4,7 @@ use kit_lang::ast;
 
 use super::{Found, Resolver};
 use crate::files::FILE_FUNCTION;
-use crate::hir::{DeclKind, Expr, TextSpan};
+use crate::hir::{Expr, SymbolKind, TextSpan};
 use crate::{codes, diagnostics};
 
 impl Resolver<'_> {
@@ -23,7 +23,7 @@ impl Resolver<'_> {
         let declared = name.and_then(|name| self.find(name));
         !matches!(
             declared,
-            Some(Found::Def(_, DeclKind::Fn | DeclKind::Error))
+            Some(Found::Def(_, SymbolKind::Fn | SymbolKind::Error))
         )
     }
 

@@ -3,7 +3,7 @@
 use kit_lang::{Diagnostic, SyntaxKind, ast};
 
 use super::{Found, Resolver, TextSpan};
-use crate::hir::{Binding, DeclKind, DefRef, Expr, Target};
+use crate::hir::{Binding, DefRef, Expr, SymbolKind, Target};
 use crate::names::{BUILT_IN_TYPES, Name};
 use crate::report::{listed, suggest};
 use crate::{codes, diagnostics};
@@ -70,7 +70,7 @@ impl Resolver<'_> {
         &mut self,
         module: u16,
         written: &ast::Name,
-    ) -> Option<(DefRef, DeclKind)> {
+    ) -> Option<(DefRef, SymbolKind)> {
         let text = written.text();
         let name = self.program.names.intern(text);
         let target = self.program.module(module);
@@ -124,7 +124,7 @@ impl Resolver<'_> {
         &mut self,
         path: &ast::TypePath,
         expected: &str,
-    ) -> Option<(DefRef, DeclKind)> {
+    ) -> Option<(DefRef, SymbolKind)> {
         let name = path.name()?;
         match path.module() {
             Some(module) => self.type_in_module(&module, &name),
@@ -136,7 +136,7 @@ impl Resolver<'_> {
         &mut self,
         module: &ast::Name,
         name: &ast::Name,
-    ) -> Option<(DefRef, DeclKind)> {
+    ) -> Option<(DefRef, SymbolKind)> {
         let interned = self.intern(module);
         let found = match self.find(interned) {
             Some(Found::Module(found)) => found?,
@@ -159,15 +159,15 @@ impl Resolver<'_> {
         &mut self,
         span: TextSpan,
         expected: &str,
-        kind: DeclKind,
+        kind: SymbolKind,
         name: &str,
     ) -> Expr {
         let help = match kind {
-            DeclKind::Error => return Expr::Error,
-            DeclKind::Fn => Some(format!("call it: `{name}(…)`")),
-            DeclKind::Component => Some(format!("create an instance: `{name} {{ … }}`")),
-            DeclKind::Role => Some(format!("declare a group: `group name: {name} {{ … }}`")),
-            DeclKind::Module => Some(format!("use one of its names: `{name}.…`")),
+            SymbolKind::Error => return Expr::Error,
+            SymbolKind::Fn => Some(format!("call it: `{name}(…)`")),
+            SymbolKind::Component => Some(format!("create an instance: `{name} {{ … }}`")),
+            SymbolKind::Role => Some(format!("declare a group: `group name: {name} {{ … }}`")),
+            SymbolKind::Module => Some(format!("use one of its names: `{name}.…`")),
             _ => None,
         };
         let message = format!("expected {expected}, found the {} `{name}`", kind.name());
@@ -179,7 +179,7 @@ impl Resolver<'_> {
         span: TextSpan,
         expected: &str,
         def: DefRef,
-        kind: DeclKind,
+        kind: SymbolKind,
     ) -> Expr {
         self.wrong_kind(span, expected, kind, &self.path_of(def))
     }
@@ -254,7 +254,7 @@ impl Resolver<'_> {
             .filter(|(_, kind)| {
                 matches!(
                     kind,
-                    DeclKind::Type | DeclKind::ResourceType | DeclKind::Component
+                    SymbolKind::Type | SymbolKind::ResourceType | SymbolKind::Component
                 )
             })
             .map(|((name, _), _)| self.program.names.text(*name));

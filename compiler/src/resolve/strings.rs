@@ -5,7 +5,7 @@ use kit_lang::{SyntaxKind, SyntaxToken};
 
 use super::{Resolver, TextSpan};
 use crate::codes;
-use crate::hir::{Binding, DeclKind, Expr, InScript, Piece};
+use crate::hir::{Binding, Expr, InScript, Piece, SymbolKind};
 use crate::names::{Name, is_word_char};
 
 impl Resolver<'_> {
@@ -101,7 +101,7 @@ impl Resolver<'_> {
         let is_value = |index: &u32| {
             matches!(
                 self.kinds[*index as usize],
-                DeclKind::Param | DeclKind::Let | DeclKind::Resource | DeclKind::Group
+                SymbolKind::Param | SymbolKind::Let | SymbolKind::Resource | SymbolKind::Group
             )
         };
         matches!(self.built.by_name.get(&name), Some(Binding::Def(index)) if is_value(index))

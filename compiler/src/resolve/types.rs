@@ -8,7 +8,7 @@ use kit_lang::to_u32;
 
 use super::{Resolver, TextSpan};
 use crate::hir::{
-    DeclKind, DefKind, DefRef, ExprRef, FieldTy, Item, Lit, Program, ROLE_VARIABLES, RecordTy,
+    DefKind, DefRef, ExprRef, FieldTy, Item, Lit, Program, ROLE_VARIABLES, RecordTy, SymbolKind,
     Target, Ty,
 };
 use crate::names::Name;
@@ -139,10 +139,10 @@ impl Resolver<'_> {
         self.type_of(found, span)
     }
 
-    fn type_of(&mut self, found: Option<(DefRef, DeclKind)>, span: TextSpan) -> Ty {
+    fn type_of(&mut self, found: Option<(DefRef, SymbolKind)>, span: TextSpan) -> Ty {
         match found {
-            Some((def, DeclKind::Type | DeclKind::Role)) => Ty::Alias(def),
-            Some((def, DeclKind::ResourceType | DeclKind::Component)) => Ty::Config(def),
+            Some((def, SymbolKind::Type | SymbolKind::Role)) => Ty::Alias(def),
+            Some((def, SymbolKind::ResourceType | SymbolKind::Component)) => Ty::Config(def),
             Some((def, kind)) => {
                 self.wrong_definition(span, "a type", def, kind);
                 Ty::Error

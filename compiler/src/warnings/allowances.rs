@@ -125,6 +125,8 @@ pub(crate) fn allow<'p>(program: &'p Program, report: &mut Report) -> Vec<(Span,
             .map(|one| (one.code.1.in_source(module.source), one))
     }));
     let mut idle = all.clone();
+    // The report may have dropped the warning that it allows.
+    idle.retain(|(_, one)| !report.has_enough(&one.code.0));
     report.retain_warnings(|warning| {
         let allows = |(span, one): &(Span, &Allowance)| {
             // A warning about a given value can be allowed where the file uses the value.

@@ -64,7 +64,7 @@ pub(super) fn find(program: &Program, index: u16, variables: &Variables<'_>, rep
             .or_insert_with(|| words_of(text).collect());
         for (name, span, _) in nested_fields(items) {
             let name = program.names.text(name);
-            if words.contains(name) || report.is_full() {
+            if words.contains(name) || report.has_enough(codes::UNUSED_VARIABLE.as_str()) {
                 continue;
             }
             let help = match nearest(name, words.iter().copied().filter(|word| is_variable(word))) {

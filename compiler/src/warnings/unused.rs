@@ -3,7 +3,7 @@
 use kit_lang::{Diagnostic, Span};
 
 use crate::codes;
-use crate::hir::{DeclKind, Module, Program};
+use crate::hir::{Module, Program, SymbolKind};
 use crate::report::Report;
 
 /// Reports unused names. In a module, only names that begin with `_` are reported: other files can
@@ -20,7 +20,7 @@ pub(super) fn find(
         let span = unused.span.in_source(module.source);
         let message = format!("unused {} `{name}`", unused.kind.name());
         match unused.kind {
-            DeclKind::Module => {
+            SymbolKind::Module => {
                 let warning = Diagnostic::warning(codes::UNUSED_MODULE, span, message)
                     .with_help("remove the line");
                 report.push(match whole_line(text, span) {
@@ -28,8 +28,8 @@ pub(super) fn find(
                     None => warning,
                 });
             }
-            DeclKind::Variable if name.starts_with('_') => {}
-            DeclKind::Variable => {
+            SymbolKind::Variable if name.starts_with('_') => {}
+            SymbolKind::Variable => {
                 let help = format!("if this is intended, rename it to `_{name}`");
                 report.warn(codes::UNUSED_VARIABLE, span, message, help);
             }

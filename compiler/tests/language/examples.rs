@@ -86,12 +86,7 @@ fn graphs_match_the_schema() {
             bytes,
             "{name} has the same bytes each time"
         );
-        let (sealed, made) = graph.clone().sealed_with_bytes();
-        assert_eq!(
-            (sealed, made),
-            (graph, bytes),
-            "{name} is sealed as it is written"
-        );
+        assert_eq!(graph.clone().sealed(), graph, "{name} has its hash");
     }
 }
 

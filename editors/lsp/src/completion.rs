@@ -107,7 +107,10 @@ impl List<'_> {
                 } else if let Some(module) = &context.module {
                     let found = index.names_in_module(source, module);
                     let fits = |name: &Completed| match context.is_type {
-                        true => !matches!(name.kind, SymbolKind::Constant | SymbolKind::Function),
+                        true => !matches!(
+                            name.kind,
+                            SymbolKind::Let | SymbolKind::Fn | SymbolKind::Error
+                        ),
                         false => name.kind != SymbolKind::Role,
                     };
                     self.names(found.into_iter().filter(fits).collect(), Rank::Fitting);

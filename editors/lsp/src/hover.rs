@@ -52,7 +52,7 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
     };
     if named.kind != SymbolKind::Group && says_more {
         let description = labels::known(&known, |span| place(view, span));
-        let by_default = named.kind == SymbolKind::Parameter
+        let by_default = named.kind == SymbolKind::Param
             && matches!(known, Known::Values(_))
             && !view.document.is_parameter_file();
         parts.push(if by_default {

@@ -7,10 +7,10 @@ use lsp_types::CompletionItemKind;
 /// The keyword shown before a name.
 pub(crate) fn kind(kind: SymbolKind) -> &'static str {
     match kind {
-        SymbolKind::Parameter => "param",
-        SymbolKind::Constant => "let",
+        SymbolKind::Param => "param",
+        SymbolKind::Let | SymbolKind::Error => "let",
         SymbolKind::Type => "type",
-        SymbolKind::Function => "fn",
+        SymbolKind::Fn => "fn",
         SymbolKind::Resource => "resource",
         SymbolKind::Group => "group",
         SymbolKind::Member => "member",
@@ -30,10 +30,10 @@ pub(crate) fn kind(kind: SymbolKind) -> &'static str {
 /// The icon in completion lists.
 pub(crate) fn completion(kind: SymbolKind) -> CompletionItemKind {
     match kind {
-        SymbolKind::Parameter | SymbolKind::Variable => CompletionItemKind::VARIABLE,
-        SymbolKind::Constant | SymbolKind::Output => CompletionItemKind::CONSTANT,
+        SymbolKind::Param | SymbolKind::Variable => CompletionItemKind::VARIABLE,
+        SymbolKind::Let | SymbolKind::Output | SymbolKind::Error => CompletionItemKind::CONSTANT,
         SymbolKind::Type => CompletionItemKind::STRUCT,
-        SymbolKind::Function => CompletionItemKind::FUNCTION,
+        SymbolKind::Fn => CompletionItemKind::FUNCTION,
         SymbolKind::Resource | SymbolKind::Group => CompletionItemKind::VALUE,
         SymbolKind::Member => CompletionItemKind::ENUM_MEMBER,
         SymbolKind::Component | SymbolKind::ResourceType => CompletionItemKind::CLASS,

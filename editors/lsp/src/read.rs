@@ -75,8 +75,7 @@ impl Program {
             tracked.note(&directory.join(COPIES_NAME));
         }
         let mut locked = Locked::for_root(path);
-        let loaded =
-            kit_loader::load_with_locations(&mut self.sources, root, path, tracked, &mut locked);
+        let loaded = kit_loader::load(&mut self.sources, root, path, tracked, &mut locked);
         self.files.extend(loaded.files);
         loaded.found
     }

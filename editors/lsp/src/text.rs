@@ -8,8 +8,8 @@ use lsp_types::{Position, Range};
 /// line, a line after the last one means the end of the text, and a position inside a character
 /// means its start.
 pub(crate) fn offset(source: &Source, position: Position) -> u32 {
-    let (lines, number) = (source.lines(), position.line.saturating_add(1));
-    let (Some(start), Some(line)) = (lines.start(number), lines.line(&source.text, number)) else {
+    let number = position.line.saturating_add(1);
+    let (Some(start), Some(line)) = (source.line_start(number), source.line(number)) else {
         return to_u32(source.text.len());
     };
     let line = line.strip_suffix('\r').unwrap_or(line);
@@ -27,7 +27,7 @@ pub(crate) fn offset(source: &Source, position: Position) -> u32 {
 pub(crate) fn position(source: &Source, offset: u32) -> Position {
     let at = source.text.floor_char_boundary(offset as usize);
     let line = source.position(to_u32(at)).line;
-    let start = source.lines().start(line).unwrap_or(at);
+    let start = source.line_start(line).unwrap_or(at);
     let units = source.text[start..at].encode_utf16().count();
     Position::new(line - 1, to_u32(units))
 }

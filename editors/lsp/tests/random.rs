@@ -139,7 +139,8 @@ fn fresh_tests(tested: &Path, text: &str) -> Vec<(String, String, u32)> {
             Some(tested),
             &kit_loader::Disk,
             &mut locked,
-        );
+        )
+        .found;
         found = kit_compiler::check(&mut sources, joined.root);
         found.diagnostics.extend(loaded.diagnostics);
         found = joined.of_tests(found);
@@ -166,7 +167,8 @@ fn fresh(path: &Path, text: &str) -> Vec<(String, String, u32)> {
         Some(path),
         &kit_loader::Disk,
         &mut kit_loader::Locked::for_root(Some(path)),
-    );
+    )
+    .found;
     let mut found = loaded.diagnostics;
     found.extend(kit_compiler::check(&mut sources, root).diagnostics);
     said(found, root)

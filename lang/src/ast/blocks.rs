@@ -106,10 +106,7 @@ impl FieldKey {
 
     /// True if the name is equal to `text`.
     pub fn is(&self, text: &str) -> bool {
-        match self {
-            Self::Name(name) => name.text() == text,
-            Self::String(string) => string.plain_text().as_deref() == Some(text),
-        }
+        self.plain_text().as_deref() == Some(text)
     }
 
     /// Returns the name, or `None` if it contains `${…}`.

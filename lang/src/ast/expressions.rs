@@ -4,7 +4,7 @@ use crate::ast::{
     AstNode, Block, Element, LiteralExpr, Name, Script, StringExpr, ast_enum, ast_nodes, children,
     children_in, name, names, token_of, tokens,
 };
-use crate::syntax_kind::{SyntaxKind, SyntaxToken};
+use crate::syntax_kind::SyntaxKind;
 
 ast_nodes! {
     /// `name`
@@ -49,8 +49,6 @@ ast_nodes! {
         /// Returns the called expression: a name, or a field expression for methods and data
         /// sources.
         callee: Expr[0],
-        /// Returns the parentheses with the arguments.
-        arg_list: ArgList[0],
     },
     /// `(a, b)` of a call.
     ArgList = ARG_LIST,
@@ -243,13 +241,8 @@ impl BinaryOp {
 impl BinaryExpr {
     /// Returns the operator.
     pub fn op(&self) -> Option<BinaryOp> {
-        self.op_token()
-            .and_then(|token| BinaryOp::from_kind(token.kind()))
-    }
-
-    /// Returns the operator's token.
-    pub fn op_token(&self) -> Option<SyntaxToken> {
-        token_of(self.syntax(), |kind| BinaryOp::from_kind(kind).is_some())
+        let token = token_of(self.syntax(), |kind| BinaryOp::from_kind(kind).is_some())?;
+        BinaryOp::from_kind(token.kind())
     }
 }
 

@@ -43,11 +43,6 @@ pub trait AstNode: Sized {
     fn span(&self, source: SourceId) -> Span {
         Span::new(source, self.syntax().text_range())
     }
-
-    /// Returns the `## …` lines directly above, without `## `, joined by newlines.
-    fn doc(&self) -> Option<String> {
-        doc_above(self.syntax())
-    }
 }
 
 /// A name at a position in the file.

@@ -23,10 +23,9 @@ impl Loader<'_> {
     pub(super) fn read_files(&mut self, open: &Open) {
         let root = self.sources.parse(open.source).syntax();
         for call in file_paths(open.source, self.sources.text(open.source), &root) {
-            let target = self.text_file(&call, &open.base).unwrap_or_else(|refused| {
-                self.found.extend(refused.map(|diagnostic| *diagnostic));
-                None
-            });
+            let target = self
+                .text_file(&call, &open.base)
+                .unwrap_or_else(|refused| self.report(refused));
             self.sources.link_file(open.source, call.path, target);
         }
     }

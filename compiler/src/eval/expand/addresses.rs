@@ -43,7 +43,7 @@ impl Evaluator<'_> {
         self.duplicate_floating_ips(&groups, &all);
     }
 
-    /// Reports each floating IP that one of the `members` or an earlier group has.
+    /// Reports each floating IP that one of the `members` or an earlier group has, or whose VRRP ID is taken.
     fn duplicate_floating_ips(&mut self, groups: &[DefRef], members: &[(IpAddr, Member)]) {
         let program = self.program;
         let Some(field) = program.names.find("floating_ip") else {
@@ -63,16 +63,27 @@ impl Evaluator<'_> {
             let (span, group) = (program.expr_span(def.module, expr), program.path_of(def));
             let member = members.iter().find(|(other, _)| *other == ip);
             let member = member.and_then(|(_, member)| self.ip_location(*member));
-            if let Some((place, owner)) = member.or(owners.insert(ip, (span, group.clone()))) {
-                let message =
-                    format!("the floating IP {ip} of {group} is also the address of {owner}");
-                let error = Diagnostic::error(codes::IP_TWICE, span, message);
-                self.report.push(
-                    error
-                        .with_label(place, owner)
-                        .with_help("use an address that no machine and no other group has"),
-                );
-            }
+            let IpAddr::V4(address) = ip else { continue };
+            // keepalived's virtual router ID, which is never 0.
+            let earlier = owners.insert(address.octets()[3].max(1), (ip, (span, group.clone())));
+            let (problem, help, (place, owner)) =
+                match member.map(|member| (ip, member)).or(earlier) {
+                    None => continue,
+                    Some((other, owner)) if other == ip => (
+                        "is also the address of",
+                        "use an address that no machine and no other group has",
+                        owner,
+                    ),
+                    Some((_, owner)) => (
+                        "has the same VRRP ID as that of",
+                        "use an address with another last byte",
+                        owner,
+                    ),
+                };
+            let message = format!("the floating IP {ip} of {group} {problem} {owner}");
+            let error = Diagnostic::error(codes::IP_TWICE, span, message);
+            self.report
+                .push(error.with_label(place, owner).with_help(help));
         }
     }
 

@@ -114,21 +114,26 @@ impl<'a> Evaluator<'a> {
             }
             return member;
         };
-        let mut given = self.filled_fields(machine.def, Value::new(Data::Missing, origin));
+        let mut own_values = self.filled_fields(machine.def, Value::new(Data::Missing, origin));
         let error = self
-            .member_overrides(def, machine.def, (index, entry), &mut given)
+            .member_overrides(def, machine.def, (index, entry), &mut own_values)
             .err();
-        let fields = self.program.schema(machine.def).fields.iter().zip(given);
-        for (position, (field, given)) in fields.enumerate() {
+        let fields = self
+            .program
+            .schema(machine.def)
+            .fields
+            .iter()
+            .zip(own_values);
+        for (position, (field, own_value)) in fields.enumerate() {
             let inherited = &machine.fields[position];
-            let given = Some(given).filter(|given| !given.is_missing());
+            let own_value = Some(own_value).filter(|own_value| !own_value.is_missing());
             let otherwise = || error.as_ref().unwrap_or(inherited).clone();
-            match (field.name, given) {
-                (own::IP, given) => member.ip = given.unwrap_or_else(otherwise),
-                (own::VOLUME, given) => member.volume = given.unwrap_or_else(otherwise),
+            match (field.name, own_value) {
+                (own::IP, own_value) => member.ip = own_value.unwrap_or_else(otherwise),
+                (own::VOLUME, own_value) => member.volume = own_value.unwrap_or_else(otherwise),
                 // `none` instead of `none` is not an override.
-                (_, Some(given)) if !(given.is_none() && inherited.is_none()) => {
-                    member.overrides.push((position, given))
+                (_, Some(own_value)) if !(own_value.is_none() && inherited.is_none()) => {
+                    member.overrides.push((position, own_value))
                 }
                 _ => {}
             }

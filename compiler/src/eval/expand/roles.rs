@@ -474,6 +474,7 @@ impl<'a> Evaluator<'a> {
         let [Some(id), Some(network), Some(cidr)] = names else {
             return error();
         };
+        let subnet = program.names.find("subnet");
         let Some(config) = self.machine_config(def) else {
             return error();
         };
@@ -497,7 +498,12 @@ impl<'a> Evaluator<'a> {
                 _ => return error(),
             };
             let text = |text: &str| Value::new(Data::Str(text.into()), origin);
-            let fields = vec![(id, text(&group)), (network, text("")), (cidr, addresses)];
+            let mut fields = vec![
+                (id, text(&group)),
+                (network, text("")),
+                (cidr, addresses.clone()),
+            ];
+            fields.extend(subnet.map(|name| (name, addresses)));
             let record = Value::new(Data::record(fields), origin);
             return Value::new(Data::list([record]), origin);
         };
@@ -532,14 +538,24 @@ impl<'a> Evaluator<'a> {
                 return Value::new(place.data, origin);
             };
             let addresses = self.resource_field(resource, cidr, place.origin);
-            let fields = vec![
+            let mut fields = vec![
                 (id, Value::new(Data::Str(machine.into()), origin)),
                 (
                     network,
                     Value::new(Data::Str(self.address(resource).into()), place.origin),
                 ),
-                (cidr, addresses),
+                (cidr, addresses.clone()),
             ];
+            // In a network without a single subnet, machines can have any of its addresses.
+            fields.extend(subnet.map(|name| {
+                match self.resource_field(resource, name, place.origin) {
+                    own @ Value {
+                        data: Data::Cidr(_),
+                        ..
+                    } => (name, own),
+                    _ => (name, addresses),
+                }
+            }));
             records.push(Value::new(Data::record(fields), place.origin));
         }
         Value::new(Data::List(Rc::new(records)), origin)

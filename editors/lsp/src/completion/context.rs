@@ -197,8 +197,8 @@ fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
 
 /// Returns the fields that are not set directly in a block or a file.
 pub(crate) fn not_given(mut fields: Vec<Completed>, parent: &SyntaxNode) -> Vec<Completed> {
-    let given = parent.children().filter_map(ast::Field::cast);
-    for key in given.filter_map(|field| field.key()) {
+    let present = parent.children().filter_map(ast::Field::cast);
+    for key in present.filter_map(|field| field.key()) {
         fields.retain(|field| !key.is(&field.name));
     }
     fields
