@@ -44,7 +44,7 @@ impl CloudProvider {
             Some(Value::Script(script)) => Some(script.resolve(&|_| Some("0".repeat(63)))?),
             _ => None,
         };
-        let program = Program::of(&request.machine, None)?;
+        let program = Program::of(&request.machine)?;
         let user_data = UserData {
             boot: &request.boot,
             program: program.as_ref(),

@@ -7,7 +7,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kit_graph::SecretText;
-use ring::rand::{SystemRandom, generate};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 
 use super::{CloudError, CloudResult};
@@ -30,8 +29,7 @@ pub(super) struct HostKey {
 impl HostKey {
     pub(super) fn generate() -> CloudResult<Self> {
         let failed = || CloudError::Unreachable("cannot read random bytes for a host key".into());
-        let seed = generate::<[u8; 32]>(&SystemRandom::new());
-        let seed = seed.map_err(|_| failed())?.expose();
+        let seed = kit_system::random::bytes::<32>().map_err(|_| failed())?;
         let pair = Ed25519KeyPair::from_seed_unchecked(&seed).map_err(|_| failed())?;
         let point = pair.public_key().as_ref();
         let public = strings(&[KEY_TYPE.as_bytes(), point]);

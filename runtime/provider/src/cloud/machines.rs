@@ -444,7 +444,7 @@ impl Creation<'_> {
 }
 
 fn program_of(request: &MachineRequest) -> CloudResult<Option<Program>> {
-    Program::of(&request.machine, None)
+    Program::of(&request.machine)
         .map_err(|why| CloudError::fatal("InvalidMachine", why.to_string()))
 }
 

@@ -44,15 +44,14 @@ impl Program {
         })
     }
 
-    /// Returns the program in the field `kitc` of a machine, or else `release`. None if the image
-    /// must contain one. The field is part of the machine's configuration hash, so changing it
-    /// replaces the machines.
+    /// Returns the program in the field `kitc` of a machine, if it has one. The field is part of the
+    /// machine's configuration hash, so changing it replaces the machines.
     ///
     /// # Errors
     /// See [`Program::new`].
-    pub fn of(machine: &Instance, release: Option<&Self>) -> Result<Option<Self>, InvalidProgram> {
+    pub fn of(machine: &Instance) -> Result<Option<Self>, InvalidProgram> {
         let Some(Value::Map(fields)) = machine.properties.get("kitc") else {
-            return Ok(release.cloned());
+            return Ok(None);
         };
         let field = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
         Self::new(field("url"), field("sha256")).map(Some)
@@ -93,7 +92,7 @@ mod tests {
     #[test]
     fn program_needs_a_url_and_a_sha256() {
         let digest = "A0".repeat(32);
-        let program = Program::of(&machine("https://example.com/kitc?key=1'2", &digest), None)
+        let program = Program::of(&machine("https://example.com/kitc?key=1'2", &digest))
             .unwrap()
             .unwrap();
         assert_eq!(
@@ -104,18 +103,7 @@ mod tests {
             kind: "aws.Machine".to_owned(),
             properties: [].into_iter().collect(),
         };
-        assert_eq!(Program::of(&none, None).unwrap(), None);
-        assert_eq!(
-            Program::of(&none, Some(&program)).unwrap(),
-            Some(program.clone())
-        );
-        let pinned = Program::of(
-            &machine("https://example.com/other", &digest),
-            Some(&program),
-        )
-        .unwrap()
-        .unwrap();
-        assert_eq!(pinned.url(), "https://example.com/other");
+        assert_eq!(Program::of(&none).unwrap(), None);
         for (url, sha256, words) in [
             (
                 "https://example.com/a b",
@@ -145,9 +133,7 @@ mod tests {
                 "expected 64 hexadecimal digits",
             ),
         ] {
-            let why = Program::of(&machine(url, sha256), None)
-                .unwrap_err()
-                .to_string();
+            let why = Program::of(&machine(url, sha256)).unwrap_err().to_string();
             assert!(why.contains(words), "{why}");
         }
     }

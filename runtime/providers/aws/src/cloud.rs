@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use kit_graph::{Instance, Properties, Secrets};
 use kit_model::{
-    Address, Authority, ClusterClaim, ClusterUid, Console, Difference, MachineId, MachineRequest,
-    OwnershipTags, Permissions, ProviderError, SecretStore, Spec, StepLog, Timestamp,
-    UnmanagedResource, VolumeId,
+    Address, Authority, ClusterUid, Console, Difference, MachineId, MachineRequest, OwnershipTags,
+    Permissions, ProviderError, SecretStore, Spec, StepLog, Timestamp, UnmanagedResource, VolumeId,
 };
 use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::user_data::UserData;
@@ -29,7 +28,7 @@ use crate::policy::{boundary_of, types_in};
 use crate::references::text;
 use crate::requests::done;
 use crate::resources::ResourceCreation;
-use crate::{account, cluster_claim, errors, tags, volumes};
+use crate::{account, cluster_claim, errors, tags};
 
 /// The provider type of this crate.
 pub const PROVIDER: &str = "aws.Provider";
@@ -47,7 +46,7 @@ pub struct Account {
     boundary: Option<String>,
     connection: Arc<OnceCell<Connection>>,
     /// The last claim that IAM returned, and when.
-    cluster_claim: Arc<Mutex<Option<(String, ClusterClaim, Instant)>>>,
+    cluster_claim: Arc<Mutex<Option<(String, ClusterUid, Instant)>>>,
     /// Instance types of the first revision. The zone of a new subnet must offer them.
     instance_types: Arc<Mutex<BTreeSet<String>>>,
     pub(crate) is_on_manager: bool,
@@ -73,18 +72,13 @@ impl Account {
         })
     }
 
-    fn remember(&self, cluster: &str, cluster_claim: Option<&ClusterClaim>) {
-        let known = cluster_claim
-            .map(|cluster_claim| (cluster.to_owned(), cluster_claim.clone(), Instant::now()));
-        *self.cluster_claim.lock() = known;
+    fn remember(&self, cluster: &str, uid: Option<ClusterUid>) {
+        *self.cluster_claim.lock() = uid.map(|uid| (cluster.to_owned(), uid, Instant::now()));
     }
 
-    fn remembered(&self, cluster: &str) -> Option<ClusterClaim> {
-        let known = self.cluster_claim.lock();
-        let (_, cluster_claim, _) = known
-            .as_ref()
-            .filter(|(of, _, at)| of == cluster && at.elapsed() < CLAIM_CACHE_TIME)?;
-        Some(cluster_claim.clone())
+    fn remembered(&self, cluster: &str) -> Option<ClusterUid> {
+        let (of, uid, at) = self.cluster_claim.lock().clone()?;
+        (of == cluster && at.elapsed() < CLAIM_CACHE_TIME).then_some(uid)
     }
 
     pub(crate) async fn connection(&self) -> &Connection {
@@ -126,9 +120,9 @@ impl Cloud for Account {
         let mut claim = self.remembered(cluster);
         if claim.is_none() {
             claim = self.connection().await.cluster_claim(cluster).await?;
-            self.remember(cluster, claim.as_ref());
+            self.remember(cluster, claim.clone());
         }
-        Ok(claim.map(|claim| labels::of_claim(cluster, &claim.uid)))
+        Ok(claim.map(|uid| labels::of_claim(cluster, &uid)))
     }
 
     async fn create_claim(&self, cluster: &str, labels: &Labels) -> CloudResult {
@@ -139,7 +133,7 @@ impl Cloud for Account {
             .claim_cluster(cluster, &uid, self.boundary.as_deref())
             .await?;
         // IAM may not show a new role for some seconds.
-        self.remember(cluster, Some(&claim));
+        self.remember(cluster, Some(claim));
         Ok(())
     }
 
@@ -183,25 +177,9 @@ impl Cloud for Account {
     }
 
     async fn create_volume(&self, volume: &NewVolume<'_>) -> CloudResult {
-        let OwnershipTags {
-            uid,
-            address,
-            token,
-            ..
-        } = &volume.object.ownership;
-        let connection = self.connection().await;
-        let subnets = connection
-            .subnets_for(&self.cluster, uid, &volume.machine.properties, volume.ip)
-            .await?;
-        let tags = tags::from_labels(&self.cluster, address, &volume.object.labels);
-        connection
-            .create_volume(
-                volumes::zone_of(address, &subnets),
-                volume.fields,
-                volume.snapshot,
-                token,
-                tags,
-            )
+        self.connection()
+            .await
+            .create_volume(&self.cluster, volume)
             .await
     }
 
@@ -338,10 +316,10 @@ impl Cloud for Account {
             if let Some(seed) = spec.seed() {
                 warnings.extend(connection.program_warning(seed).await);
             }
-        } else if let Some(claim) = self
+        } else if let Some(uid) = self
             .remembered(&spec.cluster)
             .filter(|_| !self.is_on_manager)
-            && let Ok(Some(_)) = connection.completed_policy(spec, &claim.uid).await
+            && let Ok(Some(_)) = connection.completed_policy(spec, &uid).await
         {
             let role = cluster_claim::name(&spec.cluster);
             warnings.push(format!("IAM role {role} lacks permissions for this revision, and `kitc apply` tries to add them; `kitc aws iam FILE --of managers` prints them"));
@@ -423,13 +401,7 @@ impl Tokens for Account {
     ) -> CloudResult {
         self.connection()
             .await
-            .take_snapshot(
-                (&self.cluster, &owner.uid),
-                &owner.address,
-                volume,
-                since,
-                keep,
-            )
+            .take_snapshot(&self.cluster, owner, volume, since, keep)
             .await
     }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_sdk_iam::types::{Role, Tag};
-use kit_model::{ClusterClaim, ClusterUid, ContentHash, Permissions, ProviderError, Spec};
+use kit_model::{ClusterUid, ContentHash, Permissions, ProviderError, Spec};
 use tokio::time::{Instant, sleep};
 
 use crate::cloud::Account;
 use crate::connection::Connection;
-use crate::errors::{Failure, failed, if_found};
+use crate::errors::{Failure, if_found};
 use crate::requests::send_request;
 use crate::{policy, tags};
 
@@ -24,7 +24,7 @@ const NO_SUCH_ENTITY: &str = "NoSuchEntity";
 const MAX_NAME_CHARACTERS: usize = 64;
 
 /// The name of the role's inline policy.
-pub(crate) const POLICY: &str = "kit";
+const POLICY: &str = "kit";
 
 /// Returns the name of the role and of its instance profile.
 pub(crate) fn name(cluster: &str) -> String {
@@ -44,12 +44,13 @@ pub(crate) fn name(cluster: &str) -> String {
 }
 
 fn conflict(why: String) -> ProviderError {
-    failed("AnchorConflict", why)
+    ProviderError::new("AnchorConflict", why)
 }
 
 /// Adds the command that an administrator can run, if the operator lacks the right for a call to
 /// IAM.
-fn needs_administrator(error: ProviderError, what: &str) -> ProviderError {
+fn needs_administrator(failure: Failure, what: &str) -> ProviderError {
+    let error = ProviderError::from(failure);
     if error.code != "AccessDenied" {
         return error;
     }
@@ -127,22 +128,12 @@ macro_rules! sent {
     }};
 }
 
-/// Like `sent!`, but ignores the error codes `fine`, which mean that there is nothing to do.
-macro_rules! call {
-    ($request:expr, $($fine:literal),*) => {
-        match sent!($request) {
-            Err(failure) if ![$($fine),*].iter().any(|fine: &&str| failure.is(fine)) => Err(ProviderError::from(failure)),
-            _ => Ok(()),
-        }
-    };
-}
-
 /// Checks that the instance profile `name` has the role of the same name. The managers' machines
 /// get the role of the profile.
 fn only_its_own(name: &str, roles: &[Role]) -> Result<(), ProviderError> {
     match roles {
         [role] if role.role_name == name => Ok(()),
-        [] => Err(failed(
+        [] => Err(ProviderError::new(
             "NotYet",
             format!("IAM does not show the role of the instance profile {name} yet"),
         )),
@@ -162,18 +153,19 @@ impl Permissions for Account {
     /// have to be replaced.
     async fn update_permissions(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
         let connection = self.connection().await;
-        let Some(claim) = connection.cluster_claim(&spec.cluster).await? else {
+        let Some(uid) = connection.cluster_claim(&spec.cluster).await? else {
             return Ok(None);
         };
-        connection.write_policy(spec, &claim.uid).await
+        connection.write_policy(spec, &uid).await
     }
 }
 
 impl Connection {
+    /// Returns the ID of the cluster with this name, if it exists.
     pub(crate) async fn cluster_claim(
         &self,
         cluster: &str,
-    ) -> Result<Option<ClusterClaim>, ProviderError> {
+    ) -> Result<Option<ClusterUid>, ProviderError> {
         let name = name(cluster);
         let Some(answer) = if_found(self.iam.get_role().role_name(&name).send().await)? else {
             return Ok(None);
@@ -191,26 +183,24 @@ impl Connection {
             )));
         };
         match text(tags::REGION) {
-            Some(region) if region == self.region => Ok(Some(ClusterClaim {
-                uid: ClusterUid::from(uid),
-            })),
+            Some(region) if region == self.region => Ok(Some(ClusterUid::from(uid))),
             region => Err(wrong_region(&name, cluster, region, &self.region)),
         }
     }
 
-    /// Creates the role, within the permissions boundary if there is one.
+    /// Creates the role, within the permissions boundary if there is one. Returns the ID in its tags.
     pub(crate) async fn claim_cluster(
         &self,
         cluster: &str,
         uid: &ClusterUid,
         boundary: Option<&str>,
-    ) -> Result<ClusterClaim, ProviderError> {
+    ) -> Result<ClusterUid, ProviderError> {
         let tag = |key: &str, value: &str| {
             Tag::builder()
                 .key(key)
                 .value(value)
                 .build()
-                .map_err(|error| failed("InvalidTag", error.to_string()))
+                .map_err(|error| ProviderError::new("InvalidTag", error.to_string()))
         };
         let request = self
             .iam
@@ -223,7 +213,7 @@ impl Connection {
             .tags(tag(tags::UID, uid.as_str())?)
             .tags(tag(tags::REGION, &self.region)?);
         match sent!(request) {
-            Ok(()) => Ok(ClusterClaim { uid: uid.clone() }),
+            Ok(()) => Ok(uid.clone()),
             // If two operators create it at once, the first one wins.
             Err(failure) if failure.is("EntityAlreadyExists") => {
                 until_consistent(NO_SUCH_ENTITY, CREATION_DELAY, || {
@@ -231,14 +221,13 @@ impl Connection {
                 })
                 .await
             }
-            Err(failure) => Err(needs_administrator(failure.into(), "create")),
+            Err(failure) => Err(needs_administrator(failure, "create")),
         }
     }
 
-    async fn existing_claim(&self, cluster: &str) -> Result<ClusterClaim, ProviderError> {
-        let cluster_claim = self.cluster_claim(cluster).await?;
-        cluster_claim.ok_or_else(|| {
-            failed(
+    async fn existing_claim(&self, cluster: &str) -> Result<ClusterUid, ProviderError> {
+        self.cluster_claim(cluster).await?.ok_or_else(|| {
+            ProviderError::new(
                 NO_SUCH_ENTITY,
                 format!("IAM does not show the role {}", name(cluster)),
             )
@@ -256,17 +245,16 @@ impl Connection {
 
     async fn complete_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
         let name = name(&spec.cluster);
-        self.write_policy(spec, &self.existing_claim(&spec.cluster).await?.uid)
+        self.write_policy(spec, &self.existing_claim(&spec.cluster).await?)
             .await?;
         let roles = if_found(self.roles_of_profile(&name).await)?.flatten();
         if roles.is_none() {
-            call!(
-                self.iam
-                    .create_instance_profile()
-                    .instance_profile_name(&name),
-                "EntityAlreadyExists"
-            )
-            .map_err(|error| needs_administrator(error, "create"))?;
+            let create = self.iam.create_instance_profile();
+            if let Err(failure) = sent!(create.instance_profile_name(&name))
+                && !failure.is("EntityAlreadyExists")
+            {
+                return Err(needs_administrator(failure, "create"));
+            }
         }
         match roles.as_deref().unwrap_or_default() {
             [] => {
@@ -282,7 +270,7 @@ impl Connection {
                         let roles = self.roles_of_profile(&name).await?;
                         only_its_own(&name, &roles.unwrap_or_default())
                     }
-                    Err(failure) => Err(needs_administrator(failure.into(), "create")),
+                    Err(failure) => Err(needs_administrator(failure, "create")),
                 }
             }
             roles => only_its_own(&name, roles),
@@ -306,7 +294,7 @@ impl Connection {
             .put_role_permissions_boundary()
             .role_name(name)
             .permissions_boundary(wanted);
-        call!(put,).map_err(|error| needs_administrator(error, "change"))?;
+        sent!(put).map_err(|failure| needs_administrator(failure, "change"))?;
         Ok(true)
     }
 
@@ -326,7 +314,7 @@ impl Connection {
             .role_name(&name)
             .policy_name(POLICY)
             .policy_document(policy);
-        call!(put,).map_err(|error| needs_administrator(error, "change"))?;
+        sent!(put).map_err(|failure| needs_administrator(failure, "change"))?;
         Ok(Some(format!("IAM role {name}")))
     }
 
@@ -366,13 +354,12 @@ impl Connection {
         cluster: &str,
         uid: &ClusterUid,
     ) -> Result<(), ProviderError> {
-        let Some(claim) = self.cluster_claim(cluster).await? else {
+        let Some(owner) = self.cluster_claim(cluster).await? else {
             return Ok(());
         };
-        if claim.uid != *uid {
+        if owner != *uid {
             return Err(conflict(format!(
-                "the name {cluster} now belongs to another cluster, {}",
-                claim.uid
+                "the name {cluster} now belongs to another cluster, {owner}"
             )));
         }
         let name = name(cluster);
@@ -385,17 +372,16 @@ impl Connection {
             .remove_role_from_instance_profile()
             .instance_profile_name(name)
             .role_name(name);
-        call!(profile, "NoSuchEntity")?;
-        call!(
-            iam.delete_instance_profile().instance_profile_name(name),
-            "NoSuchEntity"
-        )?;
-        call!(
-            iam.delete_role_policy().role_name(name).policy_name(POLICY),
-            "NoSuchEntity"
-        )?;
+        if_found(sent!(profile))?;
+        if_found(sent!(
+            iam.delete_instance_profile().instance_profile_name(name)
+        ))?;
+        if_found(sent!(
+            iam.delete_role_policy().role_name(name).policy_name(POLICY)
+        ))?;
         // The role is deleted last: an interrupted deletion finds the rest by it.
-        call!(iam.delete_role().role_name(name), "NoSuchEntity")
+        if_found(sent!(iam.delete_role().role_name(name)))?;
+        Ok(())
     }
 }
 

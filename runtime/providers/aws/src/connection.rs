@@ -40,6 +40,8 @@ pub(crate) struct Connection {
     pub(crate) secrets: aws_sdk_secretsmanager::Client,
     /// Service Quotas, which Kit only reads.
     pub(crate) quotas: aws_sdk_servicequotas::Client,
+    /// CloudFormation, which Kit only reads.
+    pub(crate) stacks: aws_sdk_cloudformation::Client,
 }
 
 impl Connection {
@@ -70,6 +72,7 @@ impl Connection {
             iam: aws_sdk_iam::Client::new(&once),
             secrets: aws_sdk_secretsmanager::Client::new(&config),
             quotas: aws_sdk_servicequotas::Client::new(&config),
+            stacks: aws_sdk_cloudformation::Client::new(&config),
         }
     }
 }

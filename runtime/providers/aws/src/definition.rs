@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
-use kit_provider::user_data::Program;
 use kit_provider::{CloudProvider, ProviderDefinition};
-use kit_system::machine_program::{self, MachineProgram};
 
 use crate::cloud::Account;
 use crate::instance::rebalance_recommendation;
 use crate::metadata::AwsSource;
-use crate::programs::downloadable;
 
 /// The provider of `std/aws`.
 pub const DEFINITION: ProviderDefinition = ProviderDefinition {
@@ -28,11 +25,3 @@ pub const DEFINITION: ProviderDefinition = ProviderDefinition {
     data_source: Some(|| Arc::new(AwsSource)),
     rebalance_recommendation: Some(|interval| Box::pin(rebalance_recommendation(interval))),
 };
-
-/// Returns the `kitc` for machines whose architecture is not known, with the URL that its release is
-/// served from. None for a build that is no release.
-#[must_use]
-pub fn release() -> Option<Program> {
-    let program = machine_program::is_release().then(MachineProgram::find_default)?;
-    downloadable(&program.ok()?)
-}

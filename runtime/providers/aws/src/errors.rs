@@ -408,10 +408,6 @@ fn no_credentials(sources: &str) -> String {
     )
 }
 
-pub(crate) fn failed(code: &str, message: impl Into<String>) -> ProviderError {
-    ProviderError::new(code, message)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -43,7 +43,7 @@ mod trace;
 mod volumes;
 
 pub use cloud::{Account, PROVIDER};
-pub use definition::{DEFINITION, release};
+pub use definition::DEFINITION;
 pub use errors::{ErrorMeaning, known_codes, meaning_of};
 pub use metadata::AwsSource;
 pub use policy::{of_administrator, of_managers, of_operator};

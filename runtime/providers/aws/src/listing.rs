@@ -22,7 +22,7 @@ use crate::errors::{Failure, not_sent};
 use crate::tags;
 
 /// Size of a page: the maximum of EC2.
-pub(crate) const PAGE: i32 = 1000;
+const PAGE: i32 = 1000;
 
 /// Maximum number of values in a filter.
 const MAX_FILTER_VALUES: usize = 200;
@@ -464,7 +464,8 @@ mod tests {
             token: "t".into(),
         };
         let volume = |state: &str| {
-            let tags = tags::of_ownership("demo", &ownership, &"r".into());
+            let own = labels::from_ownership(&ownership, &"r".into());
+            let tags = tags::from_labels("demo", &ownership.address, &own);
             ec2::Volume::builder()
                 .volume_id("vol-1")
                 .state(state.into())

@@ -59,40 +59,6 @@ pub(crate) struct InstanceLaunch<'a> {
     pub(crate) user_data: UserData<'a>,
 }
 
-/// Returns the boot document with the fields that the provider adds.
-fn boot_document(
-    request: &MachineRequest,
-    volume: Option<CloudVolume>,
-    data: Option<CloudVolume>,
-) -> BootDocument {
-    let machine = &request.machine.properties;
-    let disk = |volume: CloudVolume, device: &str| BootDisk {
-        serial: volumes::serial(volume.id.as_str()),
-        device: Some(device.to_owned()),
-        bytes: volume.bytes,
-        is_new: !volume.labels.contains_key(kit_provider::labels::FORMED),
-    };
-    let data = data
-        .map(|volume| disk(volume, volumes::DATA_DEVICE))
-        .zip(data_mount(machine));
-    BootDocument {
-        disk: volume.map(|volume| disk(volume, volumes::DEVICE)),
-        data_disk: data.map(|(disk, mount)| {
-            Box::new(DataDisk {
-                disk,
-                mount: mount.to_owned(),
-            })
-        }),
-        spot: is_spot(machine),
-        ..request.boot.clone()
-    }
-}
-
-/// Returns the directory of a machine's data volume, if it has one.
-fn data_mount(machine: &Properties) -> Option<&str> {
-    machine.get("data_volume")?.get("mount")?.as_str()
-}
-
 pub(crate) fn is_spot(machine: &Properties) -> bool {
     machine.get("spot") == Some(&Value::Bool(true))
 }
@@ -472,19 +438,40 @@ impl InstanceLaunch<'_> {
     async fn explain_ip_conflict(&self) -> Option<String> {
         let ip = self.request.ip?;
         let at_ip = filter("addresses.private-ip-address", [ip.to_string()]);
-        let request = self.connection.reader.describe_network_interfaces();
-        let answer = request.filters(at_ip).send().await.ok()?;
-        let mut interfaces = answer.network_interfaces().iter();
-        let own = interfaces.find_map(|it| tags::resource_address(it.tag_set(), self.uid))?;
+        let interfaces = self.connection.interfaces_by(vec![at_ip]).await.ok()?;
+        let own = interfaces
+            .iter()
+            .find_map(|interface| tags::resource_address(interface.tag_set(), self.uid))?;
         Some(format!(
             "IP address {ip} belongs to {own}: set `interface = {own}` of the machine"
         ))
     }
 
+    /// Returns the user data, whose boot document has the fields that the provider adds.
     async fn user_data(&self, volume: Option<CloudVolume>) -> CloudResult<String> {
-        let data = data_mount(&self.request.machine.properties)
-            .map(|_| self.request.address.data_volume());
-        let boot = boot_document(self.request, volume, self.volume(data).await?);
+        let machine = &self.request.machine.properties;
+        let mount = machine
+            .get("data_volume")
+            .and_then(|fields| fields.get("mount")?.as_str());
+        let data_address = mount.map(|_| self.request.address.data_volume());
+        let data = self.volume(data_address).await?;
+        let disk = |volume: CloudVolume, device: &str| BootDisk {
+            serial: volumes::serial(volume.id.as_str()),
+            device: Some(device.to_owned()),
+            bytes: volume.bytes,
+            is_new: !volume.labels.contains_key(kit_provider::labels::FORMED),
+        };
+        let boot = BootDocument {
+            disk: volume.map(|volume| disk(volume, volumes::DEVICE)),
+            data_disk: data.zip(mount).map(|(volume, mount)| {
+                Box::new(DataDisk {
+                    disk: disk(volume, volumes::DATA_DEVICE),
+                    mount: mount.to_owned(),
+                })
+            }),
+            spot: is_spot(machine),
+            ..self.request.boot.clone()
+        };
         UserData {
             boot: &boot,
             ..self.user_data

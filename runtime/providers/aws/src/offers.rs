@@ -10,7 +10,6 @@ use crate::errors::Failure;
 use crate::listing::filter;
 use crate::policy::{types_in, types_of};
 use crate::references::{gib, text};
-use crate::subnets::{Declared, declared};
 
 impl Connection {
     /// Checks that images and instance types exist and fit together, as `RunInstances` does.
@@ -108,14 +107,9 @@ impl Connection {
         };
         for member in members {
             let machine = &member.machine.properties;
-            let zone = match declared(spec, machine, member.ip) {
-                Some(Declared::Created(subnet)) => {
-                    text(&subnet.instance.properties, "zone").map(str::to_owned)
-                }
-                Some(Declared::Existing(subnet)) => self.zone_of(subnet).await,
-                None => None,
+            let Some(zone) = self.declared_zone(spec, machine, member.ip).await else {
+                continue;
             };
-            let Some(zone) = zone else { continue };
             let fitting = offers
                 .iter()
                 .filter(|(_, offered)| types_of(machine).any(|kind| offered.contains(kind)));
@@ -130,18 +124,6 @@ impl Connection {
             }
         }
         Ok(())
-    }
-
-    /// Returns the zone of an existing subnet, or nothing if EC2 does not answer.
-    async fn zone_of(&self, subnet: &str) -> Option<String> {
-        let answer = self
-            .reader
-            .describe_subnets()
-            .subnet_ids(subnet)
-            .send()
-            .await
-            .ok()?;
-        answer.subnets?.pop()?.availability_zone
     }
 
     /// Returns the first zone that offers the most of these instance types. None without types, or

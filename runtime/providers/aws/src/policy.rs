@@ -121,11 +121,6 @@ fn role_arn(cluster: &str) -> String {
     format!("arn:aws:iam::*:role/{}", cluster_claim::name(cluster))
 }
 
-/// Returns the region of a provider.
-pub(crate) fn region_of(provider: &Properties) -> &str {
-    text(provider, "region").unwrap_or("*")
-}
-
 /// Returns the instance types that a machine may have, the preferred one first.
 pub(crate) fn types_of(machine: &Properties) -> impl Iterator<Item = &str> {
     let others = list(machine.get("or_types"));
@@ -147,7 +142,8 @@ pub(crate) fn types_in(spec: &Spec) -> BTreeSet<String> {
 /// Returns the policy of the managers of a cluster.
 #[must_use]
 pub fn of_managers(spec: &Spec) -> Value {
-    managers(spec, region_of(&spec.provider.properties), &types_in(spec))
+    let region = text(&spec.provider.properties, "region").unwrap_or("*");
+    managers(spec, region, &types_in(spec))
 }
 
 /// Returns the policy of managers that launch machines of these types.

@@ -9,21 +9,21 @@ use std::collections::btree_map::Entry;
 use kit_graph::Instance;
 use kit_model::{Address, GroupSpec, MemberSpec, Spec};
 use kit_provider::user_data::Program;
-use kit_system::machine_program::{self, Architecture, MachineProgram};
+use kit_system::machine_program::{self, Architecture, MachineProgram, ProgramError};
 
 use crate::cloud::Account;
 use crate::connection::Connection;
-use crate::listing::filter;
+use crate::listing::{filter, of_tag};
 use crate::references::text;
 use crate::tags;
 
 /// Returns the URL and the hash of a program, if it is from a release.
-pub(crate) fn downloadable(program: &MachineProgram) -> Option<Program> {
+fn downloadable(program: &MachineProgram) -> Option<Program> {
     Program::new(program.url()?, program.sha256()).ok()
 }
 
 fn has_own_program(machine: &Instance) -> bool {
-    Program::of(machine, None) != Ok(None)
+    Program::of(machine) != Ok(None)
 }
 
 /// Returns the field `kitc` for a machine, with its values if the release has them.
@@ -43,19 +43,27 @@ impl Account {
     /// Returns the program of the release for a machine that this process creates. Without one, the
     /// operator sends `kitc` over SSH.
     pub(crate) async fn release_for(&self, machine: &Instance) -> Option<Program> {
-        // A repair must not depend on the checksums on the release page.
-
-        if machine_program::is_release()
-            && !self.is_on_manager
-            && let Some(architecture) = self.connection().await.architecture(machine).await
-        {
-            return downloadable(&MachineProgram::find(&architecture).ok()?);
+        if !machine_program::is_release() {
+            return None;
         }
-        crate::release()
+        let program = match self.is_on_manager {
+            // A repair must not depend on the checksums on the release page.
+            true => MachineProgram::find_default(),
+            false => self.connection().await.program_for(machine).await,
+        };
+        downloadable(&program.ok()?)
     }
 }
 
 impl Connection {
+    /// Returns the `kitc` for a machine's image, or the default one if EC2 does not show the image.
+    async fn program_for(&self, machine: &Instance) -> Result<MachineProgram, ProgramError> {
+        match self.architecture(machine).await {
+            Some(architecture) => MachineProgram::find(&architecture),
+            None => MachineProgram::find_default(),
+        }
+    }
+
     /// Returns the architecture of a machine's image.
     async fn architecture(&self, machine: &Instance) -> Option<Architecture> {
         let image = self
@@ -67,7 +75,7 @@ impl Connection {
 
     /// Returns the managers that exist now. One of them may lead while an update replaces them.
     async fn existing_managers(&self, spec: &Spec) -> Vec<(Address, Architecture)> {
-        let of_cluster = filter(&format!("tag:{}", tags::CLUSTER), [&spec.cluster]);
+        let of_cluster = of_tag(tags::CLUSTER, &spec.cluster);
         let states = ["pending", "running", "stopping", "stopped"];
         let mut filters = vec![of_cluster, filter("instance-state-name", states)];
         let managers = spec.leader.iter().map(|group| format!("{group}.*"));
@@ -127,11 +135,7 @@ impl Connection {
             return None;
         }
         let address = &seed.address;
-        let program = match self.architecture(&seed.machine).await {
-            Some(architecture) => MachineProgram::find(&architecture),
-            None => MachineProgram::find_default(),
-        };
-        Some(match program {
+        Some(match self.program_for(&seed.machine).await {
             Ok(program) if program.url().is_some() => return None,
             Err(error) => format!(
                 "{address} boots only if its image has kitc, because {error}. Or add `kitc = {{ url, sha256 }}` to the machine"

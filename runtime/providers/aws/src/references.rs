@@ -125,7 +125,9 @@ impl Connection {
     ) -> CloudResult<String> {
         let address = match value {
             Some(Value::String(id)) => return Ok(id.clone()),
-            Some(Value::Ref(reference)) => Address::from(referenced(reference)),
+            Some(Value::Ref(reference)) => {
+                Address::from(reference.strip_suffix(ID).unwrap_or(reference))
+            }
             _ => {
                 return Err(CloudError::fatal(
                     "MissingReference",
@@ -184,11 +186,6 @@ impl Connection {
             .or_insert(device)
             .clone())
     }
-}
-
-/// Returns the address of the resource in a reference to it or to its ID.
-pub(crate) fn referenced(reference: &str) -> &str {
-    reference.strip_suffix(ID).unwrap_or(reference)
 }
 
 /// Returns a field of the `network` of a machine or interface.

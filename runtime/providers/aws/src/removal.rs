@@ -5,7 +5,7 @@ use aws_sdk_ec2::types::Tag;
 use kit_model::{Address, ClusterUid, ProviderError};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, failed, if_found};
+use crate::errors::{Failure, if_found};
 use crate::listing::filter;
 use crate::requests::send_request;
 use crate::tags;
@@ -54,14 +54,12 @@ impl Connection {
             tags::RESOURCE,
         ];
         let ownership = names.map(|name| Tag::builder().key(name).build()).into();
-        let delete = self
-            .writer
-            .delete_tags()
-            .resources(id)
-            .set_tags(Some(ownership))
-            .send();
-        if_found(send_request(delete).await?)?;
-        Ok(())
+        call!(
+            self.writer
+                .delete_tags()
+                .resources(id)
+                .set_tags(Some(ownership))
+        )
     }
 
     /// Deletes the load balancer of a security group, with its listeners and target groups.
@@ -169,7 +167,7 @@ impl Connection {
                 }
                 call!(ec2.delete_network_interface().network_interface_id(id))
             }
-            _ => Err(failed(
+            _ => Err(ProviderError::new(
                 "UnknownKind",
                 format!("this version of kitc cannot delete {id}"),
             )

@@ -409,7 +409,10 @@ impl ResourceCreation<'_> {
     }
 
     fn tags(&self, kind: ResourceType) -> CloudResult<TagSpecification> {
-        let mut tags = tags::of_resource(self.cluster, &self.owner.address, self.fields);
+        let mut tags = tags::of_part(self.cluster, &self.owner.address);
+        if !tags::has_machines(self.fields) {
+            tags.push(tags::tag(tags::NO_MACHINES, "true"));
+        }
         if self.kind == LOAD_BALANCER {
             tags.push(tags::tag(tags::LOAD_BALANCER, self.owner.uid.as_str()));
         }

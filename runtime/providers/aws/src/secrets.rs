@@ -11,7 +11,7 @@ use kit_model::{ClusterUid, ProviderError, SecretStore};
 use crate::cloud::Account;
 use crate::cluster_claim;
 use crate::connection::Connection;
-use crate::errors::{Failure, failed};
+use crate::errors::Failure;
 
 /// The maximum size of one secret.
 /// <https://docs.aws.amazon.com/secretsmanager/latest/userguide/reference_limits.html>
@@ -39,7 +39,7 @@ impl Connection {
                 "the secrets of the cluster have {} bytes; AWS Secrets Manager allows {MAX_BYTES}",
                 json.len()
             );
-            return Err(failed("SecretsTooLong", why));
+            return Err(ProviderError::new("SecretsTooLong", why));
         }
         let name = name(cluster);
         let created = self
@@ -76,7 +76,7 @@ impl SecretStore for Account {
                 let bytes = got.secret_binary().map(AsRef::as_ref).unwrap_or_default();
                 Secrets::from_json(bytes)
                     .map(Some)
-                    .map_err(|why| failed("InvalidSecrets", why.to_string()))
+                    .map_err(|why| ProviderError::new("InvalidSecrets", why.to_string()))
             }
             Err(failure) if is_missing(&failure) => Ok(None),
             Err(failure) => Err(failure.into()),

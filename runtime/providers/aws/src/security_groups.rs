@@ -11,7 +11,7 @@ use crate::references::list;
 use crate::requests::{done, send_request};
 
 /// Returns the ports that the file opens.
-pub(crate) fn ports(id: &str, fields: &Properties) -> Vec<IngressRule> {
+fn ports(id: &str, fields: &Properties) -> Vec<IngressRule> {
     let field = |name: &str| list(fields.get(name));
     let mut ports = Vec::new();
     for rule in field("allow") {
@@ -109,7 +109,7 @@ impl Connection {
 
 /// Origin of allowed connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Source {
+enum Source {
     /// A range of addresses.
     Addresses(String),
     /// The machines of a security group.
@@ -120,11 +120,11 @@ pub(crate) enum Source {
 
 /// An open port of a security group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct IngressRule {
-    pub(crate) protocol: String,
+struct IngressRule {
+    protocol: String,
     /// First and last port, or type and code of ICMP. None for protocols without ports.
-    pub(crate) ports: Option<(i32, i32)>,
-    pub(crate) from: Source,
+    ports: Option<(i32, i32)>,
+    from: Source,
 }
 
 /// Number of the protocol ESP.

@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use aws_sdk_ec2::primitives::{DateTime, DateTimeFormat};
 use aws_sdk_ec2::types::{self as ec2, ResourceType, SnapshotState};
 use kit_model::{
-    Address, ClusterUid, ProviderError, Snapshot, SnapshotId, Snapshots, Timestamp, VolumeId,
+    Address, ClusterUid, OwnershipTags, ProviderError, Snapshot, SnapshotId, Snapshots, Timestamp,
+    VolumeId,
 };
 use kit_provider::{CloudError, CloudResult};
 
@@ -24,12 +25,13 @@ impl Connection {
     /// volume's token if they copied its tags, and do not count.
     pub(crate) async fn take_snapshot(
         &self,
-        (cluster, uid): (&str, &ClusterUid),
-        address: &Address,
+        cluster: &str,
+        owner: &OwnershipTags,
         volume: &VolumeId,
         since: Timestamp,
         keep: usize,
     ) -> CloudResult {
+        let OwnershipTags { uid, address, .. } = owner;
         let existing = self
             .tagged_snapshots(uid, address)
             .await

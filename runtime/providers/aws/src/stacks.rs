@@ -1,10 +1,9 @@
 //! Data source for CloudFormation stacks: their outputs and parameters.
 
-use aws_config::{BehaviorVersion, Region};
 use kit_graph::Value;
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery};
 
-use crate::connection::http;
+use crate::connection::Connection;
 use crate::errors::Failure;
 use crate::metadata::{argument, cannot, region_of};
 
@@ -18,9 +17,7 @@ pub(crate) async fn look_up(
 ) -> Result<MetadataAnswer, MetadataError> {
     let (stack, name) = (argument(question, "stack")?, argument(question, "name")?);
     let region = region_of(question)?;
-    let config =
-        aws_config::defaults(BehaviorVersion::latest()).region(Region::new(region.to_owned()));
-    let client = aws_sdk_cloudformation::Client::new(&config.http_client(http()).load().await);
+    let client = Connection::to(region).await.stacks;
     let by = format!("CloudFormation stack {stack} in {region}");
     let response = client.describe_stacks().stack_name(stack).send().await;
     let stacks = match response.map_err(Failure::from) {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use aws_sdk_ec2::types as ec2;
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::{Properties, Value};
-use kit_model::{ClusterUid, ResourceSpec, Spec};
+use kit_model::{ClusterUid, Spec};
 use kit_provider::{CloudError, CloudResult};
 
 use crate::connection::Connection;
@@ -98,75 +98,63 @@ impl Connection {
         }
         Ok(found)
     }
+
+    /// Returns the zone of a machine's subnet in the file: the one with `ip`, or without an IP
+    /// address, the only one of its network. None if it has no zone yet, or EC2 does not answer.
+    pub(crate) async fn declared_zone(
+        &self,
+        spec: &Spec,
+        machine: &Properties,
+        ip: Option<IpAddr>,
+    ) -> Option<String> {
+        let has_ip = |cidr: Option<&str>| {
+            let range = cidr.and_then(|cidr| cidr.parse::<IpNet>().ok());
+            ip.is_none_or(|ip| range.is_some_and(|range| range.contains(&ip)))
+        };
+        if let Some(Value::Map(existing)) = of_network(machine, "subnets") {
+            let ids: Vec<&str> = existing
+                .iter()
+                .filter(|(_, cidr)| has_ip(cidr.as_str()))
+                .map(|(id, _)| id.as_str())
+                .collect();
+            let [id] = ids[..] else { return None };
+            let answer = self.reader.describe_subnets().subnet_ids(id).send().await;
+            return answer.ok()?.subnets?.pop()?.availability_zone;
+        }
+        let Value::Ref(network) = of_network(machine, "id")? else {
+            return None;
+        };
+        let vpc = Value::Ref(network.strip_suffix(".id")?.to_owned());
+        let subnets: Vec<&Properties> = spec
+            .resources
+            .iter()
+            .filter(|resource| resource.instance.kind == "aws.Subnet")
+            .map(|subnet| &subnet.instance.properties)
+            .filter(|subnet| {
+                subnet.get("vpc") == Some(&vpc)
+                    && tags::has_machines(subnet)
+                    && has_ip(text(subnet, "cidr"))
+            })
+            .collect();
+        let [subnet] = subnets[..] else { return None };
+        text(subnet, "zone").map(str::to_owned)
+    }
 }
 
 /// Converts a subnet. None without IPv4 addresses, or if it is not for machines.
 fn of(subnet: &ec2::Subnet) -> Option<Subnet> {
-    let tags = tags::by_name(subnet.tags());
+    let has_tag = |name| tags::value(subnet.tags(), name).is_some();
     let mut ipv6 = subnet
         .ipv6_cidr_block_association_set()
         .iter()
         .filter_map(|it| it.ipv6_cidr_block_state()?.state());
-    (!tags.contains_key(tags::NO_MACHINES)).then_some(Subnet {
+    (!has_tag(tags::NO_MACHINES)).then_some(Subnet {
         has_ipv6: ipv6.any(|state| *state == ec2::SubnetCidrBlockStateCode::Associated),
         id: subnet.subnet_id()?.to_owned(),
         zone: subnet.availability_zone()?.to_owned(),
         cidr: subnet.cidr_block()?.parse().ok()?,
-        is_kits: tags.contains_key(tags::RESOURCE) && !tags.contains_key(tags::ADOPTED),
+        is_kits: has_tag(tags::RESOURCE) && !has_tag(tags::ADOPTED),
     })
-}
-
-/// Subnet of the file.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Declared<'f> {
-    /// ID of an existing one.
-    Existing(&'f str),
-    /// One that Kit creates.
-    Created(&'f ResourceSpec),
-}
-
-/// Returns the subnet of the file for a machine or interface: the one with `ip`. Without an IP
-/// address, the only one of its network.
-pub(crate) fn declared<'f>(
-    spec: &'f Spec,
-    described: &'f Properties,
-    ip: Option<IpAddr>,
-) -> Option<Declared<'f>> {
-    let network = of_network(described, "id");
-    let mut subnets: Vec<(Option<&str>, Declared<'f>)> = match of_network(described, "subnets") {
-        Some(Value::Map(existing)) => existing
-            .iter()
-            .map(|(id, cidr)| (cidr.as_str(), Declared::Existing(id.as_str())))
-            .collect(),
-        _ => {
-            let is_in_network = |resource: &&ResourceSpec| {
-                let vpc = resource.instance.properties.get("vpc");
-                resource.instance.kind == "aws.Subnet"
-                    && tags::has_machines(&resource.instance.properties)
-                    && matches!((network, vpc), (Some(Value::Ref(id)), Some(Value::Ref(vpc)))
-                        if id.strip_suffix(".id") == Some(vpc.as_str()))
-            };
-            let created = spec.resources.iter().filter(is_in_network);
-            created
-                .map(|subnet| {
-                    (
-                        text(&subnet.instance.properties, "cidr"),
-                        Declared::Created(subnet),
-                    )
-                })
-                .collect()
-        }
-    };
-    if let Some(ip) = ip {
-        subnets.retain(|(cidr, _)| {
-            cidr.and_then(|cidr| cidr.parse::<IpNet>().ok())
-                .is_some_and(|it| it.contains(&ip))
-        });
-    }
-    match subnets.as_slice() {
-        [(_, only)] => Some(*only),
-        _ => None,
-    }
 }
 
 /// Moves the subnet for machine number `slot` of a group to the front, so that each zone gets as

@@ -4,8 +4,7 @@
 use aws_sdk_ec2::types::{ResourceType, Tag, TagSpecification};
 use kit_graph::{Properties, Value};
 use kit_model::{
-    Address, ClusterUid, ContentHash, Generation, MachineRequest, OwnershipTags, ResourceSpec,
-    Token,
+    Address, ClusterUid, ContentHash, Generation, MachineRequest, OwnershipTags, Token,
 };
 use kit_provider::labels::{self, Labels};
 
@@ -40,10 +39,10 @@ pub(crate) const LOAD_BALANCER: &str = "kit:load-balancer";
 pub(crate) const NO_MACHINES: &str = "kit:no-machines";
 
 /// The name that the AWS console shows.
-pub(crate) const NAME: &str = "Name";
+const NAME: &str = "Name";
 
 /// Maximum length of a tag's value.
-pub(crate) const MAX_VALUE_CHARACTERS: usize = 256;
+const MAX_VALUE_CHARACTERS: usize = 256;
 
 /// Returns the value of a tag.
 pub(crate) fn value<'t>(tags: &'t [Tag], name: &str) -> Option<&'t str> {
@@ -83,48 +82,16 @@ pub(crate) fn of_listed_part(cluster: &str, uid: &ClusterUid, address: &Address)
     tags
 }
 
-/// Returns [`RESOURCE`] and [`READY`] for a resource that the provider does not create itself.
-/// None if its address is too long.
-pub(crate) fn of_ready_resource(uid: &ClusterUid, resource: &ResourceSpec) -> Option<[Tag; 2]> {
-    let owner = OwnershipTags {
-        uid: uid.clone(),
-        address: resource.address.clone(),
-        generation: Generation(0),
-        content: resource.content.clone(),
-        token: Token::of_generation(uid, &resource.address, Generation(0)),
-    };
-    Some([resource_tag(&owner)?, tag(READY, uid.as_str())])
-}
-
-/// Returns the tags of a declared resource with these fields, without [`RESOURCE`] and [`READY`].
-pub(crate) fn of_resource(cluster: &str, address: &Address, fields: &Properties) -> Vec<Tag> {
-    let mut tags = of_part(cluster, address);
-    tags.extend((!has_machines(fields)).then(|| tag(NO_MACHINES, "true")));
-    tags
-}
-
 /// False for the fields of a subnet that is not for machines.
 pub(crate) fn has_machines(fields: &Properties) -> bool {
     fields.get("machines") != Some(&Value::Bool(false))
 }
 
-/// Returns the ownership tags for `marks`, with the hash of the request.
-pub(crate) fn of_ownership(
-    cluster: &str,
-    ownership: &OwnershipTags,
-    request: &ContentHash,
-) -> Vec<Tag> {
-    from_labels(
-        cluster,
-        &ownership.address,
-        &labels::from_ownership(ownership, request),
-    )
-}
-
 /// Returns all tags of a new machine.
 pub(crate) fn of_machine(cluster: &str, uid: &ClusterUid, request: &MachineRequest) -> Vec<Tag> {
     let ownership = OwnershipTags::of_machine(uid, request);
-    let mut tags = of_ownership(cluster, &ownership, &request.hash);
+    let own = labels::from_ownership(&ownership, &request.hash);
+    let mut tags = from_labels(cluster, &request.address, &own);
     for field in ["labels", "tags"] {
         add_labels(&mut tags, request.machine.properties.get(field));
     }
@@ -133,7 +100,7 @@ pub(crate) fn of_machine(cluster: &str, uid: &ClusterUid, request: &MachineReque
 
 /// Adds the labels of a machine. EC2 refuses duplicate tags: the file can replace Kit's `Name` tag,
 /// and no other one.
-pub(crate) fn add_labels(tags: &mut Vec<Tag>, labels: Option<&Value>) {
+fn add_labels(tags: &mut Vec<Tag>, labels: Option<&Value>) {
     let Some(Value::Map(labels)) = labels else {
         return;
     };
@@ -152,12 +119,6 @@ pub(crate) fn add_labels(tags: &mut Vec<Tag>, labels: Option<&Value>) {
     }
 }
 
-pub(crate) fn by_name(tags: &[Tag]) -> Labels {
-    tags.iter()
-        .filter_map(|tag| Some((tag.key.clone()?, tag.value.clone()?)))
-        .collect()
-}
-
 /// Exchanges the prefix of Kit's tags with that of its labels, in both directions.
 pub(crate) fn key_of(name: &str) -> String {
     match name.split_at_checked(labels::PREFIX.len()) {
@@ -168,9 +129,8 @@ pub(crate) fn key_of(name: &str) -> String {
 }
 
 pub(crate) fn to_labels(tags: &[Tag]) -> Labels {
-    by_name(tags)
-        .into_iter()
-        .map(|(name, value)| (key_of(&name), value))
+    tags.iter()
+        .filter_map(|tag| Some((key_of(tag.key()?), tag.value.clone()?)))
         .collect()
 }
 
@@ -235,9 +195,10 @@ mod tests {
             content: "c".into(),
             token: "t".into(),
         };
-        let tags = of_ownership("demo", &ownership_written, &"r".into());
+        let own = labels::from_ownership(&ownership_written, &"r".into());
+        let tags = from_labels("demo", &ownership_written.address, &own);
         assert_eq!(
-            by_name(&tags).len(),
+            to_labels(&tags).len(),
             8,
             "std/aws leaves room for so many among the 50 that EC2 takes"
         );
@@ -258,10 +219,10 @@ mod tests {
         let labels = [("Name", "mine"), (CLUSTER, "other"), ("team", "web")];
         let labels = labels.map(|(name, value)| (name.to_owned(), Value::from(value)));
         add_labels(&mut tags, Some(&Value::Map(labels.into_iter().collect())));
-        let by_name = by_name(&tags);
+        let by_name = to_labels(&tags);
         assert_eq!(by_name.len(), tags.len(), "{tags:?}");
         assert_eq!(
-            (by_name["Name"].as_str(), by_name[CLUSTER].as_str()),
+            (by_name["Name"].as_str(), by_name[labels::CLUSTER].as_str()),
             ("mine", "demo")
         );
         assert_eq!(by_name["team"], "web");

@@ -6,15 +6,14 @@ use aws_sdk_ec2::types::{
     self as ec2, ResourceType, VolumeAttachmentState, VolumeModificationState, VolumeType,
 };
 use kit_graph::{Properties, Value};
-use kit_model::{Address, ClusterUid, MachineId, SnapshotId, Token, VolumeId};
-use kit_provider::{CloudError, CloudResult, CloudVolume};
+use kit_model::{Address, ClusterUid, MachineId, VolumeId};
+use kit_provider::{CloudError, CloudResult, CloudVolume, NewVolume};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, not_sent};
 use crate::listing::{filter, instances_in, of_member, state_of, volume_of};
 use crate::references::{gib, int, text};
 use crate::requests::{done, send_request, sent};
-use crate::subnets::Subnet;
 use crate::tags;
 
 /// Device name for attaching a volume. EC2 requires one, but no machine uses it.
@@ -24,13 +23,6 @@ pub(crate) const DEVICE: &str = "/dev/sdf";
 pub(crate) const DATA_DEVICE: &str = "/dev/sdg";
 
 pub(crate) const GIB: u64 = 1 << 30;
-
-/// Returns the availability zone of a new volume, from the `subnets` that its machine can use.
-pub(crate) fn zone_of<'s>(address: &Address, subnets: &'s [Subnet]) -> &'s str {
-    // Without an IP address, members are distributed over the zones by their names.
-    let number: usize = address.as_str().bytes().map(usize::from).sum();
-    &subnets[number % subnets.len()].zone
-}
 
 /// Returns the size in the fields of a volume, in GiB.
 fn gib_in(properties: &Properties) -> CloudResult<i32> {
@@ -68,19 +60,20 @@ fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<CloudVolu
 }
 
 impl Connection {
-    pub(crate) async fn create_volume(
-        &self,
-        zone: &str,
-        properties: &Properties,
-        snapshot: Option<&SnapshotId>,
-        token: &Token,
-        tags: Vec<ec2::Tag>,
-    ) -> CloudResult {
+    pub(crate) async fn create_volume(&self, cluster: &str, new: &NewVolume<'_>) -> CloudResult {
+        let (owner, properties, snapshot) = (&new.object.ownership, new.fields, new.snapshot);
+        let subnets = self
+            .subnets_for(cluster, &owner.uid, &new.machine.properties, new.ip)
+            .await?;
+        // Without an IP address, members are distributed over the zones by their names.
+        let number: usize = owner.address.as_str().bytes().map(usize::from).sum();
+        let zone = &subnets[number % subnets.len()].zone;
+        let tags = tags::from_labels(cluster, &owner.address, &new.object.labels);
         let encrypted = properties.get("encrypted") != Some(&Value::Bool(false));
         let create = self
             .writer
             .create_volume()
-            .client_token(token.as_str())
+            .client_token(owner.token.as_str())
             .availability_zone(zone)
             .size(gib_in(properties)?)
             .volume_type(text(properties, "type").unwrap_or("gp3").into())
@@ -291,7 +284,8 @@ mod tests {
             let (address, properties, token) = ("a".into(), Properties::new(), "t".into());
             let (owner, request) =
                 OwnershipTags::of_volume(&uid, &address, Generation(0), &properties, &token);
-            let tags = tags::of_ownership("demo", &owner, &request);
+            let own = kit_provider::labels::from_ownership(&owner, &request);
+            let tags = tags::from_labels("demo", &address, &own);
             ec2::Volume::builder()
                 .volume_id(id)
                 .state(state.into())

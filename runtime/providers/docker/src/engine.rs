@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bollard::Docker;
 use bollard::errors::Error;
@@ -16,11 +15,11 @@ use parking_lot::Mutex;
 const REQUEST_SECONDS: u64 = 25;
 
 /// Client of a Docker Engine.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Engine {
     socket: PathBuf,
     /// The negotiated version of its API, until it refuses that.
-    api_version: Arc<Mutex<Option<DockerApiVersion>>>,
+    api_version: Mutex<Option<DockerApiVersion>>,
 }
 
 /// Error of a request.
@@ -42,7 +41,7 @@ impl Engine {
     pub(crate) fn at(socket: PathBuf) -> Self {
         Self {
             socket,
-            api_version: Arc::default(),
+            api_version: Mutex::default(),
         }
     }
 

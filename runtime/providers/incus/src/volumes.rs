@@ -1,7 +1,5 @@
 //! Members' volumes as custom volumes of the pool, and their snapshots.
 
-use std::time::SystemTime;
-
 use async_trait::async_trait;
 use kit_model::{ClusterUid, SnapshotId};
 use kit_provider::labels::{FORMED, Labels, RETIRED, UID};
@@ -159,7 +157,7 @@ fn name_of(snapshot: &SnapshotId) -> &str {
 impl CloudSnapshots for Incus {
     async fn take_snapshot(&self, volume: &CloudVolume) -> CloudResult {
         // Incus would use the name of a deleted snapshot again.
-        let now = jiff::Timestamp::try_from(SystemTime::now()).unwrap_or_default();
+        let now = jiff::Timestamp::now();
         let snapshot = json!({ "name": now.strftime("%Y%m%d-%H%M%S").to_string() });
         self.change_custom_volume(Method::POST, volume, &["snapshots"], Some(snapshot))
             .await

@@ -196,11 +196,8 @@ fn found_node(node: &Value) -> Option<FoundNode> {
             .or_else(|| status["Addr"].as_str()?.parse().ok())
             .filter(|ip| !ip.is_unspecified()),
         labels: serde_json::from_value(node["Spec"]["Labels"].clone()).unwrap_or_default(),
-        availability: match node["Spec"]["Availability"].as_str() {
-            Some("drain") => Availability::Drain,
-            Some("pause") => Availability::Pause,
-            _ => Availability::Active,
-        },
+        availability: serde_json::from_value(node["Spec"]["Availability"].clone())
+            .unwrap_or(Availability::Active),
         is_manager,
         is_leader: manager["Leader"] == true,
         is_ready: status["State"] == "ready"
