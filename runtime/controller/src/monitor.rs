@@ -44,9 +44,8 @@ struct ReceivedFacts {
     /// Time by the manager's clock.
     at: Timestamp,
     facts: MachineFacts,
-    /// Address from which it came. None in the file of an earlier version.
-    #[serde(default)]
-    from: Option<IpAddr>,
+    /// Address from which it came.
+    from: IpAddr,
 }
 
 impl ReceivedFacts {
@@ -55,7 +54,7 @@ impl ReceivedFacts {
     }
 
     fn probe_target(&self, node: &NodeId, now: Timestamp) -> Option<ProbeTarget> {
-        let (network, ip, age) = (self.facts.network.as_ref()?, self.from?, now - self.at);
+        let (network, ip, age) = (self.facts.network.as_ref()?, self.from, now - self.at);
         (age < PROBED_FOR && !network.listens.is_empty()).then(|| ProbeTarget {
             node: node.clone(),
             ip,
@@ -167,7 +166,7 @@ impl Monitor {
                 let received = ReceivedFacts {
                     at: now,
                     facts,
-                    from: Some(from),
+                    from,
                 };
                 self.received
                     .lock()

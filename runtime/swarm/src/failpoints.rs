@@ -15,6 +15,9 @@
 #[cfg(debug_assertions)]
 mod armed;
 
+#[cfg(debug_assertions)]
+pub use armed::fail_point;
+
 /// Place between two effects outside of the process. Its name for tests is in kebab case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
 #[strum(serialize_all = "kebab-case")]
@@ -73,13 +76,6 @@ impl Point {
     pub fn name(self) -> &'static str {
         self.into()
     }
-}
-
-/// Passes a failpoint. `detail` distinguishes the passes of one point, such as the verb of a call.
-/// The process dies here if a test armed the failpoint.
-#[cfg(debug_assertions)]
-pub fn fail_point(point: Point, detail: &str) {
-    armed::fail_point(point, detail);
 }
 
 /// Does nothing in release builds.

@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
-use kit_graph::{Script, Value};
+use kit_graph::{Script, Secrets, Value};
 use kit_join::Answer;
 use kit_system::atomic_file;
-use kit_system::process::{Output, ScriptError, run_script};
-use thiserror::Error;
-use tokio::time::{Instant, sleep, timeout};
+use kit_system::process::{ScriptError, run_script_with_secrets};
+use tokio::time::{Instant, sleep};
 
 use super::Machine;
 
@@ -30,15 +29,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Name of the script in messages.
 const NAME: &str = "the script `health`";
-
-/// Reason why a run of the script does not pass.
-#[derive(Debug, Error)]
-enum HealthError {
-    #[error(transparent)]
-    Script(#[from] ScriptError),
-    #[error("{NAME} did not end within {} s", SCRIPT_TIMEOUT.as_secs())]
-    Timeout,
-}
 
 impl Machine<'_> {
     /// Runs the script that the leader sends until it passes, and reports the result until the
@@ -86,16 +76,13 @@ impl Machine<'_> {
         }
     }
 
-    async fn run_health(&self, script: &Script) -> Result<(), HealthError> {
+    async fn run_health(&self, script: &Script) -> Result<(), ScriptError> {
         let home = super::home_directory();
         let variables = [
             ("KIT_ADDRESS", self.document.address.to_string()),
             ("HOME", home.display().to_string()),
         ];
-        let run = run_script(script, NAME, &variables, Output::Ignored);
-        timeout(SCRIPT_TIMEOUT, run)
-            .await
-            .map_err(|_| HealthError::Timeout)??;
-        Ok(())
+        let secrets = Secrets::default();
+        run_script_with_secrets(script, NAME, &variables, &secrets, SCRIPT_TIMEOUT).await
     }
 }

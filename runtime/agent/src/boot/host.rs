@@ -205,10 +205,7 @@ impl Installation<'_> {
 
     /// True if the boot runs whenever the host starts.
     pub fn is_started(&self) -> bool {
-        self.paths
-            .units
-            .join(format!("multi-user.target.wants/{BOOT}.service"))
-            .exists()
+        Systemctl::of_units(&self.paths.units).is_enabled(BOOT)
     }
 
     /// Returns the error of the last boot, or that Docker does not answer.

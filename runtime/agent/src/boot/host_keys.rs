@@ -11,9 +11,6 @@ use kit_system::PathError;
 use kit_system::atomic_file;
 use kit_system::atomic_file::if_exists;
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
-
-use crate::services::ServiceError;
 
 /// File on the volume.
 const KEYS_FILE: &str = "kit/host-keys.json";
@@ -33,15 +30,6 @@ struct Keys(BTreeMap<String, String>);
 pub(super) struct HostKeys<'a> {
     pub(super) ssh: &'a Path,
     pub(super) volume: &'a Path,
-}
-
-/// Reason why the keys are not restored or saved.
-#[derive(Debug, Error)]
-pub(super) enum HostKeysError {
-    #[error(transparent)]
-    File(#[from] PathError),
-    #[error(transparent)]
-    Reload(#[from] ServiceError),
 }
 
 impl HostKeys<'_> {

@@ -162,7 +162,7 @@ impl Machine<'_> {
         // The marker comes first: without it, the stage would mean that the host has rebooted.
         private_directory::create_parent(marker)
             .and_then(|()| atomic_file::replace(marker, b""))
-            .context(codes::STATE_UNREADABLE, marker.display())?;
+            .at_path(marker)?;
         self.record_stage(Stage::Rebooting)?;
         Ok(self.reboot().await)
     }
@@ -194,7 +194,6 @@ impl Machine<'_> {
         }
         record.last = Some((generation, stage));
         let path = self.paths.file(RECORD);
-        atomic_file::replace(&path, serde_json::json!(record).to_string().as_bytes())
-            .context(codes::STATE_UNREADABLE, path.display())
+        atomic_file::replace(&path, serde_json::json!(record).to_string().as_bytes()).at_path(&path)
     }
 }

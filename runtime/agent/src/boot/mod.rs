@@ -36,7 +36,7 @@ use disk::Disk;
 use engine_config::EngineConfig;
 pub use facts::report_facts;
 pub use host::{HOST_RECORD, Installation, InstallationError};
-use host_keys::{HostKeys, HostKeysError};
+use host_keys::HostKeys;
 pub use host_name::keep_host_name;
 use join::{JoinAttempts, NoAnswer};
 use kit_join::Answer;
@@ -48,7 +48,7 @@ use kit_system::event_log::EventSink;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_document_at, boot_revision};
 use kit_system::mounts::{bind, is_mounted};
-use kit_system::{OperatorError, PathError, ResultExt as _, codes, console, own_address};
+use kit_system::{AnyError, OperatorError, PathError, ResultExt as _, codes, console, own_address};
 pub use last_boot::last_boot_error;
 pub use maintenance::maintenance_report;
 pub use new_cluster::manager_state;
@@ -668,7 +668,7 @@ impl Machine<'_> {
     }
 
     /// Restores the SSH host keys of the member's previous machine, or saves those of this one.
-    async fn settle_host_keys(&mut self) -> Result<(), HostKeysError> {
+    async fn settle_host_keys(&mut self) -> Result<(), AnyError> {
         let keys = HostKeys {
             ssh: &self.paths.ssh,
             volume: &self.paths.state,

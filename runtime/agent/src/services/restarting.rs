@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use kit_model::{Address, Level};
 use kit_swarm::CommandError;
+use kit_system::AnyError;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink, report};
 use kit_system::process::{ErrorOutput, LastLine};
 use rustix::process::{Pid, Signal, kill_process};
-use thiserror::Error;
 use tokio::process::{Child, Command};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -158,17 +158,8 @@ async fn keep(
     }
 }
 
-/// Reason why the process of a service does not start.
-#[derive(Debug, Error)]
-enum StartError {
-    #[error(transparent)]
-    StillRunning(#[from] processes::StillRunning),
-    #[error(transparent)]
-    Command(#[from] CommandError),
-}
-
 /// Ends the remaining processes of a service, and starts its command.
-async fn start_process(name: &str, command: &[String]) -> Result<Child, StartError> {
+async fn start_process(name: &str, command: &[String]) -> Result<Child, AnyError> {
     processes::end_all(name, END_TIMEOUT).await?;
     let (program, arguments) = command.split_first().ok_or(CommandError::Empty)?;
     let mut process = Command::new(program);

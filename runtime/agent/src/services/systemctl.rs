@@ -68,15 +68,16 @@ impl Systemctl {
         }
     }
 
+    /// True if a service starts with the machine.
+    pub(crate) fn is_enabled(&self, name: &str) -> bool {
+        self.units.join(format!("{WANTS}/{name}.service")).exists()
+    }
+
     /// Enables a service, and reloads systemd if unit files `changed`. Returns false if it was
     /// enabled before. A reload runs all generators, which takes seconds on a slow machine;
     /// `enable` includes one.
     async fn enable(&self, name: &str, changed: bool) -> Result<bool, ServiceError> {
-        let is_new = !self
-            .units
-            .join(WANTS)
-            .join(format!("{name}.service"))
-            .exists();
+        let is_new = !self.is_enabled(name);
         if is_new {
             self.systemd.run(&["enable", name]).await?;
         } else if changed {

@@ -28,7 +28,9 @@ const OTHERS_WRITE: u32 = 0o022;
 /// The last armed line, and the number of its passes.
 static PASSES: Mutex<(String, u32)> = Mutex::new((String::new(), 0));
 
-pub(super) fn fail_point(point: Point, detail: &str) {
+/// Passes a failpoint. `detail` distinguishes the passes of one point, such as the verb of a call.
+/// The process dies here if a test armed the failpoint.
+pub fn fail_point(point: Point, detail: &str) {
     let directory: &Path = &DIRECTORY;
     if !directory.is_dir() || !is_private(directory) {
         return;

@@ -106,18 +106,12 @@ fn is_blank(file: &mut File, length: u64) -> io::Result<bool> {
             .into_iter()
             .map(|copy| (copy.offset(), SAMPLE_BYTES)),
     );
-    let mut piece = vec![0; 1 << 16];
     for (from, bytes) in samples {
         file.seek(SeekFrom::Start(from))?;
-        let mut part = file.by_ref().take(bytes);
-        loop {
-            let read = part.read(&mut piece)?;
-            if piece.iter().take(read).any(|byte| *byte != 0) {
-                return Ok(false);
-            }
-            if read == 0 {
-                break;
-            }
+        let mut sample = Vec::new();
+        file.by_ref().take(bytes).read_to_end(&mut sample)?;
+        if sample.iter().any(|byte| *byte != 0) {
+            return Ok(false);
         }
     }
     Ok(true)
