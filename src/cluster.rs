@@ -41,7 +41,7 @@ const CLUSTER_FILE: &str = "file";
 const APPLIED_REVISION: &str = "file-revision";
 
 /// Options that select a cluster and how to reach it.
-#[derive(Debug, Default, Args)]
+#[derive(Default, Args)]
 pub(crate) struct ClusterArgs {
     /// Select a cluster by name, if this machine has several
     #[arg(long, value_name = "NAME")]
@@ -75,7 +75,7 @@ pub(crate) struct ClusterArgs {
 
 /// Options that select a cluster by its file or by its name. `IS_FIRST`: the command has no other
 /// positional arguments.
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct AnyCluster<const IS_FIRST: bool = true> {
     /// Cluster file or environment file; not needed if this machine has only one cluster
     #[arg(long = (!IS_FIRST).then_some("file"), hide = !IS_FIRST)]
@@ -114,11 +114,8 @@ impl ClusterArgs {
         }
     }
 
-    async fn if_exists(&self, operator: Option<Operator>) -> Result<Option<Operator>, Failure> {
-        let Some(operator) = operator else {
-            return Ok(None);
-        };
-        Ok(Some(self.operator_of(operator).await))
+    async fn if_exists(&self, operator: Option<Operator>) -> Option<Operator> {
+        Some(self.operator_of(operator?).await)
     }
 
     /// Returns the operator that works through a manager of the cluster, whether that is chosen or
@@ -234,14 +231,14 @@ impl ClusterArgs {
         if let Some(operator) = self.through_manager(&graph.cluster).await? {
             return Ok(Some(operator));
         }
-        self.if_exists(self.clusters().of_graph(graph)?).await
+        Ok(self.if_exists(self.clusters().of_graph(graph)?).await)
     }
 
     async fn at(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
         if let Some(operator) = self.through_manager(cluster).await? {
             return Ok(Some(operator));
         }
-        self.if_exists(self.clusters().of_cluster(cluster)?).await
+        Ok(self.if_exists(self.clusters().of_cluster(cluster)?).await)
     }
 
     /// Returns the operator of the cluster in a file. None if the cluster does not exist yet, or
@@ -291,9 +288,7 @@ impl ClusterArgs {
             return Ok(CommittedLookup::Nothing);
         };
         Ok(match operator.last_known_graph().await {
-            Ok((revision, graph)) => {
-                CommittedLookup::Found(Box::new(Committed { revision, graph }))
-            }
+            Ok(graph) => CommittedLookup::Found(Box::new(Committed::new(graph))),
             Err(error)
                 if [
                     NOT_FORMED,
@@ -625,7 +620,7 @@ impl<const IS_FIRST: bool> AnyCluster<IS_FIRST> {
         console: &mut Console,
     ) -> Result<DesiredRevision, Failure> {
         let (graph, is_committed) = match (operator.last_known_graph().await, self.input()) {
-            (Ok((_, graph)), _) => (graph, true),
+            (Ok(graph), _) => (graph, true),
             (Err(_), Some(file)) => (
                 file.cluster_graph(&self.cluster_args, console).await?,
                 false,

@@ -14,7 +14,7 @@ use crate::input::find_files::is_kit;
 use crate::output::console::Color;
 
 /// Define a Docker Swarm cluster in one typed file; Kit creates it and keeps it healthy
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 #[command(
     name = "kitc",
     version,
@@ -46,7 +46,7 @@ pub(crate) struct CommandLine {
 }
 
 /// Subcommands. Each is defined in the module of its name.
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 pub(crate) enum Command {
     /// Create a cluster file from a template
     Init(Deferred<commands::init::Init>),
@@ -236,8 +236,10 @@ fn position_of_file(arguments: &[OsString]) -> Option<usize> {
         });
     let at_command = positions.next()?;
     let command = &arguments[at_command];
-    // `workers.kit` may be a member.
-    let is_file = |path: &Path| is_kit(path) && (path.exists() || path.components().count() > 1);
+    // `workers.kit` may be a member, but it is no command of Docker.
+    let is_file = |path: &Path| {
+        is_kit(path) && (command == "docker" || path.exists() || path.components().count() > 1)
+    };
     positions
         // Docker's own arguments may be `.kit` files.
         .take_while(|index| command != "docker" || *index == at_command + 1)
@@ -277,6 +279,14 @@ mod tests {
     #[test]
     fn command_definition_is_valid() {
         definition().debug_assert();
+    }
+
+    #[test]
+    fn missing_file_is_not_passed_to_docker() {
+        let position =
+            |line: &str| position_of_file(&Vec::from_iter(line.split(' ').map(OsString::from)));
+        assert_eq!(position("kitc docker clustr.kit service ls"), Some(2));
+        assert_eq!(position("kitc docker config create app app.kit"), None);
     }
 
     #[test]

@@ -7,11 +7,9 @@ use std::path::{Path, PathBuf};
 
 use kit_system::atomic_file;
 
+use crate::input::arguments::shell_word;
 use crate::output::printable::printable;
 use crate::{Failure, codes};
-
-/// Path for standard input.
-pub(crate) const STANDARD_INPUT: &str = "-";
 
 /// Formats a path for messages.
 pub(crate) fn display_path(path: &Path) -> String {
@@ -20,10 +18,7 @@ pub(crate) fn display_path(path: &Path) -> String {
 
 /// Formats a path for a suggested command.
 pub(crate) fn quoted_path(path: &Path) -> String {
-    // Only a NUL cannot be quoted, and `display_path` escapes it.
-    shlex::try_quote(&display_path(path))
-        .unwrap_or_default()
-        .into_owned()
+    shell_word(display_path(path))
 }
 
 /// Returns `path` relative to `directory`. Both are relative to the same directory, or absolute.
@@ -39,7 +34,7 @@ pub(crate) fn relative_path(directory: &Path, path: &Path) -> PathBuf {
 
 /// Returns true if the path means standard input or output.
 pub(crate) fn is_stdio(path: &Path) -> bool {
-    path == Path::new(STANDARD_INPUT)
+    path == Path::new("-")
 }
 
 /// Returns true if only its owner can read the file. Standard input counts as private.
@@ -52,7 +47,8 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), Failure>
     replace(path, bytes).map_err(|error| not_written(path, &error))
 }
 
-fn not_written(path: &Path, error: &io::Error) -> Failure {
+/// Returns the error for a file that cannot be written.
+pub(crate) fn not_written(path: &Path, error: &io::Error) -> Failure {
     Failure::new(
         codes::NOT_WRITTEN,
         format!("`{}` cannot be written: {error}", display_path(path)),

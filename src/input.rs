@@ -23,7 +23,7 @@ use crate::output::printable::printable;
 use crate::{Console, Failure};
 
 /// A file and its inputs.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Args)]
 pub(crate) struct Input {
     /// Cluster file or environment file; - reads standard input
     pub(crate) file: PathBuf,
@@ -74,18 +74,11 @@ impl Input {
         console: &mut Console,
     ) -> Result<Compiled, Failure> {
         let mut findings = Findings::default();
-        let built = self.compile(&mut findings, resolver);
+        let built = self.read(&mut findings).and_then(|(root, mut inputs)| {
+            findings.compile(root, &mut inputs, |lookups| resolver.answer(lookups))
+        });
         findings.show(console);
         built.ok_or(Failure::Reported)
-    }
-
-    pub(crate) fn compile(
-        &self,
-        findings: &mut Findings,
-        resolver: &mut DataSourceResolver,
-    ) -> Option<Compiled> {
-        let (root, mut inputs) = self.read(findings)?;
-        findings.compile(root, &mut inputs, |lookups| resolver.answer(lookups))
     }
 
     /// Reads the file and its inputs. None if either has errors.

@@ -2,7 +2,8 @@
 
 use std::io::Write as _;
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use crate::Exit;
 
@@ -12,17 +13,11 @@ static CAUSE: Mutex<Option<String>> = Mutex::new(None);
 /// Runs `work`; a panic becomes a message on standard error and [`Exit::Bug`].
 pub(crate) fn guard(work: impl FnOnce() -> Exit) -> Exit {
     panic::set_hook(Box::new(|info| {
-        if let Ok(mut cause) = CAUSE.lock() {
-            // The first panic is the cause. Later ones happen during cleanup.
-            cause.get_or_insert_with(|| info.to_string());
-        }
+        // The first panic is the cause. Later ones happen during cleanup.
+        CAUSE.lock().get_or_insert_with(|| info.to_string());
     }));
     panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-        let cause = CAUSE
-            .lock()
-            .ok()
-            .and_then(|mut cause| cause.take())
-            .unwrap_or_default();
+        let cause = CAUSE.lock().take().unwrap_or_default();
         let version = env!("CARGO_PKG_VERSION");
         let message = format!(
             "error: this is a bug in kitc {version}, not in your file: {cause}\n  \

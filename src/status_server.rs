@@ -32,7 +32,7 @@ use crate::input::arguments::Expected;
 use crate::output::progress::write_line;
 
 /// Options of the HTTP server.
-#[derive(Debug, Default, Args)]
+#[derive(Default, Args)]
 pub(crate) struct Listen {
     /// Serve a read-only status page, /metrics and /healthz at this address
     #[arg(long, value_name = "IP:PORT", requires = "watch", value_parser = address)]

@@ -8,7 +8,6 @@ use kit_model::Consent;
 use kit_operator::{Changed, Operator, Order, Review};
 
 use crate::cluster::notices;
-use crate::input::arguments::duration;
 use crate::output::progress::ProgressDisplay;
 use crate::output::{confirm, plan};
 use crate::{Console, Exit, Failure};
@@ -16,7 +15,7 @@ use crate::{Console, Exit, Failure};
 /// Default of `--timeout`, with the default `start_timeout`.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(30);
 
-#[derive(Debug, Default, Args)]
+#[derive(Default, Args)]
 pub(crate) struct ConsentArgs {
     /// Show the forecast, and change nothing
     #[arg(long)]
@@ -77,7 +76,7 @@ impl ConsentArgs {
 }
 
 // The options of a change that the controllers carry out.
-#[derive(Debug, Default, Args)]
+#[derive(Default, Args)]
 pub(crate) struct ChangeArgs {
     #[command(flatten)]
     pub(crate) consent: ConsentArgs,
@@ -85,7 +84,7 @@ pub(crate) struct ChangeArgs {
     #[arg(long)]
     wait: bool,
     /// With --wait, fail after this time [default: 30min; longer with `start_timeout`]
-    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "wait")]
+    #[arg(long, value_name = "DURATION", value_parser = kit_graph::parse_duration, requires = "wait")]
     timeout: Option<Duration>,
 }
 

@@ -9,7 +9,6 @@ use kit_compiler::{InputSource, ParameterValue};
 use kit_graph::{Graph, Properties, Value};
 use kit_model::RevisionId;
 use kit_operator::DryRun;
-use kit_provider::Revision;
 use kit_system::OperatorError;
 use serde::Serialize;
 
@@ -17,7 +16,7 @@ use crate::output::printable::printable;
 use crate::{Failure, codes};
 
 /// Options for a new revision: the values that it does not keep from the committed one, and its policies.
-#[derive(Debug, Clone, Default, Args)]
+#[derive(Clone, Default, Args)]
 pub(crate) struct RefreshArgs {
     /// Query all data sources again, instead of keeping the answers of the committed revision
     #[arg(long, requires = "file")]
@@ -52,14 +51,9 @@ pub(crate) enum CommittedLookup {
 }
 
 impl Committed {
-    /// Decodes a stored revision.
-    pub(crate) fn read(revision: &Revision) -> Result<Self, Failure> {
-        let graph = Graph::from_bytes(&revision.bytes)
-            .map_err(|error| Failure::new(kit_system::codes::STATE_UNREADABLE, error))?;
-        Ok(Self {
-            revision: revision.spec.revision.clone(),
-            graph,
-        })
+    pub(crate) fn new(graph: Graph) -> Self {
+        let revision = RevisionId::new(graph.hash.as_str());
+        Self { revision, graph }
     }
 
     /// Returns it for another commit, with the parameters that were given for it.
@@ -87,8 +81,8 @@ pub(crate) struct CompiledForCluster {
     pub(crate) parameters: Vec<ParameterSource>,
     /// The committed revision that values were kept from.
     kept_from: Option<RevisionId>,
-    /// True if that revision has secrets.
-    has_secrets: bool,
+    /// True if that revision has secrets, and so the cluster has a key.
+    pub(crate) has_committed_secrets: bool,
 }
 
 /// A parameter's value and where it comes from.
@@ -147,7 +141,7 @@ impl CompiledForCluster {
             graph: graph.with_parameters(explicit),
             parameters,
             kept_from: committed.map(|committed| committed.revision.clone()),
-            has_secrets: committed
+            has_committed_secrets: committed
                 .is_some_and(|committed| !committed.graph.fingerprints.is_empty()),
         }
     }
@@ -155,11 +149,6 @@ impl CompiledForCluster {
     /// Returns the revision that was committed when the command began, if it is known.
     pub(crate) fn committed_revision(&self) -> Option<&RevisionId> {
         self.kept_from.as_ref()
-    }
-
-    /// Returns true if the committed revision has secrets, and so the cluster has a key.
-    pub(crate) fn has_committed_secrets(&self) -> bool {
-        self.has_secrets
     }
 
     /// Returns the files that the revision stores next to the cluster's own.

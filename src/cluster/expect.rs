@@ -5,7 +5,6 @@ use std::str::FromStr;
 
 use kit_graph::Graph;
 use kit_operator::DryRun;
-use sha2::{Digest as _, Sha256};
 
 use crate::cluster::committed::CompiledForCluster;
 use crate::input::arguments::Expected;
@@ -49,7 +48,7 @@ impl PlanId {
             None => NEW.to_owned(),
         };
         // Before its first secret a cluster has no key, and each command makes up its own.
-        let target = if compiled.has_committed_secrets() {
+        let target = if compiled.has_committed_secrets {
             target_of(&compiled.graph.hash, &compiled.graph)
         } else {
             digits_without_secrets(&compiled.graph)
@@ -109,17 +108,11 @@ fn digits(hash: &str) -> String {
 /// stores, which the hash does not.
 fn target_of(hash: &str, graph: &Graph) -> String {
     let all = serde_json::json!([hash, graph.source_files()]).to_string();
-    Sha256::digest(all)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    digits(&kit_graph::sha256_hex(all.as_bytes()))
 }
 
 /// Returns [`target_of`] a graph without the fingerprints of its secrets.
 fn digits_without_secrets(graph: &Graph) -> String {
-    if graph.fingerprints.is_empty() {
-        return target_of(&graph.hash, graph);
-    }
     let mut graph = graph.clone();
     graph.fingerprints.clear();
     target_of(&graph.content_hash(), &graph)

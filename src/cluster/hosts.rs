@@ -82,7 +82,7 @@ impl Hosts {
             let access = match shells.remove(&machine.id) {
                 Some(shell) => Access::Shell(shell),
                 None if let Some(login) =
-                    found_login(operator, &inventory, machine, only.is_none()).await? =>
+                    found_login(operator, &inventory, machine, only.is_none()).await =>
                 {
                     Access::Ssh(with_user(login)?)
                 }
@@ -126,14 +126,14 @@ async fn found_login(
     inventory: &Inventory,
     machine: &Machine,
     is_for_others: bool,
-) -> Result<Option<SshLogin>, Failure> {
+) -> Option<SshLogin> {
     if operator.route() != Route::ProviderOnly && operator.found_login().is_none() {
-        return Ok(None);
+        return None;
     }
 
     let login = operator.login_to(inventory, machine).await;
     if let Some(login) = login.as_ref().filter(|_| is_for_others) {
         login.add_to_known_hosts().await;
     }
-    Ok(login)
+    login
 }

@@ -2,7 +2,6 @@
 //! the provider finds.
 
 use std::cell::{OnceCell, RefCell};
-use std::fmt;
 use std::path::Path;
 
 use kit_controller::ThisMachine;
@@ -23,14 +22,6 @@ pub(crate) struct ThroughManager {
     on_hosts: OnceCell<Option<Operator>>,
     /// The result of the search through the provider.
     found: RefCell<Option<Operator>>,
-}
-
-impl fmt::Debug for ThroughManager {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ThroughManager")
-            .field(&self.chosen.get().is_some())
-            .finish()
-    }
 }
 
 impl ThroughManager {

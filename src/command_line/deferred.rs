@@ -5,7 +5,6 @@ use clap::error::Error;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 /// Arguments of a subcommand. Boxed, because their sizes differ a lot.
-#[derive(Debug)]
 pub(crate) struct Deferred<T>(pub(crate) Box<T>);
 
 impl<T: Args> Args for Deferred<T> {

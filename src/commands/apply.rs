@@ -27,7 +27,7 @@ use crate::cluster::expect::PlanId;
 use crate::cluster::notices::update_iam_policy;
 use crate::cluster::{ClusterArgs, notices};
 use crate::input::Input;
-use crate::input::arguments::{InputArgs, duration};
+use crate::input::arguments::InputArgs;
 use crate::output::formats::Format;
 use crate::output::log::{self, events};
 use crate::output::progress::{ProgressDisplay, write_line};
@@ -46,7 +46,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const CONNECT_ATTEMPTS: u32 = 3;
 
 /// Create or change a cluster and wait until it is up to date
-#[derive(Debug, Default, Args)]
+#[derive(Default, Args)]
 #[command(after_help = "Examples:
   kitc apply cluster.kit                            show the plan, prompt, then apply it
   kitc apply cluster.kit --yes                      apply without a prompt
@@ -115,7 +115,7 @@ pub(crate) struct Apply {
 
     /// Fail if the cluster is not up to date after this time [default: 30min; longer with
     /// `start_timeout`]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = kit_graph::parse_duration)]
     timeout: Option<Duration>,
 
     /// Output format; JSON has one object per event
@@ -190,7 +190,8 @@ impl Apply {
         let revision = Revision::of(&compiled.graph)?;
         if let Some(pace) = self.pace {
             // Before the confirmation prompt.
-            kit_operator::check_pace(&compiled.graph, self.cluster_args.state_directory(), pace)?;
+            let clusters = self.cluster_args.clusters();
+            clusters.check_pace(&revision.spec.cluster, pace)?;
         }
         match &self.controller {
             Some(member) => {
@@ -213,7 +214,7 @@ impl Apply {
                 .for_cluster(&self.cluster_args, &self.keep, console)
                 .await;
         }
-        let (revision, graph) = self
+        let graph = self
             .cluster_args
             .operator()
             .await?
@@ -221,7 +222,7 @@ impl Apply {
             .await?;
         console.moves = graph.moves();
         console.suggestions = self.cluster_args.suggestions(&graph.cluster.name, None);
-        Ok(Committed { revision, graph }.again())
+        Ok(Committed::new(graph).again())
     }
 
     /// Returns whether the controllers of this process run hooks. Without a file, it is the service
@@ -270,7 +271,8 @@ impl Apply {
     /// missing.
     async fn operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         if let Some(pace) = self.pace {
-            kit_operator::set_pace(graph, self.cluster_args.state_directory(), pace)?;
+            let clusters = self.cluster_args.clusters();
+            clusters.set_pace(&graph.cluster.name, pace)?;
         }
         self.cluster_args.create_operator(graph).await
     }
@@ -407,7 +409,8 @@ impl Apply {
         if let Some(address) = &evicted {
             kit_operator::check_eviction(&PROVIDERS, &revision.spec, address)?;
         }
-        if let Some(operator) = self.cluster_args.find_operator(graph).await?
+        let operator = self.cluster_args.find_operator(graph).await?;
+        if let Some(operator) = &operator
             && operator.route() == Route::ProviderOnly
             && operator.is_formed().await?
             && !operator.is_destroyed(&revision.spec).await
@@ -416,7 +419,7 @@ impl Apply {
             // them answers.
             if self.consent.yes && !self.consent.dry_run && self.expect.is_none() {
                 update_iam_policy(
-                    &operator,
+                    operator,
                     &revision.spec,
                     &ProgressDisplay::new(&revision.spec.moves),
                 )
@@ -424,7 +427,7 @@ impl Apply {
             }
             return Err(operator.needs_a_manager(&revision.spec).await.into());
         }
-        let planned = match self.cluster_args.find_operator(graph).await? {
+        let planned = match operator {
             Some(operator) => operator.plan_apply(revision).await?,
             None => DryRun::of_nothing(revision),
         };

@@ -9,13 +9,13 @@ use clap::{Args, Subcommand};
 use crate::{Console, Exit, Failure};
 
 /// Print the IAM policies of a cluster on EC2
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct Aws {
     #[command(subcommand)]
     command: AwsCommand,
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 enum AwsCommand {
     /// Print the IAM policies that a cluster needs, or create its managers' role
     Iam(iam::Iam),

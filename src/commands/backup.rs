@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kit_model::RevisionId;
 use kit_operator::{backup_file_name, open_backup};
-use kit_provider::Revision;
 use kit_swarm::Backup as SwarmBackup;
 use kit_system::{ResultExt as _, atomic_file, codes};
 
@@ -16,7 +15,7 @@ use crate::output::timestamp;
 use crate::{Console, Exit, Failure, files};
 
 /// Write an encrypted backup of the Swarm: services, secrets, configs and revisions
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "\
 Docker keeps running. The backup has each change that the Swarm confirmed before the command
 started. It does not have images or the data in Docker's volumes.
@@ -61,8 +60,7 @@ impl Backup {
         let operator = self.cluster.operator(console).await?;
         let mut recipients = self.recipient;
         if recipients.is_empty() {
-            let (_, graph) = operator.committed_graph().await?;
-            let schedule = Revision::of(&graph)?.spec.backup.clone();
+            let schedule = operator.committed_spec(None).await?.backup.clone();
             recipients = schedule.ok_or_else(no_recipient)?.recipients;
         }
         let backup = operator.take_backup(&recipients).await?;

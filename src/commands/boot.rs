@@ -10,6 +10,7 @@ use kit_agent::{BootPaths, SERVICES_SOCKET, Supervision};
 use kit_provider::KitcError;
 use kit_system::event_log::EventLog;
 use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
+use kit_system::own_program::KITC;
 
 use crate::cluster::remote;
 use crate::output::formats::Format;
@@ -29,11 +30,8 @@ const UNITS: &str = "/etc/systemd/system";
 /// Kit's directory in memory.
 const RUN: &str = "/run/kit";
 
-/// Path at which the provider installs this program.
-const PROGRAM: &str = "/usr/local/bin/kitc";
-
 /// Boot a machine of a cluster; machines run this themselves
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "\
 Mounts the machine's volume, starts Docker, joins the Swarm and starts the controller. The
 machine's user data runs this command. It is safe to run again: completed steps are skipped.
@@ -127,13 +125,17 @@ impl Boot {
             };
             let (program, document) = (word(&paths.program), word(&self.document));
             let boot = [&program, "boot", &document, "--format", format];
-            return supervise(
+            // The boot itself reports an unreadable document.
+            let readable = boot_document_at(&self.document).ok().flatten();
+            let supervision = Supervision {
+                socket: SERVICES_SOCKET.into(),
                 engine,
-                boot.map(str::to_owned).to_vec(),
-                &self.document,
-                events,
-            )
-            .await;
+                boot: boot.map(str::to_owned).to_vec(),
+                address: readable.map(|document| document.address),
+                events: Arc::new(events),
+            };
+            kit_agent::supervise(supervision, interrupt::received()).await?;
+            return Ok(Exit::Success);
         }
         if self.service {
             kit_agent::run_service(&paths, Arc::new(events), interrupt::received()).await?;
@@ -196,7 +198,7 @@ impl Boot {
 }
 
 /// Answer requests on a host; Kit runs this itself over SSH
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct Host {}
 
 impl Host {
@@ -219,29 +221,6 @@ pub(super) fn paths(document: PathBuf) -> Result<BootPaths, Failure> {
         units: UNITS.into(),
         run: RUN.into(),
         socket: remote::engine_of_this_machine()?.socket().to_owned(),
-        program: std::env::current_exe().unwrap_or_else(|_| PROGRAM.into()),
+        program: std::env::current_exe().unwrap_or_else(|_| KITC.into()),
     })
-}
-
-/// Runs as the first process of a machine until it receives a signal.
-async fn supervise(
-    engine: Vec<String>,
-    boot: Vec<String>,
-    document: &Path,
-    events: RecordedEvents,
-) -> Result<Exit, Failure> {
-    let supervision = Supervision {
-        socket: SERVICES_SOCKET.into(),
-        engine,
-        boot,
-        // The boot itself reports an unreadable document.
-        address: boot_document_at(document)
-            .ok()
-            .flatten()
-            .map(|document| document.address),
-        events: Arc::new(events),
-    };
-
-    kit_agent::supervise(supervision, interrupt::received()).await?;
-    Ok(Exit::Success)
 }

@@ -21,7 +21,7 @@ use crate::output::formats::DiagnosticFormat;
 use crate::{Console, Exit, Failure, codes, files};
 
 /// Find all errors in a file, without a network
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc check cluster.kit
   kitc check clusters                  all .kit files in a directory and its subdirectories

@@ -10,7 +10,7 @@ use crate::input::Input;
 use crate::{Console, Exit, Failure};
 
 /// Print the resource graph of a file as JSON
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc compile cluster.kit --set size=5
   kitc compile cluster.kit --params production.params.toml -o graph.json
@@ -37,12 +37,11 @@ impl Compile {
     /// Compiles the file and writes the graph.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let mut resolver = DataSourceResolver::for_file(&self.input.file);
-        let Compiled {
-            graph, mut bytes, ..
-        } = self.input.built(&mut resolver, console)?;
-        if self.pretty {
-            bytes = graph.to_pretty_string().into_bytes();
-        }
+        let Compiled { graph, .. } = self.input.built(&mut resolver, console)?;
+        let bytes = match self.pretty {
+            true => graph.to_pretty_string().into_bytes(),
+            false => graph.to_canonical_bytes(),
+        };
         // The process ends soon; freeing a large graph would only cost time.
         std::mem::forget(graph);
         console.write_output(self.output.as_deref(), &bytes)?;

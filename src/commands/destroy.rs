@@ -18,7 +18,7 @@ use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
 
 /// Destroy a cluster; volumes are kept unless you list them
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc destroy cluster.kit                         show the plan, prompt, keep all volumes
   kitc destroy cluster.kit --yes demo              the same without a prompt

@@ -16,7 +16,7 @@ use crate::output::formats::write_json;
 use crate::{Console, Exit, Failure};
 
 /// Show the changes between two versions of the files, without a cluster
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc diff old.kit new.kit
   kitc diff main .                             all clusters and environments below this directory

@@ -15,7 +15,7 @@ use crate::{Console, Exit, Failure, codes, interrupt};
 const OVERRIDES: [&str; 3] = ["DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY"];
 
 /// Run Docker's client against a manager
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(
     after_help = "The manager is the Swarm leader, if it answers. Options of kitc come before Docker's command. The exit code is that of `docker`.
 

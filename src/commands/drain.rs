@@ -12,7 +12,7 @@ use crate::output::plan;
 use crate::{Console, Exit, Failure};
 
 /// Move the tasks of a node to other nodes, and give it no new ones
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(
     after_help = "A service with data on the node waits for it. Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
 
@@ -29,7 +29,7 @@ pub(crate) struct Drain {
     undo: bool,
 
     /// Fail if its tasks do not run elsewhere after this time
-    #[arg(long, value_name = "DURATION", default_value = "5min", value_parser = crate::input::arguments::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5min", value_parser = kit_graph::parse_duration)]
     timeout: Duration,
 
     #[command(flatten)]

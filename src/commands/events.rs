@@ -15,7 +15,7 @@ use crate::output::formats::{Format, json_line};
 use crate::{Console, Exit, Failure, interrupt};
 
 /// Show the events of a cluster's controllers
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc events --last 50
   kitc events --follow --format json")]
@@ -67,7 +67,6 @@ impl Events {
             Some(brought) => EventReader::of(brought.path()),
             None => EventReader::new(operator.directory()),
         };
-        let mut others = reader.of_copies();
         // After a change of the tunnel's manager, the next one has the same events again.
         let mut printed = BTreeSet::new();
         let mut new_events = async || -> Result<Vec<EventRecord>, Failure> {
@@ -80,8 +79,8 @@ impl Events {
                     return Err(Failure::new(codes::NOT_REACHABLE, why));
                 }
             }
-            let mut events = reader.new_events()?;
-            events.extend(others.new_events()?);
+            let (mut events, copied) = reader.new_events()?;
+            events.extend(copied);
             events.retain(|event| self.all || self.format == Format::Json || !event.is_routine());
             events.sort_by_key(|event| event.at);
             if operator.route() == Route::ThroughManager {

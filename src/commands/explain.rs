@@ -20,7 +20,7 @@ use crate::{Console, Exit, Failure, codes};
 const MAX_ALIGNED: usize = 60;
 
 /// Explain an error code, an invariant or a module, or where a value comes from
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc explain                            list all codes
   kitc explain KIT5002                    describe a code, with a wrong and a correct example

@@ -16,7 +16,7 @@ use crate::{Console, Exit, Failure, files};
 const CONTEXT_LINES: usize = 2;
 
 /// Format files
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc fmt cluster.kit                 rewrite the file in place
   kitc fmt clusters                    all .kit files in a directory and its subdirectories

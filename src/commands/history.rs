@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_model::AuditEntry;
+use kit_model::{AuditEntry, RevisionId};
 use kit_operator::Operator;
 
 use crate::cluster::AnyCluster;
@@ -18,7 +18,7 @@ use crate::{Console, Exit, Failure, codes};
 const MAX_CHANGES: usize = 6;
 
 /// List the revisions of a cluster and their changes
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc history
   kitc history --commands                                   who did what
@@ -144,20 +144,20 @@ async fn write_source(
     name: &str,
     console: &mut Console,
 ) -> Result<Exit, Failure> {
-    let (revision, graph) = match operator.committed_graph().await {
-        Ok(committed) => committed,
-        Err(error) => {
-            let known = operator.cached_graph().await.ok_or(error)?;
-            let why = "no manager answers for the Swarm, so this is the last known revision";
-            writeln!(console.err(), "warning: {why}: {}", known.0.short())?;
-            known
-        }
+    let (graph, is_cached) = match operator.committed_graph().await {
+        Ok(graph) => (graph, false),
+        Err(error) => (operator.cached_graph().await.ok_or(error)?, true),
     };
+    let revision = RevisionId::new(graph.hash.as_str());
+    let revision = revision.short();
+    if is_cached {
+        let why = "no manager answers for the Swarm, so this is the last known revision";
+        writeln!(console.err(), "warning: {why}: {revision}")?;
+    }
     let files = graph.source_files();
     let modules = files.keys().filter(|module| !module.is_empty()).join(", ");
     let modules = printable_line(&modules);
     let Some(text) = files.get(name) else {
-        let revision = revision.short();
         return Err(if files.is_empty() {
             Failure::new(
                 codes::NOT_FOUND,

@@ -7,14 +7,14 @@ use clap::{Args, Subcommand};
 use crate::{Console, Exit, Failure};
 
 /// Take over a running Swarm
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct Import {
     #[command(subcommand)]
     from: ImportSource,
 }
 
 /// Source of the import.
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 enum ImportSource {
     /// Take over a running Swarm without downtime
     Swarm(swarm::Swarm),

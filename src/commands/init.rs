@@ -13,7 +13,7 @@ use crate::output::findings::Findings;
 use crate::{Console, Exit, Failure, files};
 
 /// Create a cluster file from a template
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc init                                     three managers and a worker on the simulated cloud
   kitc init shop.kit --template aws --name shop

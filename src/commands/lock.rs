@@ -12,7 +12,7 @@ use crate::output::printable::printable;
 use crate::{Console, Exit, Failure, codes, files};
 
 /// Fetch and pin the remote modules that a file uses
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc lock cluster.kit                               fetch and pin new modules
   kitc lock cluster.kit --update                      update all modules
@@ -55,11 +55,7 @@ impl Lock {
             if let Err(error) = project.identity(&path)
                 && path.is_symlink()
             {
-                let why = format!(
-                    "`{}` cannot be written: {error}",
-                    files::display_path(&path)
-                );
-                return Err(Failure::new(codes::NOT_WRITTEN, why));
+                return Err(files::not_written(&path, &error));
             }
         }
         let fetcher = (!self.offline).then(|| Fetcher::new(None, Limits::default()));
@@ -83,17 +79,14 @@ impl Lock {
                 Some(&self.file),
                 &project,
                 &mut locking,
-            );
+            )
+            .found;
             findings.add(found);
         }
         findings.fail_on_errors(console)?;
         locking.all_used().map_err(refused)?;
         for write in locking.writes() {
-            if let Some(directory) = write
-                .path
-                .parent()
-                .filter(|directory| !directory.as_os_str().is_empty())
-            {
+            if let Some(directory) = write.path.parent() {
                 std::fs::create_dir_all(directory).map_err(|error| {
                     Failure::new(
                         codes::NOT_WRITTEN,

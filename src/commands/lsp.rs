@@ -5,7 +5,7 @@ use clap::Args;
 use crate::{Exit, Failure};
 
 /// Run the language server; editors start it themselves
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc lsp
   nvim --cmd 'set rtp+=PATH/editors/vim' cluster.kit

@@ -10,7 +10,7 @@ use crate::output::timestamp::now_rfc3339;
 use crate::{Console, Exit, Failure};
 
 /// Write a snapshot of the data sources
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc metadata snapshot cluster.kit -o snapshot.json     all answers, for `kitc check --metadata`
 
@@ -24,7 +24,7 @@ pub(crate) struct Metadata {
     verb: Verb,
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 enum Verb {
     /// Query all data sources of a file and write a snapshot of the answers, without secrets
     Snapshot {

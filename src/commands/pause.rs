@@ -8,7 +8,7 @@ use crate::input::arguments::shell_word;
 use crate::{Console, Exit, Failure};
 
 /// Pause changes and repairs until `kitc resume`
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc pause --reason \"network work\"                pause the whole cluster
   kitc pause managers.m2                            leave one machine alone; `kitc resume managers.m2` ends that")]

@@ -18,7 +18,7 @@ use crate::output::plan::write;
 use crate::{Console, Exit, Failure};
 
 /// Show the changes that applying a file would make
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc plan cluster.kit
   kitc plan cluster.kit --set size=7 --exit-code    exits with 3 if there are changes

@@ -11,7 +11,7 @@ use crate::cluster::change::ChangeArgs;
 use crate::{Console, Exit, Failure};
 
 /// Patch and reboot hosts, with the drains and quorum rules of an update
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(
     after_help = "The managers do the work, and do not wait for a maintenance window.
 Only hosts of std/ssh are rebooted; on other providers, use `kitc replace`.

@@ -13,7 +13,7 @@ use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
 
 /// Recover a cluster that has lost its quorum
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "\
 Starts or replaces the managers' machines, on their own volumes. The cluster gets the last
 committed revision that this machine knows. The file is used only if this machine knows none.

@@ -13,7 +13,7 @@ use crate::output::confirm;
 use crate::{Console, Exit, Failure};
 
 /// Replace a member's machine, its volume or its Swarm node
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(
     after_help = "The tasks of a worker move to other nodes first. By default, a member keeps its IP, its volume and
 its node. A replaced volume is retired: it is kept, but no longer used.

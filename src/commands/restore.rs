@@ -20,7 +20,7 @@ use crate::output::{confirm, plan};
 use crate::{Console, Exit, Failure};
 
 /// Restore a backup, if all managers have lost their Swarm state
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc restore cluster.kit shop.age --identity .secrets/backup.key
 
@@ -57,7 +57,7 @@ impl Restore {
         let stored = Revision::of(&backup.graph)?;
         let graph = match cluster.input() {
             Some(file) => {
-                let committed = Committed::read(&stored)?;
+                let committed = Committed::new(backup.graph.clone());
                 file.graph_after(committed, &cluster.cluster_args, console)
                     .await?
             }

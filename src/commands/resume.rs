@@ -8,7 +8,7 @@ use crate::cluster::{ClusterOfCommand, notices};
 use crate::{Console, Exit, Failure};
 
 /// End a pause, or retry after repeated failures
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc resume                end the pause of the cluster
   kitc resume workers.3      retry one node after repeated failures")]

@@ -10,7 +10,7 @@ use crate::output::progress::ProgressDisplay;
 use crate::{Console, Exit, Failure};
 
 /// Commit an earlier revision again
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc rollback                   to the previous revision
   kitc rollback 3f9a01            to a revision in `kitc history`")]
@@ -33,7 +33,7 @@ impl Rollback {
         let target = operator.rollback_target(self.to.as_deref()).await?;
         let older = operator.stored_revision(&target).await?;
         let planned = operator.dry_run(&older).await?;
-        plan::write(&planned, &Committed::read(&older)?.again(), console)?;
+        plan::write(&planned, &Committed::new(older.graph()?).again(), console)?;
         plan::check_allowed(&planned)?;
         let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
         let question = format!("Go back to revision {}?", target.short());

@@ -14,7 +14,7 @@ use crate::output::printable::printable;
 use crate::{Console, Exit, Failure};
 
 // Commands for a running simulated cluster.
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 pub(crate) enum Verb {
     /// Terminate machines, as if their host had failed
     Kill(TargetArgs),
@@ -51,7 +51,7 @@ pub(crate) enum Verb {
 }
 
 /// Targets of a fault.
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct TargetArgs {
     /// Machines, such as managers.m1 or workers.1, or `leader`
     #[arg(required = true, value_name = "ADDRESS")]
@@ -62,7 +62,7 @@ pub(crate) struct TargetArgs {
 }
 
 /// Options of `kitc simulate status`.
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     cluster_args: ClusterArgs,

@@ -12,7 +12,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use itertools::Itertools as _;
 use kit_graph::Graph;
-use kit_model::{Policy, Resources};
+use kit_model::{GroupSpec, Policy, Resources};
 use kit_simulator::{
     FAULTS, Fault, FaultKind, InvariantViolation, Run, Shape, SimulatedCluster, Simulator,
     StackService, Target, parse_stacks, parse_time,
@@ -34,7 +34,7 @@ const PROGRESS_STEP: u64 = 20;
 const MAX_SHOWN: usize = 10;
 
 /// Simulate a cluster in virtual time, or inject faults into a running simulated one
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = EXAMPLES, subcommand_negates_reqs = true)]
 #[command(
     subcommand_help_heading = "Commands for a simulated cluster that `kitc apply` has created"
@@ -56,7 +56,7 @@ impl SimulateOrInject {
 }
 
 // The options of a simulation.
-#[derive(Debug, Args)]
+#[derive(Args)]
 struct Simulate {
     /// Cluster file
     #[arg(required = true)]
@@ -163,7 +163,7 @@ fn node_size(text: &str) -> Result<Resources, &'static str> {
 }
 
 /// Options for faults: one for each kind in the simulator's table.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct ScheduleFlags(Vec<Fault>);
 
 impl Args for ScheduleFlags {
@@ -310,6 +310,14 @@ impl Simulate {
                 .command
                 .push_str(&format!(" --stack {}", shell_word(path)));
         }
+        let mut services = source.stack.iter();
+        let has_reservations = services.any(|service| service.listed.reserved != Resources::NONE);
+        let has_load = |fault: &Fault| fault.kind == FaultKind::Load;
+        if !has_reservations && self.schedule.0.iter().any(has_load) {
+            let note =
+                "--load has no effect, because no service of a --stack reserves CPUs or memory";
+            writeln!(console.err(), "note: {note}")?;
+        }
         if let Some(size) = self.node_size {
             let (cpus, memory) = (
                 size.nano_cpus / Resources::CPU,
@@ -318,11 +326,7 @@ impl Simulate {
             source
                 .command
                 .push_str(&format!(" --node-size {cpus}/{memory}"));
-        } else if source
-            .stack
-            .iter()
-            .any(|service| service.listed.reserved != Resources::NONE)
-        {
+        } else if has_reservations {
             let note = "all reservations fit, because the size of the nodes is unknown; add it, as in --node-size 2/4GiB";
             writeln!(console.err(), "note: {note}")?;
         }
@@ -368,8 +372,9 @@ impl Simulate {
                 .0
                 .iter()
                 .any(|fault| fault.kind == FaultKind::Scale);
+            let may_grow = |group: &GroupSpec| scales || group.autoscale.is_some();
             let may_exist_later =
-                scales && address.slot().is_some() && spec.group_of(address).is_some();
+                address.slot().is_some() && spec.group_of(address).is_some_and(may_grow);
             if !spec.contains(address) && !may_exist_later {
                 let first_slots = spec
                     .groups

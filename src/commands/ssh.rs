@@ -12,7 +12,7 @@ use crate::cluster::hosts::{Access, Hosts};
 use crate::{Console, Exit, Failure, codes};
 
 /// Open a shell on a machine, run a command there, or show its logs
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(
     after_help = "With --via, that manager is the jump host. The exit code is that of the command.
 

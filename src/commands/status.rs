@@ -17,7 +17,7 @@ use crate::output::status::write;
 use crate::{Console, Exit, Failure};
 
 /// Show the health of a cluster, its problems and its nodes
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc status                        the only cluster on this machine
   kitc status cluster.kit            also says if the file differs from the committed revision
@@ -108,7 +108,7 @@ impl Status {
                 false => operator.cached_graph().await,
             };
             let outputs = match known {
-                Some((_, graph)) => operator.outputs(&graph).await,
+                Some(graph) => operator.outputs(&graph).await,
                 None => Properties::new(),
             };
             write_json(

@@ -17,7 +17,7 @@ use crate::output::printable::printable;
 use crate::{Console, Exit, Failure, codes, data_sources, files};
 
 /// Run the tests in files
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc test                            all files with tests in this directory and its subdirectories
   kitc test cluster.kit                the tests in cluster.kit and in cluster.test.kit

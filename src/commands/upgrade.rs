@@ -19,7 +19,7 @@ use crate::output::confirm;
 use crate::{Console, Exit, Failure, interrupt};
 
 /// Install this version of kitc on all managers and hosts, one at a time
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc upgrade
   kitc upgrade shop.kit --yes                      a cluster on Docker

@@ -6,7 +6,7 @@ use crate::providers::BUILT_WITHOUT_EC2;
 use crate::{Console, Exit, Failure};
 
 /// Not in this build of kitc, which has no EC2
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct Aws {
     #[arg(allow_hyphen_values = true, trailing_var_arg = true, hide = true)]
     arguments: Vec<String>,

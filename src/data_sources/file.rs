@@ -12,16 +12,8 @@ use super::{MAX_ANSWER_BYTES, argument, without_line_break};
 /// Data source for files of this machine.
 #[derive(Debug, Clone)]
 pub(crate) struct FileSource {
-    directory: PathBuf,
-}
-
-impl FileSource {
-    /// Creates a data source that resolves relative paths from `directory`.
-    pub(crate) fn new(directory: impl Into<PathBuf>) -> Self {
-        Self {
-            directory: directory.into(),
-        }
-    }
+    /// Start of relative paths.
+    pub(crate) directory: PathBuf,
 }
 
 impl MetadataSource for FileSource {

@@ -54,7 +54,9 @@ impl DataSourceResolver {
         let mut sources: Vec<Arc<dyn MetadataSource>> = vec![
             Arc::new(SimSource),
             Arc::new(EnvSource),
-            Arc::new(FileSource::new(directory)),
+            Arc::new(FileSource {
+                directory: directory.to_owned(),
+            }),
             Arc::new(HttpSource::default()),
             Arc::new(TerraformSource {
                 directory: directory.to_owned(),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::path::Path;
 use std::sync::Mutex;
 
 use kit_loader::{Fetcher, Limits};
@@ -61,7 +60,9 @@ fn env_reads_variables() {
 #[test]
 fn file_paths_are_relative_to_the_directory() {
     let directory = tempfile::tempdir().expect("a directory");
-    let source = FileSource::new(directory.path().join("clusters"));
+    let source = FileSource {
+        directory: directory.path().join("clusters"),
+    };
     let ask = |path: &str| source.look_up(&question("text", Some(path)));
     fs::create_dir(directory.path().join("clusters")).expect("a directory");
     fs::write(directory.path().join("clusters/motd"), "hello\n").expect("a file");
@@ -108,8 +109,11 @@ fn named_pipe_does_not_block() {
     assert!(created.success());
     let began = Instant::now();
     assert!(
-        why(FileSource::new(directory.path()).look_up(&question("text", Some("pipe"))))
-            .contains("not a regular file")
+        why(FileSource {
+            directory: directory.path().to_owned()
+        }
+        .look_up(&question("text", Some("pipe"))))
+        .contains("not a regular file")
     );
     assert!(began.elapsed() < Duration::from_secs(5));
 }

@@ -5,12 +5,10 @@ mod secrets;
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
 use itertools::Itertools as _;
 use kit_compiler::{Inputs, ParameterValue, Sources};
-use kit_graph::parse_duration;
 use kit_lang::ast::{self, Decl};
 use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, SourceId, Span};
 
@@ -24,7 +22,7 @@ const VARIABLE_PREFIX: &str = "KIT_PARAM_";
 const HEADING: &str = "Inputs";
 
 /// Options for the inputs of a file.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Default, Args)]
 pub(crate) struct InputArgs {
     /// Set a parameter; may be repeated. Lists, maps and records are JSON: 'zones=["a", "b"]'
     #[arg(long, help_heading = HEADING, value_name = "NAME=VALUE", value_parser = assignment)]
@@ -292,10 +290,7 @@ fn has_secret(value: &kit_graph::Value) -> bool {
 /// Quotes an argument for a shell, unless it is plain like `size=9` or `leader@60s+30s`.
 pub(crate) fn shell_word(argument: impl AsRef<OsStr>) -> String {
     let text = &*argument.as_ref().to_string_lossy();
-    let is_plain = !text.is_empty()
-        && text
-            .chars()
-            .all(|letter| letter.is_ascii_alphanumeric() || "=@+-_./:,".contains(letter));
+    let is_plain = kit_system::process::is_plain(text, "=@+/:,");
     shlex::try_quote(text)
         .ok()
         .filter(|_| !is_plain)
@@ -338,10 +333,6 @@ fn parameters(
             .err()
             .unwrap_or_default()
     }
-}
-
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration(text).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -154,7 +154,7 @@ pub(crate) fn load_modules(
 ) {
     let on_disk = Some(path).filter(|path| !is_stdio(path));
     let mut remotes = Locked::in_files(files, on_disk);
-    let found = kit_loader::load(&mut findings.sources, root, on_disk, files, &mut remotes);
+    let found = kit_loader::load(&mut findings.sources, root, on_disk, files, &mut remotes).found;
     findings.add(found);
 }
 

@@ -4,8 +4,9 @@ use std::io::Write as _;
 
 use kit_compiler::Sources;
 use kit_lang::{Diagnostic, Severity};
+use serde_json::json;
 
-use crate::output::json_diagnostics;
+use crate::output::json_diagnostics::entries;
 use crate::output::render::render;
 use crate::{Console, Failure};
 
@@ -56,7 +57,9 @@ impl Findings {
     /// Prints the diagnostics on standard error.
     pub(crate) fn show(&self, console: &mut Console) {
         if !self.diagnostics.is_empty() {
-            console.errors.extend(json_diagnostics::values(self));
+            console
+                .errors
+                .extend(entries(self).map(|entry| json!(entry)));
             // An error on standard error does not change the result.
             let _ = render(self, console.color_err(), console.err());
         }

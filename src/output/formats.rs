@@ -32,12 +32,17 @@ pub(crate) enum DiagnosticFormat {
 impl DiagnosticFormat {
     /// Writes the diagnostics of all files, and a summary for people. Returns the exit code.
     pub(crate) fn write(self, all: &[Findings], console: &mut Console) -> Result<Exit, Failure> {
+        let entries = all.iter().flat_map(json_diagnostics::entries);
         match self {
             Self::Human => all
                 .iter()
                 .for_each(|findings| findings.show_as_block(console)),
-            Self::Json => json_diagnostics::write(all, console.out())?,
-            Self::Github => github::write(all, console.out())?,
+            Self::Json => write_json(console.out(), &Vec::from_iter(entries))?,
+            Self::Github => {
+                for entry in entries {
+                    writeln!(console.out(), "{}", github::command(entry))?;
+                }
+            }
         }
         if self != Self::Json {
             // An error on standard error does not change the result.

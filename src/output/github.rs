@@ -1,19 +1,9 @@
 //! Diagnostics as GitHub workflow commands, one per line. GitHub shows them as annotations.
 
-use std::io::{self, Write};
+use crate::output::json_diagnostics::{Entry, Label};
 
-use crate::output::findings::Findings;
-use crate::output::json_diagnostics::{Entry, Label, entries};
-
-/// Writes the diagnostics of all files.
-pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
-    for entry in all.iter().flat_map(entries) {
-        writeln!(out, "{}", command(entry))?;
-    }
-    Ok(())
-}
-
-fn command(entry: Entry<'_>) -> String {
+/// Returns the workflow command for a diagnostic.
+pub(super) fn command(entry: Entry<'_>) -> String {
     let mut text = entry.message;
     for Label { place, message } in entry.labels {
         text += &format!(
@@ -61,6 +51,8 @@ mod tests {
 
     use super::*;
     use crate::codes;
+    use crate::output::findings::Findings;
+    use crate::output::json_diagnostics::entries;
 
     #[test]
     fn no_text_of_a_file_ends_a_command_or_begins_one() {

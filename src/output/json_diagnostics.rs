@@ -1,13 +1,10 @@
 //! Diagnostics as a JSON array, for editors and scripts.
 
-use std::io::{self, Write};
-
 use kit_lang::{Diagnostic, LineColumn, Span};
 use serde::Serialize;
 
 use crate::codes;
 use crate::output::findings::Findings;
-use crate::output::formats::write_json;
 
 #[derive(Serialize)]
 pub(super) struct Entry<'a> {
@@ -54,18 +51,8 @@ pub(super) struct Location<'a> {
     pub(super) end_column: u32,
 }
 
-/// Writes the diagnostics of all files. Lines and columns start at 1; columns count characters. The
-/// end is exclusive.
-pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
-    write_json(out, &Vec::from_iter(all.iter().flat_map(entries)))
-}
-
-/// Returns the elements that [`write`] has for one file.
-pub(crate) fn values(findings: &Findings) -> impl Iterator<Item = serde_json::Value> {
-    entries(findings).map(|entry| serde_json::json!(entry))
-}
-
-/// Returns the diagnostics of one file, and an entry for those that are not kept.
+/// Returns the diagnostics of one file, and an entry for those that are not kept. Lines and columns
+/// start at 1; columns count characters. The end is exclusive.
 pub(super) fn entries(findings: &Findings) -> impl Iterator<Item = Entry<'_>> {
     let last = findings.diagnostics.last().filter(|_| findings.omitted > 0);
     let rest = last.map(|last| Entry {

@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 
 use kit_model::{Address, Level, Report, TRACE_TARGET};
+use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventLog, EventRecord, EventSink};
 use tracing::field::{Field, Visit};
 use tracing::{Subscriber, debug, error, info, warn};
@@ -25,7 +26,6 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::output::event_text;
 use crate::output::formats::{Format, json_line};
 use crate::output::progress;
-use crate::output::timestamp::now;
 
 /// Starts the log of this process.
 pub(crate) fn start(color: bool) {
@@ -162,7 +162,7 @@ where
             reason: None,
         };
         let record = EventRecord {
-            at: now(),
+            at: SystemClock.now().wall,
             controller: member.map(Address::new),
             code,
             report,

@@ -138,7 +138,7 @@ impl<'a> Page<'a> {
         writeln!(out)?;
         self.recoveries(out)?;
         self.service_outages(out)?;
-        self.verdict(out)
+        self.verdict(subject, out)
     }
 
     fn recoveries(&self, out: &mut impl Write) -> Result<(), Failure> {
@@ -196,11 +196,13 @@ impl<'a> Page<'a> {
                     longest: Duration::ZERO,
                     fewest_tasks,
                     first_tasks,
+                    unplaced_tasks,
                     ..
                 } => {
+                    let tasks = first_tasks + unplaced_tasks;
                     writeln!(
                         out,
-                        "Service {service} stayed up, with at least {fewest_tasks} of {first_tasks} tasks."
+                        "Service {service} stayed up, with at least {fewest_tasks} of {tasks} tasks."
                     )?;
                 }
                 ServiceOutage { longest, .. } => {
@@ -252,7 +254,7 @@ impl<'a> Page<'a> {
         Ok(())
     }
 
-    fn verdict(&self, out: &mut impl Write) -> Result<(), Failure> {
+    fn verdict(&self, subject: &SimulatedCluster, out: &mut impl Write) -> Result<(), Failure> {
         let run = self.run;
         let census = &run.totals;
         match &run.violation {
@@ -278,14 +280,17 @@ impl<'a> Page<'a> {
                 } else {
                     format!("Converged {} after the last fault", span(recovery_time))
                 };
+                let created = match subject.has_hosts() {
+                    true => String::new(),
+                    false => format!("; {} created in all", census.created),
+                };
                 writeln!(
                     out,
-                    "{}: {}, {}, epoch {}; {} created in all. No invariant was violated.",
+                    "{}: {}, {}, epoch {}{created}. No invariant was violated.",
                     paint(self.color, BOLD_GREEN, &after),
                     counted(census.machines, "machine"),
                     counted(census.voters, "voter"),
-                    census.epoch,
-                    census.created
+                    census.epoch
                 )?;
             }
         }

@@ -9,13 +9,6 @@ pub(crate) fn now_rfc3339() -> String {
         .to_string()
 }
 
-/// Returns the current time.
-pub(crate) fn now() -> Timestamp {
-    Timestamp::from_millis(
-        u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default(),
-    )
-}
-
 /// Formats a timestamp to the millisecond.
 pub(crate) fn date_and_time(time: Timestamp) -> String {
     written(time, "%Y-%m-%d %H:%M:%S%.3fZ")

@@ -71,7 +71,7 @@ impl Server {
         members: Vec<Address>,
     ) -> Result<Self, Failure> {
         let address = listener.address();
-        let (stop, stopped) = watch::channel(());
+        let (stop, mut stopped) = watch::channel(());
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(THREADS)
             .enable_all()
@@ -89,7 +89,11 @@ impl Server {
                             cache,
                             page: Page::new(),
                         };
-                        serve(listener, Arc::new(state), stopped).await
+                        tokio::select! {
+                            // The sender never sends, so this resolves when it is dropped.
+                            _ = stopped.changed() => Ok(()),
+                            served = serve(listener, Arc::new(state)) => served,
+                        }
                     });
                     if let Err(error) = served {
                         let why = format!("the HTTP server stopped: {error}");
@@ -103,31 +107,17 @@ impl Server {
     }
 }
 
-async fn serve(
-    listener: Listener,
-    state: Arc<ServerState>,
-    mut stopped: watch::Receiver<()>,
-) -> io::Result<()> {
+async fn serve(listener: Listener, state: Arc<ServerState>) -> io::Result<()> {
     let socket = TcpListener::from_std(listener.socket)?;
     let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let accepted = async {
-            let permit = Arc::clone(&free)
-                .acquire_owned()
-                .await
-                .map_err(io::Error::other)?;
-            Ok((socket.accept().await, permit))
-        };
-        let accepted: io::Result<_> = tokio::select! {
-            // The sender never sends, so this resolves when it is dropped.
-            _ = stopped.changed() => return Ok(()),
-            accepted = accepted => accepted,
-        };
-        match accepted? {
-            (Ok((stream, _)), permit) => {
+        let permit = Arc::clone(&free).acquire_owned().await;
+        let permit = permit.map_err(io::Error::other)?;
+        match socket.accept().await {
+            Ok((stream, _)) => {
                 tokio::spawn(answer(stream, Arc::clone(&state), permit));
             }
-            (Err(_), _) => sleep(AFTER_FAILURE).await,
+            Err(_) => sleep(AFTER_FAILURE).await,
         }
     }
 }

@@ -75,7 +75,6 @@ async fn observe(
     wanted: Arc<Notify>,
 ) {
     let mut reader = EventReader::new(operator.directory());
-    let mut others = reader.of_copies();
     let mut status = ClusterStatus::default();
     let mut events = VecDeque::new();
     loop {
@@ -93,10 +92,7 @@ async fn observe(
             }
             Err(error) => status.failed = Some(error.in_one_line()),
         }
-        match reader
-            .new_events()
-            .and_then(|own| Ok((own, others.new_events()?)))
-        {
+        match reader.new_events() {
             Ok((own, copied)) if !own.is_empty() || !copied.is_empty() => {
                 // Each manager's metrics count its own events, so that their sum is right.
                 for event in &own {

@@ -416,22 +416,3 @@ print(*[word for machine in tagged(machines) for word in (machine['PrivateIpAddr
     );
     assert_eq!(machines, ["172.31.16.101", given[1].as_str()]);
 }
-
-/// Returns the output of a command for this file, which needs no endpoint.
-fn offline(arguments: &[&str], file: &str) -> serde_json::Value {
-    let output = run_offline(arguments, file);
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
-}
-
-fn run_offline(arguments: &[&str], file: &str) -> std::process::Output {
-    let path = tempfile::NamedTempFile::with_suffix(".kit").expect("a file");
-    std::fs::write(&path, file).expect("written");
-    let mut kitc = Command::new(env!("CARGO_BIN_EXE_kitc"));
-    kitc.args(arguments)
-        .arg(path.path())
-        .args(["--metadata", "tests/cli/aws-snapshot.json"]);
-    kitc.env("KIT_PARAM_SSH_KEY", "ops")
-        .env("KIT_PARAM_ADMINS", "10.0.0.0/8")
-        .output()
-        .expect("it runs")
-}

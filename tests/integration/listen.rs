@@ -693,17 +693,13 @@ fn frozen_controller_is_unhealthy() {
         "{health}"
     );
     cluster.ok(&["simulate", "freeze", "managers.m1"]);
+    // If it was the leader, the election may be reported first.
     let frozen = until("a frozen controller", || {
-        Some(watch.get("/healthz")).filter(|health| health.status == 503)
+        let health = Some(watch.get("/healthz")).filter(|health| health.status == 503)?;
+        let error = health.json()["error"].as_str()?.to_owned();
+        let is_frozen = error.starts_with("the controller of managers.m1 has not responded since ");
+        is_frozen.then_some(health)
     });
-    let error = frozen.json()["error"]
-        .as_str()
-        .expect("a reason")
-        .to_owned();
-    assert!(
-        error.starts_with("the controller of managers.m1 has not responded since "),
-        "{error}"
-    );
     assert_eq!(frozen.json()["leads"], false);
     assert_eq!(
         value(

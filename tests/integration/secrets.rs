@@ -217,8 +217,8 @@ impl Project {
 }
 
 fn holds_canary(bytes: &[u8]) -> bool {
-    // The secret port is a number, so it has its own canary.
-    [CANARY, "48613"].iter().any(|canary| {
+    // The secret port is a number, so it has its own canary: one that no hash has by chance.
+    [CANARY, "486135902771"].iter().any(|canary| {
         bytes
             .windows(canary.len())
             .any(|part| part == canary.as_bytes())
@@ -252,16 +252,16 @@ fn parameter_sources(project: &Project) -> Vec<ParameterSource> {
     let json = project.write_secret(
         "given.json",
         &format!(
-            "{{\n  \"token\": \"{CANARY}-json\",\n  \"login\": {login},\n  \"port\": 48613, \"keys\": {keys}\n}}\n"
+            "{{\n  \"token\": \"{CANARY}-json\",\n  \"login\": {login},\n  \"port\": 486135902771, \"keys\": {keys}\n}}\n"
         ),
     );
     let toml = project.write_secret(
         "given.toml",
-        &format!("token = \"{CANARY}-toml\"\nport = 48613\nkeys = {keys}\n[login]\nuser = \"ada\"\npassword = \"{CANARY}-login\"\n"),
+        &format!("token = \"{CANARY}-toml\"\nport = 486135902771\nkeys = {keys}\n[login]\nuser = \"ada\"\npassword = \"{CANARY}-login\"\n"),
     );
     let kit = project.write_secret(
         "given.kit",
-        &format!("token = \"{CANARY}-kit\"\nport = 48613\nkeys = {keys}\nlogin = {{ user = \"ada\", password = \"{CANARY}-login\" }}\n"),
+        &format!("token = \"{CANARY}-kit\"\nport = 486135902771\nkeys = {keys}\nlogin = {{ user = \"ada\", password = \"{CANARY}-login\" }}\n"),
     );
     let file = project.write_secret("token", &format!("{CANARY}-file\n"));
     vec![
@@ -273,7 +273,7 @@ fn parameter_sources(project: &Project) -> Vec<ParameterSource> {
                 "--secret",
                 "port=env:PORT_OF_ENV",
             ]),
-            vec![("PORT_OF_ENV", "48613".to_owned())],
+            vec![("PORT_OF_ENV", "486135902771".to_owned())],
         ),
         (
             words(&[
@@ -282,7 +282,7 @@ fn parameter_sources(project: &Project) -> Vec<ParameterSource> {
                 "--set",
                 &format!("login={login}"),
                 "--set",
-                "port=48613",
+                "port=486135902771",
                 "--set",
                 &format!("keys={keys}"),
             ]),
@@ -293,7 +293,7 @@ fn parameter_sources(project: &Project) -> Vec<ParameterSource> {
             vec![
                 ("KIT_PARAM_TOKEN", format!("{CANARY}-variable")),
                 ("KIT_PARAM_LOGIN", login.clone()),
-                ("KIT_PARAM_PORT", "48613".to_owned()),
+                ("KIT_PARAM_PORT", "486135902771".to_owned()),
                 ("KIT_PARAM_KEYS", keys.clone()),
             ],
         ),
@@ -541,7 +541,7 @@ fn clusters_store_no_secrets() {
         "--set",
         &token(2),
         "--set",
-        "port=48613",
+        "port=486135902771",
         "--format",
         "json",
     ]);

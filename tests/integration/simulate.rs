@@ -135,6 +135,23 @@ services:
 }
 
 #[test]
+fn tasks_without_a_node_count_in_the_summary() {
+    let services =
+        "services: { web: { deploy: { replicas: 20, placement: { max_replicas_per_node: 1 } } } }";
+    let (_, text) = simulate_stack(services, &[]);
+    assert!(
+        line_after(&text, "Service web").ends_with(" of 20 tasks."),
+        "{text}"
+    );
+}
+
+#[test]
+fn load_without_reservations_gets_a_note() {
+    let (_, text) = simulate_stack(TWO_SERVICES, &["--load", "10s+20s"]);
+    assert!(text.contains("note: --load has no effect"), "{text}");
+}
+
+#[test]
 fn global_service_without_a_node_fails_with_its_constraint() {
     let services = "services: { db: { deploy: { mode: global, placement: { constraints: [node.labels.db == 1] } } } }";
     for arguments in [&[][..], &["--runs", "1"]] {

@@ -74,7 +74,7 @@ impl Operator {
         spec: &Arc<Spec>,
         time_limit: Duration,
         progress: &dyn Progress,
-    ) -> Result<ClusterView> {
+    ) -> Result<()> {
         let mut poller = self.poller(time_limit);
         let (mut lost_since, mut refusals) = (None, BTreeMap::new());
         let mut complete_since = None;
@@ -96,7 +96,7 @@ impl Operator {
                     let is_early = since.elapsed() < RETURN_PATIENCE && !poller.is_over();
                     let Some(name) = returning_service(&view).filter(|_| is_early) else {
                         show(progress, spec, &[], Some(&view), "");
-                        return Ok(view);
+                        return Ok(());
                     };
                     let text = format!("service {name} to start");
                     show(progress, spec, &[], Some(&view), &text);

@@ -152,8 +152,6 @@ impl EventSink for EventLog {
 /// Reader of the logs of all controllers of a cluster.
 pub struct EventReader {
     members: PathBuf,
-    /// True if it reads the copies that these members have of the logs of other managers.
-    reads_copies: bool,
     /// Number of bytes that were read from each log.
     read: BTreeMap<PathBuf, u64>,
 }
@@ -165,39 +163,31 @@ impl EventReader {
         Self::of(&cluster.join("members"))
     }
 
-    /// Returns a reader for the copies that the same members have of the other managers' events.
-    /// They arrive within about ten seconds.
-    #[must_use]
-    pub fn of_copies(&self) -> Self {
-        Self {
-            reads_copies: true,
-            ..Self::of(&self.members)
-        }
-    }
-
     /// Returns a reader for the members' directories in `members`.
     #[must_use]
     pub fn of(members: &Path) -> Self {
         Self {
             members: members.to_owned(),
-            reads_copies: false,
             read: BTreeMap::new(),
         }
     }
 
-    /// Returns the events since the last call, sorted by time.
+    /// Returns the events since the last call, sorted by time: those of the members, and their
+    /// copies of the other managers' events, which arrive within about ten seconds.
     ///
     /// # Errors
     /// If a log cannot be read.
-    pub fn new_events(&mut self) -> Result<Vec<EventRecord>, OperatorError> {
+    pub fn new_events(&mut self) -> Result<(Vec<EventRecord>, Vec<EventRecord>), OperatorError> {
+        let members = directories_in(&self.members).at_path(&self.members)?;
+        let copies = members
+            .iter()
+            .flat_map(|it| directories_in(&it.join(PEERS)).unwrap_or_default())
+            .collect();
+        Ok((self.read_logs(members)?, self.read_logs(copies)?))
+    }
+
+    fn read_logs(&mut self, directories: Vec<PathBuf>) -> Result<Vec<EventRecord>, OperatorError> {
         let mut events = Vec::new();
-        let mut directories = directories_in(&self.members).at_path(&self.members)?;
-        if self.reads_copies {
-            directories = directories
-                .iter()
-                .flat_map(|it| directories_in(&it.join(PEERS)).unwrap_or_default())
-                .collect();
-        }
         for directory in directories {
             let before = self.read.get(&directory).copied();
             let length = fs::metadata(directory.join(EVENTS)).map_or(0, |file| file.len());
@@ -278,14 +268,14 @@ mod tests {
         for number in 0..3000 {
             log.event(&event(number, &message));
             if number % 100 == 99 {
-                for read in keeps_up.new_events().unwrap() {
+                for read in keeps_up.new_events().unwrap().0 {
                     assert_eq!(read.at.as_millis(), seen);
                     seen += 1;
                 }
             }
         }
         assert_eq!(seen, 3000);
-        let late = reader(members.path()).new_events().unwrap();
+        let late = reader(members.path()).new_events().unwrap().0;
         assert_eq!(late.last().unwrap().at, Timestamp::from_millis(2999));
         assert!(
             late.windows(2)
@@ -310,7 +300,7 @@ mod tests {
         fs::write(&path, bytes).unwrap();
         EventLog::in_directory(&directory).event(&event(3, "next"));
         assert_eq!(
-            reader(members.path()).new_events().unwrap(),
+            reader(members.path()).new_events().unwrap().0,
             [event(1, "whole"), event(3, "next")]
         );
     }

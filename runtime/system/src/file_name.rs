@@ -2,27 +2,19 @@
 
 use std::path::Path;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 
-/// Characters that are encoded. A dot is encoded only at the start.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
-
-/// Returns the file name for a text.
+/// Returns the file name for a text. It keeps letters, digits, `-`, and each `.` except at the start.
 pub fn of(text: &str) -> String {
-    let mut name = String::with_capacity(text.len() + 8);
-    for part in utf8_percent_encode(text, ENCODED) {
-        name.push_str(part);
-        if part.starts_with('%') {
-            // The digits are in lower case.
-            let digits = name.len() - 2;
-            name[digits..].make_ascii_lowercase();
+    let mut name = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || byte == b'-' || (byte == b'.' && !name.is_empty()) {
+            name.push(char::from(byte));
+        } else {
+            name += &format!("%{byte:02x}");
         }
     }
-    if let Some(rest) = name.strip_prefix('.') {
-        format!("%2e{rest}")
-    } else {
-        name
-    }
+    name
 }
 
 /// Returns the text of a file name. None for names that [`of`] does not return, such as those of

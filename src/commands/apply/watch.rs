@@ -56,15 +56,9 @@ impl Apply {
         loop {
             // A new cluster may lose its only manager before it has answered. `follow` recovers it.
             let is_new = reached.is_none() && compiled.committed_revision().is_none();
-            let first = || {
-                (
-                    RevisionId::new(compiled.graph.hash.as_str()),
-                    compiled.graph.clone(),
-                )
-            };
             let committed = operator.committed_graph().await.ok();
-            if let Some((id, graph)) = committed.or_else(|| is_new.then(first))
-                && reached.as_ref() != Some(&id)
+            if let Some(graph) = committed.or_else(|| is_new.then(|| compiled.graph.clone()))
+                && reached.as_ref() != Some(&graph.hash)
             {
                 let spec = Revision::of(&graph)?.spec;
                 let progress = ProgressDisplay::new(&spec.moves);
@@ -73,12 +67,12 @@ impl Apply {
                     .await;
                 drop(progress);
                 match followed {
-                    Ok(_)
+                    Ok(())
                         if self
                             .summarize(operator, &graph, &spec, begun, console)
                             .await
                             .is_err() => {}
-                    Ok(_) => (reached, obstacle) = (Some(id), None),
+                    Ok(()) => (reached, obstacle) = (Some(graph.hash), None),
                     Err(error) if error.code == codes::DESTROYED => return Err(error.into()),
                     Err(error) if error.code == codes::BASE_MOVED => {}
                     Err(error) => {

@@ -9,7 +9,7 @@ use crate::input::Input;
 use crate::{Console, Exit, Failure};
 
 /// Print the IAM policies that a cluster on EC2 needs, or create its managers' role
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc aws iam cluster.kit                                  policy for apply and destroy
   kitc aws iam cluster.kit --of administrator               policy for `kitc aws iam --apply`

@@ -14,7 +14,7 @@ use crate::output::findings::Findings;
 use crate::{Failure, codes};
 
 /// The policies of a check.
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(super) struct Policies {
     /// Apply the rules in this file, or in each file of this directory, to each cluster; may be
     /// repeated

@@ -24,7 +24,7 @@ use crate::{Console, Exit, Failure, files};
 const MAX_ID_CHARS: usize = 34;
 
 /// Take over a running Swarm without downtime
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[command(after_help = "Examples:
   kitc import swarm shop.kit --via ssh://admin@10.0.0.11 --name shop
 

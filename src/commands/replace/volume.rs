@@ -8,7 +8,7 @@ use crate::output::timestamp::date_and_second;
 use crate::{Console, Exit, Failure};
 
 /// Options that select the data of a member's next volume.
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(super) struct VolumeArgs {
     /// Give the member a volume with the data of this snapshot [default: the last complete one]
     #[arg(long, value_name = "ID", require_equals = true, group = "part")]

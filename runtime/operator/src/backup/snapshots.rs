@@ -18,7 +18,7 @@ impl Operator {
             .last_known_graph()
             .await
             .ok()
-            .and_then(|(_, graph)| Spec::from_graph(&graph).ok());
+            .and_then(|graph| Spec::from_graph(&graph).ok());
         let why = match known
             .as_ref()
             .map(|spec| (spec.content_of(address), spec.volume(address)))

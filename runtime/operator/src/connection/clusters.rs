@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::Endpoints;
-use super::simulated::CLOUD_FILE;
 use crate::{Operator, Result, SimulatedCloud, is_simulated};
 
 /// Maximum size of a provider's settings, in bytes. A host has about 150.
@@ -54,7 +53,7 @@ impl Clusters<'_> {
     /// If the provider is not supported or has a wrong field, or the directory cannot be written.
     pub fn create(&self, graph: &Graph) -> Result<Operator> {
         if is_simulated(&graph.cluster.provider.kind) {
-            return Ok(SimulatedCloud::create(graph, self.directory)?.operator());
+            return Ok(self.create_cloud(graph)?.operator());
         }
         let definition = self.providers.definition(&graph.cluster.provider.kind)?;
         let settings = settings_of(definition, graph)?;
@@ -71,16 +70,11 @@ impl Clusters<'_> {
     /// # Errors
     /// If the provider is not supported, or has a wrong field.
     pub fn of_graph(&self, graph: &Graph) -> Result<Option<Operator>> {
-        match self.providers.definition(&graph.cluster.provider.kind) {
-            Ok(definition) => self
-                .connect(
-                    definition,
-                    &graph.cluster.name,
-                    &settings_of(definition, graph)?,
-                )
-                .map(Some),
-            Err(_) => self.of_cluster(&graph.cluster),
+        if is_simulated(&graph.cluster.provider.kind) {
+            return self.of_cluster(&graph.cluster);
         }
+        let provider = operator_provider(self.providers, graph)?;
+        Ok(Some(self.of_provider(&graph.cluster.name, provider)))
     }
 
     /// Like [`Self::of_graph`], without the groups. None also for hosts, unless this computer has
@@ -93,7 +87,7 @@ impl Clusters<'_> {
         if is_simulated(&cluster.provider.kind) {
             return self
                 .has_cloud(name)
-                .then(|| Ok(SimulatedCloud::load(name, self.directory)?.operator()))
+                .then(|| Ok(self.load_cloud(name)?.operator()))
                 .transpose();
         }
         let definition = self.providers.definition(&cluster.provider.kind)?;
@@ -134,7 +128,7 @@ impl Clusters<'_> {
         let name = self.choose(cluster, |name| self.has(name))?;
         match self.stored_provider(&name) {
             Some(definition) if !self.has_cloud(&name) => self.load(&name, definition),
-            _ => Ok(SimulatedCloud::load(&name, self.directory)?.operator()),
+            _ => Ok(self.load_cloud(&name)?.operator()),
         }
     }
 
@@ -175,10 +169,7 @@ impl Clusters<'_> {
     /// # Errors
     /// As [`Self::find`].
     pub fn find_simulated(&self, cluster: Option<&str>) -> Result<SimulatedCloud> {
-        SimulatedCloud::load(
-            &self.choose(cluster, |name| self.has_cloud(name))?,
-            self.directory,
-        )
+        self.load_cloud(&self.choose(cluster, |name| self.has_cloud(name))?)
     }
 
     /// Returns the name `wanted`, or that of the only cluster, among those that `has_cluster` accepts.
@@ -216,11 +207,6 @@ impl Clusters<'_> {
             None => format!("no cluster in {directory}"),
         };
         Err(OperatorError::new(codes::NO_CLUSTER, why).with_help(help))
-    }
-
-    /// True if the cluster has a simulated cloud.
-    fn has_cloud(&self, cluster: &str) -> bool {
-        self.directory_of(cluster).join(CLOUD_FILE).is_file()
     }
 
     fn stored_provider(&self, cluster: &str) -> Option<&ProviderDefinition> {

@@ -11,12 +11,10 @@ use kit_graph::Graph;
 use kit_model::{Address, BootDocument, BootReport, Host, HostState, MachineState, Policy, millis};
 use kit_sim::{CloudFault, Engine, Sender, SimCloud, SimFile, SimFileError, SimSettings};
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::{
-    OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory, random,
-};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory, random};
 
 use super::Endpoints;
-use crate::{Operator, Result};
+use crate::{Clusters, Operator, Result};
 
 /// Maximum speed of a simulated cloud, compared to a real one. A lease must still last much longer
 /// than writing a file.
@@ -26,7 +24,7 @@ pub const MAX_PACE: u32 = 20;
 const PROVIDER: &str = "sim.Provider";
 
 /// File in a cluster's directory with its simulated cloud.
-pub(crate) const CLOUD_FILE: &str = "cloud.json";
+const CLOUD_FILE: &str = "cloud.json";
 
 /// A cluster on the simulated cloud.
 #[derive(Clone)]
@@ -41,45 +39,6 @@ pub struct SimulatedCloud {
 #[must_use]
 pub fn is_simulated(provider: &str) -> bool {
     provider == PROVIDER
-}
-
-/// Checks that the simulated cloud of `graph` can have this speed. Changes nothing.
-///
-/// # Errors
-/// If the cloud exists with another speed.
-pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<()> {
-    let directory = clouds.join(file_name::of(&graph.cluster.name));
-    if !directory.join(CLOUD_FILE).exists() {
-        return Ok(());
-    }
-    let known = pace_in(&directory)?;
-    if known == pace {
-        return Ok(());
-    }
-    Err(OperatorError::new(
-        codes::SIM_REFUSED,
-        format!(
-            "the simulated cloud of {} already has --pace {known}",
-            graph.cluster.name
-        ),
-    )
-    .with_help("the pace cannot be changed later; leave out `--pace`"))
-}
-
-/// Sets the speed of the simulated cloud of `graph` and its controllers, compared to a real one.
-/// Only possible before it is created: controllers with different lease times would not be safe.
-///
-/// # Errors
-/// If the cloud exists with another speed, or the directory cannot be written.
-pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<()> {
-    let directory = clouds.join(file_name::of(&graph.cluster.name));
-    if directory.join(CLOUD_FILE).exists() {
-        return check_pace(graph, clouds, pace);
-    }
-    let path = directory.join("pace");
-    private_directory::create(&directory)
-        .and_then(|()| atomic_file::replace(&path, pace.clamp(1, MAX_PACE).to_string().as_bytes()))
-        .at_path(&path)
 }
 
 fn pace_in(directory: &Path) -> Result<u32> {
@@ -97,7 +56,7 @@ fn pace_in(directory: &Path) -> Result<u32> {
 /// Returns the default policy with shorter times.
 fn policy_at(pace: u32) -> Policy {
     let mut policy = Policy::default();
-    let pace = u64::from(pace.max(1));
+    let pace = u64::from(pace);
     for time in [
         &mut policy.lease_duration,
         &mut policy.lease_margin,
@@ -132,14 +91,53 @@ fn unusable(error: SimFileError) -> OperatorError {
     OperatorError::from_source(code, error)
 }
 
-impl SimulatedCloud {
-    /// Returns the cloud of `graph`. `clouds` is the directory for simulated clouds. Creates a
-    /// missing one.
+impl Clusters<'_> {
+    /// True if the cluster has a simulated cloud.
+    pub(super) fn has_cloud(&self, cluster: &str) -> bool {
+        self.directory_of(cluster).join(CLOUD_FILE).is_file()
+    }
+
+    /// Checks that the simulated cloud of `cluster` can have this speed. Changes nothing.
+    ///
+    /// # Errors
+    /// If the cloud exists with another speed.
+    pub fn check_pace(&self, cluster: &str, pace: u32) -> Result<()> {
+        if self.has_cloud(cluster)
+            && let known = pace_in(&self.directory_of(cluster))?
+            && known != pace
+        {
+            let why = format!("the simulated cloud of {cluster} already has --pace {known}");
+            return Err(OperatorError::new(codes::SIM_REFUSED, why)
+                .with_help("the pace cannot be changed later; leave out `--pace`"));
+        }
+        Ok(())
+    }
+
+    /// Sets the speed of the simulated cloud of `cluster` and its controllers, compared to a real
+    /// one. Only possible before it is created: controllers with different lease times would not be
+    /// safe.
+    ///
+    /// # Errors
+    /// If the cloud exists with another speed, or the directory cannot be written.
+    pub fn set_pace(&self, cluster: &str, pace: u32) -> Result<()> {
+        if self.has_cloud(cluster) {
+            return self.check_pace(cluster, pace);
+        }
+        let directory = self.directory_of(cluster);
+        let path = directory.join("pace");
+        private_directory::create(&directory)
+            .and_then(|()| {
+                atomic_file::replace(&path, pace.clamp(1, MAX_PACE).to_string().as_bytes())
+            })
+            .at_path(&path)
+    }
+
+    /// Returns the cloud of `graph`. Creates a missing one.
     ///
     /// # Errors
     /// If the simulated cloud cannot be read or written.
-    pub(crate) fn create(graph: &Graph, clouds: &Path) -> Result<Self> {
-        let directory = clouds.join(file_name::of(&graph.cluster.name));
+    pub(super) fn create_cloud(&self, graph: &Graph) -> Result<SimulatedCloud> {
+        let directory = self.directory_of(&graph.cluster.name);
         let mut settings = SimSettings::from_provider(&graph.cluster.provider)
             .context(codes::CANNOT_APPLY, PROVIDER)?;
         if let Ok(spec) = kit_model::Spec::from_graph(graph) {
@@ -153,26 +151,28 @@ impl SimulatedCloud {
         private_directory::create(&directory).at_path(&directory)?;
         SimFile::open(&directory, settings, seed, Arc::new(|| SystemClock.now()))
             .map_err(unusable)?;
-        Self::load(&graph.cluster.name, clouds)
+        self.load_cloud(&graph.cluster.name)
     }
 
     /// Returns the cloud of an existing simulated cluster.
     ///
     /// # Errors
     /// If the simulated cloud cannot be read.
-    pub(crate) fn load(name: &str, clouds: &Path) -> Result<Self> {
-        let directory = clouds.join(file_name::of(name));
+    pub(super) fn load_cloud(&self, name: &str) -> Result<SimulatedCloud> {
+        let directory = self.directory_of(name);
         let pace = pace_in(&directory)?;
         let file =
             SimFile::open_existing(&directory, Arc::new(|| SystemClock.now())).map_err(unusable)?;
-        Ok(Self {
+        Ok(SimulatedCloud {
             cluster: name.to_owned(),
             directory,
             file,
             policy: policy_at(pace),
         })
     }
+}
 
+impl SimulatedCloud {
     /// Returns the operations on its cluster.
     #[must_use]
     pub fn operator(&self) -> Operator {

@@ -31,39 +31,37 @@ impl Operator {
             .await
     }
 
-    /// Returns the committed revision and its graph.
+    /// Returns the graph of the committed revision.
     ///
     /// # Errors
     /// If no manager answers, nothing was committed yet, or it cannot be read.
-    pub async fn committed_graph(&self) -> Result<(RevisionId, Graph)> {
-        let (state, revision) = self.committed(None).await?;
-        Ok((state.revision, revision.graph()?))
+    pub async fn committed_graph(&self) -> Result<Graph> {
+        self.committed(None).await?.1.graph()
     }
 
-    /// Returns the committed revision and its graph. While no manager answers, returns the last one
+    /// Returns the graph of the committed revision. While no manager answers, returns the last one
     /// that this machine knows, which may be outdated.
     ///
     /// # Errors
     /// Those of [`Self::committed_graph`], if this machine knows no revision.
-    pub async fn last_known_graph(&self) -> Result<(RevisionId, Graph)> {
+    pub async fn last_known_graph(&self) -> Result<Graph> {
         match self.committed_graph().await {
             Ok(committed) => Ok(committed),
             Err(error) => self.cached_graph().await.ok_or(error),
         }
     }
 
-    /// Returns the last revision that this machine knows, and its graph.
-    pub async fn cached_graph(&self) -> Option<(RevisionId, Graph)> {
-        let (cluster_state, bytes) = self
-            .cached_revision(&self.existing_uid().await.ok()?)
-            .await?;
-        Some((cluster_state.revision, Graph::from_bytes(&bytes).ok()?))
+    /// Returns the graph of the last revision that this machine knows.
+    pub async fn cached_graph(&self) -> Option<Graph> {
+        let uid = self.existing_uid().await.ok()?;
+        let (_, bytes) = self.cached_revision(&uid).await?;
+        Graph::from_bytes(&bytes).ok()
     }
 
     /// Returns the moves of the last known revision. Empty if there is none.
     pub async fn moves(&self) -> kit_graph::Moves {
         let known = self.last_known_graph().await;
-        known.map(|(_, graph)| graph.moves()).unwrap_or_default()
+        known.map(|graph| graph.moves()).unwrap_or_default()
     }
 
     /// Returns the specification of the committed revision.
