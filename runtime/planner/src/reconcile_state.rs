@@ -518,14 +518,19 @@ impl ReconcileState {
         now: Now,
     ) {
         for node in nodes {
-            let mut confirm = |timer| self.timers.confirm(timer, node.id.as_str(), 0, now);
+            let mut confirm =
+                |timer, level| self.timers.confirm(timer, node.id.as_str(), level, now);
             match node.availability {
                 Availability::Active => {}
-                Availability::Pause => confirm(Timer::Paused),
+                Availability::Pause => {
+                    let services = swarm.workload.services().iter();
+                    let moves = services.filter(|service| service.is_leaving(&node.id));
+                    confirm(Timer::Paused, moves.count() as u64);
+                }
                 Availability::Drain => {
-                    confirm(Timer::Draining);
+                    confirm(Timer::Draining, 0);
                     if swarm.workload.has_services() && node.running_tasks == 0 {
-                        confirm(Timer::Emptied);
+                        confirm(Timer::Emptied, 0);
                     }
                 }
             }

@@ -26,7 +26,7 @@ pub(crate) enum Timer {
     Operation,
     /// The cluster state announces the demotion of a manager, or that a member leaves its service.
     Demotion,
-    /// A node with an operation is paused.
+    /// A node with an operation is paused. It starts again when a service begins to leave the node.
     Paused,
     /// A node with an operation is drained.
     Draining,

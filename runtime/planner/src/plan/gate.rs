@@ -349,17 +349,21 @@ impl<'s> Planner<'s> {
         );
         others.remove(&member.address);
         let others = || others.iter().copied();
-        // A promoted worker with an operation must not wait for a voter that waits for it: another
-        // such worker, or a manager that is back and must be replaced again.
-        let is_back = |other: &Address, operation: &Operation| {
-            operation.phase == Phase::Join && input.is_stable(other)
+        // Promoted workers, and managers that are back but must be replaced again, would wait for
+        // each other. The first one with a step goes ahead.
+        let phase = |address: &Address| state.operations.get(address).map(|open| open.phase);
+        let is_back = |other: &Address| {
+            phase(other) == Some(Phase::Join) && input.is_manager(other) && input.is_stable(other)
+        };
+        let may_pass = |other: &Address| match member.is_manager() {
+            true => {
+                matches!(phase(&member.address), Some(Phase::Join | Phase::Terminate))
+                    && is_back(other)
+            }
+            false => !input.is_manager(other) || is_back(other),
         };
         wait_for(others().find(|other| {
-            state.operations.get(*other).is_some_and(|operation| {
-                member.is_manager()
-                    || self.has_step(other)
-                    || (input.is_manager(other) && !is_back(other, operation))
-            })
+            state.operations.contains_key(*other) && (self.has_step(other) || !may_pass(other))
         }))?;
         wait_for(others().find(|other| {
             state.paused_members.contains_key(*other)

@@ -190,10 +190,6 @@ impl<'s> Planner<'s> {
         if node.availability == Availability::Active {
             return Ok(Some(&first.service.name));
         }
-        let left = input.left(Timer::Paused, node.id.as_str(), group.service_timeout);
-        if left.is_zero() {
-            return Err(self.stop_disruptions(address, first.failed_move()));
-        }
         // `kitc drain` may have begun the move.
         self.next_state.guard.moving = true;
         for service in moving
@@ -210,6 +206,15 @@ impl<'s> Planner<'s> {
                     &format!("it leaves {address} before the drain"),
                 );
             }
+        }
+        // The gate or a failure may have delayed the move for longer than it may take.
+        let begins = |health: &&ServiceHealth<'_>| self.has_step(&health.service.address());
+        let left = match moving.iter().any(begins) {
+            true => group.service_timeout,
+            false => input.left(Timer::Paused, node.id.as_str(), group.service_timeout),
+        };
+        if left.is_zero() {
+            return Err(self.stop_disruptions(address, first.failed_move()));
         }
         Err(Condition::MovingTasks {
             service: first.service.name.clone(),
