@@ -165,10 +165,12 @@ impl<'a> LiveMachines<'a> {
                 .filter(|claim| !node.is_ready() || self.newest_of(&claim.address).is_none())
                 .cloned();
         };
-        let generation = match (claim, claimed) {
-            // A node that claims a terminated machine had this IP address before, or it lies and
-            // harms only itself.
-            (Some(claim), None) => claim.generation.min(ownership.generation),
+        let generation = match claim {
+            // The node had this IP address before, on a machine that is terminated or was created
+            // again elsewhere. Or it lies, and harms only itself.
+            Some(claim) if claimed.is_none() || node.state == NodeState::Down => {
+                claim.generation.min(ownership.generation)
+            }
             _ => ownership.generation,
         };
         Some(Claim {

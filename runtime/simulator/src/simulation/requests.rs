@@ -574,6 +574,15 @@ impl Simulation {
                 *address != sent.call.address || !is_void(disruption)
             });
         }
+        let address = &sent.call.address;
+        if matches!(
+            (&sent.call.action, &outcome),
+            (Action::CreateMachine(_), Outcome::Refused(_))
+        ) && self.cloud.machines_at(address).next().is_none()
+        {
+            // The listings cannot lack a machine that the provider has refused.
+            self.history.created.remove(address);
+        }
         let late = at - sent.at;
         match sent.call.action {
             _ if late < self.policy.lease_duration => {}
