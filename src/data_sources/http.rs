@@ -36,7 +36,7 @@ impl MetadataSource for HttpSource {
         let fetcher = fetcher.as_ref().map_err(|error| refused(error, &url))?;
         match fetcher.get(&url) {
             Ok(text) => Ok(MetadataAnswer::text(without_line_break(&text), shown(&url))),
-            Err(error) if error.is_absent() => {
+            Err(error) if error.is_absent => {
                 Ok(MetadataAnswer::absent(without_query(&error.message, &url)))
             }
             Err(error) => Err(refused(&error, &url)),

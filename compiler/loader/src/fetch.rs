@@ -45,8 +45,8 @@ pub struct FetchError {
     pub message: String,
     /// The suggested fix.
     pub help: Option<String>,
-    /// HTTP status, if the server answered.
-    pub status: Option<u16>,
+    /// True if the server answered that the resource does not exist (404 or 410).
+    pub is_absent: bool,
 }
 
 impl FetchError {
@@ -54,14 +54,8 @@ impl FetchError {
         Self {
             message: message.into(),
             help: None,
-            status: None,
+            is_absent: false,
         }
-    }
-
-    /// Returns true if the server answered that the resource does not exist (404 or 410).
-    #[must_use]
-    pub fn is_absent(&self) -> bool {
-        matches!(self.status, Some(404 | 410))
     }
 }
 
@@ -169,7 +163,7 @@ impl Fetcher {
         if !response.status().is_success() {
             let refused = refused(format!("the server answered {}", response.status()));
             return Err(FetchError {
-                status: Some(response.status().as_u16()),
+                is_absent: matches!(response.status().as_u16(), 404 | 410),
                 ..refused
             });
         }

@@ -6,7 +6,7 @@ use kit_graph::SecretText;
 use kit_lang::Diagnostic;
 
 use super::{ErrorSite, Evaluator};
-use crate::hir::{DefKind, Lit, Ty};
+use crate::hir::{DefKind, Expr, Lit, Ty};
 use crate::places;
 use crate::value::{Data, Value, write_scalar};
 
@@ -123,6 +123,9 @@ impl Evaluator<'_> {
         else {
             return None;
         };
-        self.program.constant_message(refinement)
+        match self.program.expr(refinement.module, refinement.message?) {
+            Expr::Str(text) => Some(text),
+            _ => None,
+        }
     }
 }

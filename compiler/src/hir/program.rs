@@ -10,7 +10,7 @@ use kit_lang::{SourceId, Span};
 
 use super::{
     Binding, Def, DefKind, DefRef, Expr, ExprId, FieldTy, FnParam, Item, MemberId, MetaEntry,
-    MetaKind, MetaPath, Module, RecordTy, Refinement, SymbolId, Target, TextSpan, Ty, Use,
+    MetaKind, MetaPath, Module, RecordTy, SymbolId, Target, TextSpan, Ty, Use,
 };
 use crate::files::TextFiles;
 use crate::names::{Name, Names, own};
@@ -299,14 +299,6 @@ impl Program {
                 },
             ) => m == n && self.same_path(module, *x, *y),
             _ => false,
-        }
-    }
-
-    /// The message of a condition, if it does not contain the value.
-    pub(crate) fn constant_message(&self, refinement: &Refinement) -> Option<&str> {
-        match self.expr(refinement.module, refinement.message?) {
-            Expr::Str(text) => Some(text),
-            _ => None,
         }
     }
 
