@@ -165,10 +165,12 @@ impl<'a> LiveMachines<'a> {
                 .filter(|claim| !node.is_ready() || self.newest_of(&claim.address).is_none())
                 .cloned();
         };
+        // A slot's machine can be created again with the same generation, at another IP address.
+        let has_moved =
+            |claim: &Claim| node.state == NodeState::Down && claim.address.slot().is_some();
         let generation = match claim {
-            // The node had this IP address before, on a machine that is terminated or was created
-            // again elsewhere. Or it lies, and harms only itself.
-            Some(claim) if claimed.is_none() || node.state == NodeState::Down => {
+            // The node had this IP address before, or it lies and harms only itself.
+            Some(claim) if claimed.is_none() || has_moved(claim) => {
                 claim.generation.min(ownership.generation)
             }
             _ => ownership.generation,
@@ -326,6 +328,27 @@ mod tests {
         assert_eq!(identity(liar), is("workers.1", 5));
         let rebooting = node(Some(("managers.m2", 2)), Some(W1), NodeState::Down);
         assert_eq!(identity(rebooting), is("workers.1", 5));
+    }
+
+    #[test]
+    fn dead_node_of_a_slot_is_not_that_of_a_later_machine_at_its_ip() {
+        let machines = vec![
+            machine("managers.m2", 7, M2, MachineState::Pending),
+            machine("workers.1", 5, W1, MachineState::Running),
+        ];
+        let inventory = Inventory {
+            machines,
+            ..Inventory::default()
+        };
+        let nodes = vec![node(Some(("workers.1", 5)), Some(M2), NodeState::Down)];
+        let swarm = identify_nodes(
+            &SwarmView {
+                nodes,
+                ..SwarmView::default()
+            },
+            &inventory,
+        );
+        assert_eq!(swarm.nodes[0].generation, Some(Generation(5)));
     }
 
     #[test]
