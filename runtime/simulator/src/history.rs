@@ -84,6 +84,7 @@ pub(crate) type Span = (Timestamp, Option<Timestamp>);
 #[derive(Debug, Clone)]
 pub(crate) struct Committed {
     pub(crate) state: Arc<ClusterState>,
+    pub(crate) at: Timestamp,
     /// Epoch and time of the first later commit by another controller.
     pub(crate) replaced: Option<(Epoch, Timestamp)>,
 }
@@ -303,6 +304,7 @@ impl History {
         }
         self.epochs.entry(state.epoch).or_insert_with(|| Committed {
             state: Arc::clone(&state),
+            at,
             replaced: None,
         });
         while self.epochs.len() > MAX_STATES {

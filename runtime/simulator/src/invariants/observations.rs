@@ -186,21 +186,16 @@ pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
             && real.is_some_and(|real| real.address == *address && !real.impersonates)
     };
     let has_volume = input.cloud.volumes_at(address).next().is_some();
+    let runs_as_node = |machine: &SimMachine| found.machine.as_ref() == Some(&machine.id);
     if has_volume
-        && found.machine.is_none()
+        && !input.cloud.live_machines_at(address).any(runs_as_node)
         && view_of(input, sent).nodes_of(address).any(is_successor)
     {
         return Ok(());
     }
     // Without a volume, the state of a node is only on its own machine, until that loses it.
-    let has_state = |machine: &&SimMachine| {
-        found.machine.as_ref() == Some(&machine.id)
-            || input.cloud.volumes_at(&found.address).next().is_some()
-    };
-    let mut live = input
-        .cloud
-        .live_machines_at(&found.address)
-        .filter(has_state);
+    let live = input.cloud.live_machines_at(address);
+    let mut live = live.filter(|machine| has_volume || runs_as_node(machine));
     match live.find(|machine| {
         input
             .cloud

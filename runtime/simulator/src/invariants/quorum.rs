@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, BlockedCondition, ClusterState, Condition, MAX_STATE_BYTES,
+    Action, Address, Approval, BlockedCondition, ClusterState, Condition, Epoch, MAX_STATE_BYTES,
     MachineId, Node, NodeRole, Operation,
 };
 use kit_sim::SimNode;
@@ -182,8 +182,15 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
         || has_just_returned(input, &address);
     let operations = history.state.iter().flat_map(|state| &state.operations);
 
+    // A repair begins with its commit. An election can delay its first request.
+    let begun_at = history
+        .operation(&address)
+        .filter(|own| own.reboots())
+        .and_then(|own| history.epochs.get(&Epoch(own.generation.0)))
+        .map_or(input.at, |commit| commit.at);
     let is_repaired = |other: &Address| {
-        history.operation(other).is_some() && input.cloud.live_machines_at(other).next().is_some()
+        let mut live = input.cloud.live_machines_at(other);
+        history.operation(other).is_some() && live.any(|machine| machine.created_at <= begun_at)
     };
     let must_wait = |other: &Address| !is_down || is_repaired(other);
     let leader = history.spec().and_then(|spec| spec.leader.as_deref());
