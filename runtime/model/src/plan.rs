@@ -494,7 +494,7 @@ pub enum Condition {
     Withdrawing { port: u16 },
     #[display("its readiness port {port} is not open yet")]
     Announcing { port: u16 },
-    #[display("waiting for another node of its group that can take the floating IP {ip}")]
+    #[display("waiting for another node that can take the floating IP {ip}")]
     NoStandby { ip: IpAddr },
     #[display("checking that the published ports answer on it")]
     ProbingPorts,

@@ -22,13 +22,15 @@ const UNKNOWN_SIZE: Resources = Resources::new(u32::MAX, u64::MAX);
 pub(crate) struct Demand<'a> {
     pub(crate) service: &'a SwarmService,
     pub(crate) reserved: Resources,
+    /// True if it waits for room on one node, as that of a global service or job does.
+    is_bound: bool,
 }
 
 /// The tasks that Docker wants to run.
 #[derive(Default)]
 pub(crate) struct Load<'a> {
     by_node: BTreeMap<&'a NodeId, Vec<Demand<'a>>>,
-    /// Tasks for which Docker has found no node.
+    /// Tasks for which Docker has found no room.
     pub(crate) waiting: Vec<Demand<'a>>,
     /// One task of each global service.
     global: Vec<Demand<'a>>,
@@ -38,17 +40,22 @@ impl<'a> Load<'a> {
     pub(crate) fn new(services: &'a [SwarmService]) -> Self {
         let mut load = Self::default();
         for service in services {
-            let demand = |reserved| Demand { service, reserved };
+            let demand = |reserved, is_bound| Demand {
+                service,
+                reserved,
+                is_bound,
+            };
             if service.mode == ServiceMode::Global {
-                load.global.push(demand(service.reserved));
+                load.global.push(demand(service.reserved, false));
             }
             for task in service.tasks.iter().filter(|task| task.is_wanted()) {
-                let tasks = match &task.node {
-                    Some(node) => load.by_node.entry(node).or_default(),
-                    None if task.state == TaskState::Unplaced => &mut load.waiting,
-                    None => continue,
-                };
-                tasks.push(demand(task.reserved));
+                if task.state == TaskState::Unplaced {
+                    load.waiting
+                        .push(demand(task.reserved, task.node.is_some()));
+                } else if let Some(node) = &task.node {
+                    let tasks = load.by_node.entry(node).or_default();
+                    tasks.push(demand(task.reserved, false));
+                }
             }
         }
         load
@@ -213,9 +220,11 @@ impl<'a> Room<'a> {
         ports.any(|port| self.services.iter().any(|other| other.ports.contains(port)))
     }
 
-    pub(crate) fn takes(&self, Demand { service, reserved }: Demand<'_>) -> bool {
+    pub(crate) fn takes(&self, task: Demand<'_>) -> bool {
+        let service = task.service;
         let limit = service.max_per_node;
-        self.free.room_for(reserved) > 0
+        !task.is_bound
+            && self.free.room_for(task.reserved) > 0
             && limit.is_none_or(|limit| self.tasks_of(service) < limit as usize)
             && !self.has_host_port_of(service)
             && match &self.place {
@@ -227,15 +236,21 @@ impl<'a> Room<'a> {
     }
 
     /// Describes why a new node does not take a task.
-    pub(crate) fn refusal(&self, Demand { service, reserved }: Demand<'_>) -> String {
-        if let Place::New(template, address) = &self.place
+    pub(crate) fn refusal(&self, task: Demand<'_>) -> String {
+        let (service, reserved) = (task.service, task.reserved);
+        if task.is_bound {
+            "cannot take the global task of another node".to_owned()
+        } else if let Place::New(template, address) = &self.place
             && let Some(why) = template.why_not_eligible(service, address)
         {
             why
         } else if self.has_host_port_of(service) {
             "has a global service on the same host port".to_owned()
         } else {
-            format!("has {} free, and a task reserves {reserved}", self.free)
+            format!(
+                "has only {} free, and a task reserves {reserved}",
+                self.free
+            )
         }
     }
 

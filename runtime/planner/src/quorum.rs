@@ -81,11 +81,7 @@ impl Voters {
     }
 
     fn healthy_without(&self, address: &Address) -> u32 {
-        let is_healthy = self
-            .healthy
-            .iter()
-            .flatten()
-            .any(|healthy| healthy == address);
+        let is_healthy = self.healthy.iter().flatten().contains(address);
         self.healthy().saturating_sub(u32::from(is_healthy))
     }
 

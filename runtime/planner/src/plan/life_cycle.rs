@@ -30,6 +30,7 @@ pub(crate) mod wave;
 use kit_model::{Condition, HostProblem, Machine, NodeState, Operation, Phase};
 
 use crate::observed::NodeHealth;
+use crate::plan::facts::is_being_demoted;
 use crate::plan::gate::Cause;
 use crate::plan::{MemberContext, Planner, StepResult};
 
@@ -102,6 +103,16 @@ impl<'s> Planner<'s> {
         let operation = open.map(|(_, operation)| operation);
         let is_ready = match (member.node_health(), member.observed.node_of(machine)) {
             (NodeHealth::NotPromoted, Some(node)) => return self.promote(member, node, machine),
+            // Docker delays a demotion while the quorum needs the vote. It would take effect
+            // whenever another manager returns, also just before Kit reboots that one (I1).
+            (NodeHealth::Ready, Some(node))
+                if member.is_manager()
+                    && is_being_demoted(node)
+                    && node.is_recorded_as(&member.address)
+                    && self.input.voters.may_demote(Some(&member.address)).is_err() =>
+            {
+                return self.promote(member, node, machine);
+            }
             (NodeHealth::Unknown, Some(node)) => {
                 return Err(Condition::NodeUnknown {
                     node: node.id.clone(),

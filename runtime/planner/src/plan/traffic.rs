@@ -55,13 +55,16 @@ impl<'s> PlanInput<'s> {
         node.is_ready() && report.is_some_and(|report| report.serves && report.runs_keepalived)
     }
 
-    /// Returns the nodes of the other members of a node's group.
-    pub(crate) fn peers(&self, node: &Node) -> impl Iterator<Item = &'s Node> {
-        let own = node.address.as_ref();
-        self.swarm.nodes.iter().filter(move |other| {
-            let pair = other.address.as_ref().zip(own);
-            pair.is_some_and(|(other, own)| other != own && other.group() == own.group())
+    /// Returns the nodes of the other members to which the revision gives the floating IP `ip`.
+    pub(crate) fn peers(&self, node: &Node, ip: IpAddr) -> impl Iterator<Item = &'s Node> {
+        let nodes = self.swarm.nodes.iter();
+        nodes.filter(move |other| {
+            other.address != node.address && self.floating_ip_of(other) == Some(ip)
         })
+    }
+
+    fn floating_ip_of(&self, node: &Node) -> Option<IpAddr> {
+        self.spec.group_of(node.address.as_ref()?)?.floating_ip()
     }
 
     /// Returns the last report of a node, unless a former machine of its member has sent that.
@@ -244,13 +247,9 @@ impl<'s> Planner<'s> {
     /// this one does, so one node always keeps its port open.
     fn has_better_peer(&self, node: &Node) -> bool {
         let input = self.input;
-        let group = node
-            .address
-            .as_ref()
-            .and_then(|own| input.spec.group_of(own));
-        if group.and_then(GroupSpec::floating_ip).is_none() {
+        let Some(ip) = input.floating_ip_of(node) else {
             return false;
-        }
+        };
         input.reads_tasks.set(true);
         let services = input.swarm.workload.services().iter();
         let proxies = Vec::from_iter(services.filter(|service| has_host_port(service)));
@@ -262,7 +261,7 @@ impl<'s> Planner<'s> {
             only_on(node, peer).next().is_none()
                 && only_on(peer, node).any(|service| service.fits(node))
         };
-        input.peers(node).any(|peer| {
+        input.peers(node, ip).any(|peer| {
             peer.availability == Availability::Active
                 && self.is_standby(peer)
                 && (node.availability != Availability::Active || has_all_and_more(peer))

@@ -419,6 +419,12 @@ impl TestCluster {
                 "restarting" => task(TaskState::Restarting, Some(node()), None),
                 "failed" => task(TaskState::Failed, Some(node()), Some("No such image")),
                 "unplaced" => task(TaskState::Unplaced, None, Some("no suitable node")),
+                "pending" => task(
+                    TaskState::Unplaced,
+                    Some(node()),
+                    Some("insufficient resources"),
+                ),
+                "avoids" => service.constraints.push(format!("node.hostname!={value}")),
                 "fits" => drop(service.eligible.get_or_insert_default().insert(node())),
                 "requires" => service.constraints.push(format!("{value}==true")),
                 "volume" => service.data.push(LocalData::Volume(value.to_owned())),

@@ -7,11 +7,11 @@ use kit_model::{Availability, Condition, Node, TaskState};
 use crate::budget::ServiceHealth;
 use crate::plan::facts::wait_until;
 use crate::plan::gate::{Disruption, Harm, refuse};
-use crate::plan::{Planner, StepResult};
+use crate::plan::{MemberContext, Planner, StepResult};
 use crate::timers::Timer;
 
 impl<'s> Planner<'s> {
-    /// Another node of the group can take its floating IP, unless none will remain that could.
+    /// Another node can take the floating IP of the group, unless none will remain that could.
     pub(super) fn standby_is_ready(&self, disruption: &Disruption<'_, 's>) -> StepResult {
         let (input, state) = (self.input, &*self.next_state);
         let Some((node, ip)) = disruption.node.zip(disruption.member.group.floating_ip()) else {
@@ -24,11 +24,30 @@ impl<'s> Planner<'s> {
                     || node.availability != Availability::Active
                     || address.is_some_and(|address| state.intent(address).is_some()))
         };
-        let mut others = input.peers(node).filter(remains).peekable();
+        let mut others = input.peers(node, ip).filter(remains).peekable();
         let is_safe = !input.can_hold_ip(node)
             || others.peek().is_none()
             || others.any(|other| self.is_standby(other));
         refuse((!is_safe).then_some(Condition::NoStandby { ip }))
+    }
+
+    /// The same for the successor of a slot, which installs keepalived only after its join. One
+    /// whose readiness port stays closed is left to the checks of its ports and services.
+    pub(crate) fn successor_is_standby(
+        &self,
+        slot: &MemberContext<'s>,
+        successor: &Node,
+    ) -> StepResult {
+        let input = self.input;
+        let report = input.traffic_of(successor);
+        let must_wait = report.is_none_or(|report| report.serves && !report.runs_keepalived)
+            && slot
+                .observed
+                .nodes
+                .iter()
+                .any(|node| input.can_hold_ip(node));
+        let ip = slot.group.floating_ip().filter(|_| must_wait);
+        refuse(ip.map(|ip| Condition::NoStandby { ip }))
     }
 
     /// The readiness port of a node has been closed for its `delay`. A node that does not confirm

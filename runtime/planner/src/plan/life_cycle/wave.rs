@@ -377,6 +377,7 @@ impl<'s> Planner<'s> {
                     return Ok(Successor::Failed(why));
                 }
                 self.check_registered(member, machine)?;
+                self.successor_is_standby(member, node)?;
                 Ok(self
                     .health_failure(member, machine, &wave.revision)?
                     .map_or(Successor::Ready, Successor::Failed))

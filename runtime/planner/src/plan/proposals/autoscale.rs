@@ -382,11 +382,18 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
                     && member.nodes.is_empty()
                     && !member.has_machine()
             };
-            let mut slots = own.last().map_or(1, |last| last + 1)..=u32::MAX;
-            let slot = slots.find(is_free).unwrap_or(u32::MAX);
-            let room = self
-                .load
-                .room_on_new(template, Address::of_slot(name, slot));
+            let slots = own.last().map_or(1, |last| last + 1)..=u32::MAX;
+            let room_of = |slot| {
+                self.load
+                    .room_on_new(template, Address::of_slot(name, slot))
+            };
+            // Each constraint can exclude the host name of one slot.
+            let slot = slots
+                .filter(is_free)
+                .take(task.service.constraints.len() + 1)
+                .find_or_last(|slot| room_of(*slot).takes(task))
+                .unwrap_or(u32::MAX);
+            let room = room_of(slot);
             let count = group.count + saturating_count(own.len());
             let mut failed = input.state.failures.keys();
             reasons.push(if !room.takes(task) {
