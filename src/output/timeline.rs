@@ -152,27 +152,23 @@ impl<'a> Page<'a> {
                 }
                 None => writeln!(out, "{address} has not recovered.")?,
                 Some(ready_at) => {
-                    let options: Vec<&str> = [
+                    let kept = [
                         (recovery.same_ip, "the same IP"),
                         (recovery.same_volume, "the same volume"),
                         (recovery.same_node, "the same node"),
                     ]
                     .into_iter()
-                    .filter_map(|(options, what)| options.then_some(what))
-                    .collect();
+                    .filter_map(|(is_same, what)| is_same.then_some(what))
+                    .join(", ");
                     let machine = if recovery.other_machine {
                         "a new machine"
                     } else {
                         "the same machine"
                     };
-                    let with = if options.is_empty() {
-                        String::new()
-                    } else {
-                        format!(" with {}", options.join(", "))
-                    };
+                    let with = if kept.is_empty() { "" } else { " with " };
                     writeln!(
                         out,
-                        "{address} recovered in {}: {machine}{with}.",
+                        "{address} recovered in {}: {machine}{with}{kept}.",
                         span(ready_at - recovery.faulted_at)
                     )?;
                 }
@@ -212,6 +208,10 @@ impl<'a> Page<'a> {
                         span(*longest)
                     )?;
                 }
+            }
+            if outage.unplaced_under_load > 0 {
+                let tasks = counted(outage.unplaced_under_load as usize, "task");
+                writeln!(out, "  At the end of the load, {tasks} had no node.")?;
             }
             if !outage.data.is_empty() {
                 let outcome = match outage.data_outcome {
@@ -274,7 +274,7 @@ impl<'a> Page<'a> {
                 writeln!(out, "`kitc explain {}` describes it.", violation.invariant)?;
             }
             None => {
-                let recovery_time = run.ended_at - run.faults_over_at;
+                let recovery_time = run.converged_at - run.faults_over_at;
                 let after = if run.faults.is_empty() {
                     format!("Converged in {}", span(self.ready_at.since_epoch()))
                 } else {

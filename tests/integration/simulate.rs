@@ -192,3 +192,66 @@ fn update_waits_for_its_maintenance_window_without_a_violation() {
     std::fs::write(&file, text).expect("a file");
     simulate_as_json(&file, "--update 10s");
 }
+
+/// Returns a stack with one service that has this line in `deploy`, and reserves 3 GiB for a task.
+fn reserving(deploy: &str) -> String {
+    let resources = "resources: { reservations: { memory: 3G } }";
+    format!("services: {{ web: {{ deploy: {{ {deploy}, {resources} }} }} }}")
+}
+
+#[test]
+fn global_task_needs_room_on_its_node() {
+    let (code, text) = simulate_stack(&reserving("mode: global"), &["--node-size", "2/2GiB"]);
+    assert_eq!(code, Some(1), "{text}");
+    assert!(text.contains("No node fits 4 tasks"), "{text}");
+}
+
+#[test]
+fn summary_counts_the_tasks_of_a_load_that_got_no_node() {
+    let options = ["--node-size", "2/4GiB", "--load", "10s+1min"];
+    let (_, text) = simulate_stack(&reserving("replicas: 2"), &options);
+    assert!(text.contains("2 tasks had no node"), "{text}");
+}
+
+#[test]
+fn task_dies_with_its_machine_even_if_its_node_is_never_down() {
+    let services = "services: { db: { healthcheck: { test: 'true', start_period: 5m }, \
+        deploy: { placement: { constraints: [node.hostname == managers-m3] } } } }";
+    let (_, text) = simulate_stack(services, &["--kill", "managers.m3@10s"]);
+    assert!(text.contains("Service db was down for 5 min"), "{text}");
+}
+
+#[test]
+fn run_lasts_until_a_task_is_back_on_its_host() {
+    let options = "--stack examples/first-app/stack.yml --kill managers.m3@10s";
+    let run = simulate_as_json(Path::new("examples/first-app/cluster.kit"), options).to_string();
+    assert!(run.contains(r#""is_down":false"#) && !run.contains(r#""is_down":true"#));
+}
+
+#[test]
+fn longer_run_has_the_same_time_of_convergence() {
+    let [short, long] = ["1s", "5min"].map(|duration| {
+        let options = ["--kill", "leader@10s", "--duration", duration];
+        let (_, text) = simulate_stack(TWO_SERVICES, &options);
+        line_after(&text, "Converged").to_owned()
+    });
+    assert_eq!(short, long);
+}
+
+#[test]
+fn later_update_does_not_change_the_time_of_a_recovery() {
+    let options = ["--kill", "workers.1@10s", "--update", "3min"];
+    let [alone, updated] = [&options[..2], &options].map(|options| {
+        let (_, text) = simulate_stack(TWO_SERVICES, options);
+        line_after(&text, "workers.1 recovered").to_owned()
+    });
+    assert_eq!(alone, updated);
+}
+
+#[test]
+fn kill_of_a_slot_that_does_not_exist_is_missed() {
+    let options = ["--kill", "workers.9@10s", "--scale", "20s"];
+    let (_, text) = simulate_stack(TWO_SERVICES, &options);
+    assert!(text.contains("it has no machine"), "{text}");
+    assert!(!text.contains("recovered"), "{text}");
+}

@@ -42,6 +42,8 @@ pub struct Run {
     pub ready_at: Option<Timestamp>,
     /// End of the run.
     pub ended_at: Timestamp,
+    /// First time after the last fault at which the cluster was healthy, if no invariant broke.
+    pub converged_at: Timestamp,
     /// End of the last fault.
     pub faults_over_at: Timestamp,
     /// Members with faults.

@@ -134,6 +134,8 @@ pub struct ServiceOutage {
     pub first_tasks: u32,
     /// Number of tasks that no node fitted at the start.
     pub unplaced_tasks: u32,
+    /// Largest number of tasks without a node at the end of a `--load`.
+    pub unplaced_under_load: u32,
     /// The node that a task needs, if the cluster lacked one at the start.
     pub unmet_placement: Option<String>,
     /// Assumed time in which a task starts.

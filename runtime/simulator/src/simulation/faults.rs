@@ -81,7 +81,11 @@ impl Simulation {
         } else {
             ""
         };
-        let what = format!("{target}{leads}: {}", fault.kind.info().about);
+        let about = match fault.kind {
+            FaultKind::Kill if self.hosts.is_some() => "breaks the host; its disk stays",
+            kind => kind.info().about,
+        };
+        let what = format!("{target}{leads}: {about}");
         self.log(
             TimelineActor::Fault,
             fault.kind.info().name,
@@ -99,11 +103,14 @@ impl Simulation {
         );
     }
 
-    /// Returns why a fault can never hit a machine of this group.
+    /// Returns why a fault cannot hit its target.
     fn why_immune(&self, kind: FaultKind, target: &Address) -> Option<&'static str> {
         let group = self.cluster.spec().group_of(target)?;
         let may_vote = group.role == Role::Manager || self.history.promoted.contains(target);
+        let exists =
+            self.wanted.contains(target) || self.cloud.live_machines_at(target).next().is_some();
         match kind {
+            FaultKind::Kill | FaultKind::Stop if !exists => Some("it has no machine"),
             FaultKind::LoseVolume if group.members.is_empty() => Some("it has no volume"),
             FaultKind::Promote if group.role != Role::Worker => Some("it is no worker"),
             FaultKind::Demote if !may_vote => Some("it is no manager"),

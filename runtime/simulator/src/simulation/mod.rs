@@ -140,6 +140,7 @@ pub(crate) struct Simulation {
     wanted: Arc<Spec>,
     faults: Vec<Fault>,
     faults_over_at: Timestamp,
+    converged_at: Timestamp,
     /// Number of `faults` that have started. Several can have the same time.
     started_faults: usize,
     ready_at: Option<Timestamp>,
@@ -202,6 +203,7 @@ impl Simulation {
             wanted: spec,
             faults: Vec::new(),
             faults_over_at: Timestamp::ZERO,
+            converged_at: Timestamp::ZERO,
             started_faults: 0,
             ready_at: None,
             history,
@@ -297,7 +299,7 @@ impl Simulation {
 
     /// Creates the cluster, and deploys its services.
     pub(crate) fn run_until_ready(&mut self) {
-        self.run_until_converged();
+        self.run_until_converged(self.faults_over_at);
         self.deploy_stack();
         if self.violation.is_none() {
             self.ready_at = Some(self.at);
@@ -309,9 +311,13 @@ impl Simulation {
     pub(crate) fn run_with(&mut self, faults: &[Fault], at_least: Duration) {
         if self.violation.is_none() {
             self.schedule_faults(Origin::Ready, faults);
-            self.faults_over_at = self.faults_over_at.max(self.at + at_least);
-            self.schedule(self.at + at_least, Task::Continue);
-            self.run_until_converged();
+            let end = self.at + at_least;
+            self.schedule(end, Task::Continue);
+            self.run_until_converged(self.faults_over_at);
+            self.converged_at = self.at;
+            if self.at < end {
+                self.run_until_converged(end);
+            }
         }
     }
 
@@ -389,9 +395,9 @@ impl Simulation {
         self.cloud.execute(&Sender::Operator, &self.uid, &call);
     }
 
-    /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster
+    /// Runs until the cluster is healthy, not before `earliest`, or an invariant breaks. A cluster
     /// that stays unhealthy breaks I21.
-    fn run_until_converged(&mut self) {
+    fn run_until_converged(&mut self, earliest: Timestamp) {
         // An update may wait for the slowest task on each node.
         let (spec, services) = (self.cluster.spec(), self.cluster.stack().iter());
         let slowest = services
@@ -399,7 +405,7 @@ impl Simulation {
             .max();
         let nodes: u32 = spec.groups.values().map(|group| group.count).sum();
         let bound = spec.time_for_starts(CONVERGENCE_BOUND) + slowest.unwrap_or_default() * nodes;
-        let (mut until, mut windows) = (self.faults_over_at + bound, 0);
+        let (mut until, mut windows) = (earliest + bound, 0);
         while self.violation.is_none() && self.steps < MAX_STEPS {
             self.steps += 1;
             let next_task = self.tasks.next();
@@ -427,8 +433,7 @@ impl Simulation {
                 self.execute(task);
             }
             self.track_changes();
-            let is_over =
-                self.at >= self.faults_over_at && self.started_faults == self.faults.len();
+            let is_over = self.at >= earliest && self.started_faults == self.faults.len();
             if is_over && self.requests_in_flight == 0 && self.is_converged() {
                 return;
             }

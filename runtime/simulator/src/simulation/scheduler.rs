@@ -106,6 +106,8 @@ struct SimTask {
     state: TaskState,
     /// End of its start or stop.
     due_at: Timestamp,
+    /// True once its Docker Engine has stopped. The Swarm learns that when the node answers again.
+    is_dead: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,15 +168,25 @@ impl Scheduler {
         }
     }
 
-    /// Returns a service with a task that starts for the first time.
+    /// Returns a service with a task that starts for the first time, or is about to be replaced.
     pub(super) fn starting_service(&self) -> Option<&str> {
         let starts = |service: &&RunningService| {
-            self.listed.is_empty() || service.tasks_in(TaskState::Starting).next().is_some()
+            self.listed.is_empty()
+                || service.tasks_in(TaskState::Starting).next().is_some()
+                || service
+                    .tasks_in(TaskState::Running)
+                    .any(|task| task.is_dead)
         };
         self.services
             .iter()
             .find(starts)
             .map(|service| service.listed.name.as_str())
+    }
+
+    /// True if a node was not ready at the last tick, so that it may yet get tasks.
+    pub(super) fn awaits(&self, node: &SimNode) -> bool {
+        let offer = self.offers.get(&node.id);
+        node.healthy && offer.is_some_and(|offer| offer.node.1 != NodeState::Ready)
     }
 
     /// Returns a service that has Kit's temporary settings.
@@ -242,7 +254,7 @@ impl Simulation {
             return;
         }
         self.deploy(Arc::clone(&self.cluster).stack());
-        self.run_until_converged();
+        self.run_until_converged(self.faults_over_at);
         for service in &mut self.scheduler.services {
             let tasks = count(service.tasks_in(TaskState::Running));
             let unplaced = count(service.tasks_in(TaskState::Unplaced));
@@ -366,10 +378,9 @@ impl Simulation {
             ServiceChange::Restore => {
                 service.leaving.clear();
                 service.listed.pin = None;
-                let runs = |task: &&SimTask| task.state == TaskState::Running;
-                let before = service.tasks.iter().filter(runs).count();
+                let before = service.tasks_in(TaskState::Running).count();
                 service.keep_one_task_of_each_slot(self.at);
-                if service.tasks.iter().filter(runs).count() < before {
+                if service.tasks_in(TaskState::Running).count() < before {
                     let what = format!(
                         "{} loses a healthy task when its move ends",
                         service.listed.name
@@ -593,7 +604,7 @@ fn attributes_of(node: &Node, address: &Address) -> NodeAttributes {
         .collect()
 }
 
-fn count<T>(items: impl Iterator<Item = T>) -> u32 {
+fn count(items: impl Iterator) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
 
@@ -765,6 +776,7 @@ impl RunningService {
                 _ if is_evicted => {
                     (task.state, task.due_at) = (TaskState::Stopping, at + self.settings.stop_time)
                 }
+                _ if answers && task.is_dead => task.state = TaskState::Failed,
                 TaskState::Starting | TaskState::Restarting if answers && at >= task.due_at => {
                     task.state = if fails {
                         TaskState::Failed
@@ -848,7 +860,9 @@ impl RunningService {
                 Slot::Global(node) => Some(node.clone()),
                 Slot::Replica(_) => self.choose_node(&candidates, load),
             };
-            let state = match &node {
+            // A global task keeps its node while it waits for room there.
+            let placed = node.as_ref().filter(|node| self.has_room(node));
+            let state = match placed {
                 None => TaskState::Unplaced,
                 Some(_) if failures >= kit_model::Task::FAILURES_OF_A_LOOP => TaskState::Restarting,
                 Some(_) => TaskState::Starting,
@@ -861,19 +875,21 @@ impl RunningService {
             {
                 self.tasks.remove(oldest);
             }
-            if node.is_some() && self.listed.hazard == Some(DrainHazard::NoRestart) {
-                self.started.push(slot.clone());
-            }
-            node.iter()
-                .for_each(|node| *load.entry(node.clone()).or_default() += 1);
-            if let Some(free) = node.as_ref().and_then(|node| self.free.get_mut(node)) {
-                *free = free.without(self.listed.reserved);
+            if let Some(node) = placed {
+                if self.listed.hazard == Some(DrainHazard::NoRestart) {
+                    self.started.push(slot.clone());
+                }
+                *load.entry(node.clone()).or_default() += 1;
+                if let Some(free) = self.free.get_mut(node) {
+                    *free = free.without(self.listed.reserved);
+                }
             }
             self.tasks.push(SimTask {
                 slot,
                 node,
                 state,
                 due_at: begin + self.settings.start_time,
+                is_dead: false,
             });
         }
     }
@@ -902,8 +918,14 @@ impl RunningService {
 
     /// Records how many tasks really serve.
     fn measure(&mut self, hosts: &HostsById, at: Timestamp) {
-        let serves = |task: &&SimTask| task.host(hosts).is_some_and(|it| it.actual.runs);
-        let serving = count(self.tasks_in(TaskState::Running).filter(serves));
+        for task in &mut self.tasks {
+            let runs = task.host(hosts).is_some_and(|host| host.actual.runs);
+            task.is_dead |= task.state == TaskState::Running && !runs;
+        }
+        let serving = count(
+            self.tasks_in(TaskState::Running)
+                .filter(|task| !task.is_dead),
+        );
         let Some(outage) = self.outage.as_mut().filter(|outage| outage.first_tasks > 0) else {
             return;
         };

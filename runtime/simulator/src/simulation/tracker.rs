@@ -68,6 +68,8 @@ struct FaultedMember {
     after: Identity,
     /// True once it was not healthy.
     was_unhealthy: bool,
+    /// True if it has recovered from its last fault. A later update or removal is no part of that.
+    is_over: bool,
 }
 
 /// Resources of a member.
@@ -94,7 +96,8 @@ impl Tracker {
                 faulted_at: at,
                 before,
                 ..FaultedMember::default()
-            });
+            })
+            .is_over = false;
     }
 
     /// Returns the target of a fault, if it has started.
@@ -411,12 +414,13 @@ impl Simulation {
 
     fn track_recoveries(&mut self) {
         let mut faulted = std::mem::take(&mut self.tracker.faulted);
-        for (address, member) in &mut faulted {
+        for (address, member) in faulted.iter_mut().filter(|(_, member)| !member.is_over) {
             if !self.is_healthy(address) {
                 member.was_unhealthy = true;
                 member.healthy_at = None;
             } else if member.was_unhealthy && member.healthy_at.is_none() {
                 member.healthy_at = Some(self.at);
+                member.is_over = true;
                 member.after = self.identity(address);
                 let seconds = (self.at - member.faulted_at).as_secs();
                 self.log(
@@ -636,6 +640,13 @@ impl Simulation {
         if let Some(service) = self.scheduler.starting_service() {
             return Some(format!("a task of service {service} is starting"));
         }
+        if let Some(node) = self
+            .cloud
+            .sim_nodes()
+            .find(|node| self.scheduler.awaits(node))
+        {
+            return Some(format!("{} gets no tasks yet", node.address));
+        }
         if let Some(service) = self.scheduler.changed_service() {
             return Some(format!("service {service} has Kit's temporary settings"));
         }
@@ -723,6 +734,7 @@ impl Simulation {
             violation: self.violation,
             ready_at: self.ready_at,
             ended_at: self.at,
+            converged_at: self.converged_at,
             faults_over_at: self.faults_over_at,
             recoveries: recoveries.collect(),
             lines: self.timeline.unwrap_or_default(),

@@ -22,7 +22,9 @@ impl Scheduler {
         let mut free = BTreeMap::from_iter(nodes.map(|node| (node.clone(), self.node_size)));
         for service in &self.services {
             let tasks = service.tasks.iter();
-            for task in tasks.filter(|task| task.state != TaskState::Failed) {
+            for task in
+                tasks.filter(|task| !matches!(task.state, TaskState::Failed | TaskState::Unplaced))
+            {
                 if let Some(free) = task.node.as_ref().and_then(|node| free.get_mut(node)) {
                     *free = free.without(service.listed.reserved);
                 }
@@ -45,6 +47,10 @@ impl Simulation {
             };
             if service.listed.reserved == Resources::NONE {
                 continue;
+            }
+            let unplaced = super::count(service.tasks_in(TaskState::Unplaced));
+            if let Some(outage) = service.outage.as_mut().filter(|_| factor == 1) {
+                outage.unplaced_under_load = outage.unplaced_under_load.max(unplaced);
             }
             service.listed.mode = ServiceMode::Replicated(usual * factor);
             let is_surplus = |slot: &Slot| matches!(slot, Slot::Replica(n) if *n > usual * factor);
