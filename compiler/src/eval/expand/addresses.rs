@@ -40,11 +40,12 @@ impl Evaluator<'_> {
                 self.duplicate_address(ip, first, *member, &mut reported);
             }
         }
-        self.duplicate_floating_ips(&groups, &all);
+        self.check_floating_ips(&groups, &all);
     }
 
-    /// Reports each floating IP that one of the `members` or an earlier group has, or whose VRRP ID is taken.
-    fn duplicate_floating_ips(&mut self, groups: &[DefRef], members: &[(IpAddr, Member)]) {
+    /// Reports each floating IP that one of the `members` or an earlier group has, whose VRRP ID
+    /// is taken, or whose group can become empty.
+    fn check_floating_ips(&mut self, groups: &[DefRef], members: &[(IpAddr, Member)]) {
         let program = self.program;
         let Some(field) = program.names.find("floating_ip") else {
             return;
@@ -61,6 +62,13 @@ impl Evaluator<'_> {
                 continue;
             };
             let (span, group) = (program.expr_span(def.module, expr), program.path_of(def));
+            self.group_count(def);
+            if self.state(def).min_count == Some(0) {
+                let message = format!(
+                    "{group} can shrink to no machine, but its floating IP needs one: let `count` begin at 1"
+                );
+                self.report.error(codes::REQUIRE_FAILED, span, message);
+            }
             let member = members.iter().find(|(other, _)| *other == ip);
             let member = member.and_then(|(_, member)| self.ip_location(*member));
             let IpAddr::V4(address) = ip else { continue };
