@@ -225,24 +225,23 @@ fn grouped(command: &clap::Command) -> String {
 fn position_of_file(arguments: &[OsString]) -> Option<usize> {
     // The values of options are neither a command nor its file.
     let is_value = |index: usize| {
-        ["--color", "--reason", "--file", "--params"]
-            .iter()
-            .any(|option| arguments[index - 1] == *option)
+        "--cluster --color --file --metadata --params --reason --secret --set --state-dir --via"
+            .split(' ')
+            .any(|option| arguments[index - 1] == option)
     };
     let mut positions = (1..arguments.len())
         .take_while(|index| arguments[*index] != "--")
         .filter(|index| {
             !is_value(*index) && !arguments[*index].as_encoded_bytes().starts_with(b"-")
         });
-    let at_command = positions.next()?;
-    let command = &arguments[at_command];
+    let command = &arguments[positions.next()?];
     // `workers.kit` may be a member, but it is no command of Docker.
     let is_file = |path: &Path| {
         is_kit(path) && (command == "docker" || path.exists() || path.components().count() > 1)
     };
     positions
         // Docker's own arguments may be `.kit` files.
-        .take_while(|index| command != "docker" || *index == at_command + 1)
+        .take(if command == "docker" { 1 } else { usize::MAX })
         .find(|index| is_file(arguments[*index].as_ref()))
         .filter(|_| FILE_FIRST.iter().any(|(name, _)| command == name))
 }
@@ -286,6 +285,7 @@ mod tests {
         let position =
             |line: &str| position_of_file(&Vec::from_iter(line.split(' ').map(OsString::from)));
         assert_eq!(position("kitc docker clustr.kit service ls"), Some(2));
+        assert_eq!(position("kitc docker --set a=1 b.kit node ls"), Some(4));
         assert_eq!(position("kitc docker config create app app.kit"), None);
     }
 

@@ -274,7 +274,10 @@ impl Operator {
         report.data_at_risk = view.data_risks();
         report.conditions.extend(view.services_without_node());
         report.check_facts();
-        if let Some(spec) = view.committed() {
+        // Simulated machines run no keepalived.
+        if let Some(spec) = view.committed()
+            && self.route() != crate::Route::Simulated
+        {
             report.check_floating_ips(spec);
         }
         if let Ok(swarm) = &view.swarm {

@@ -264,7 +264,7 @@ impl Comparison<'_> {
                 } else {
                     "replace machine"
                 };
-                format!("{replace}: its IP {ip} belongs to another member{keeps}")
+                format!("{replace}: its IP {ip} belongs to another member or group{keeps}")
             }
         };
         Some((Replace, why))
