@@ -11,7 +11,7 @@ use crate::report::Report;
 use crate::sources::Sources;
 
 /// Results of the tests of a file.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct TestRun {
     /// Diagnostics of the file. If there are errors, no test was run.
     pub findings: Findings,

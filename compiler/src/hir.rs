@@ -301,7 +301,7 @@ pub enum SymbolKind {
 }
 
 impl SymbolKind {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Param => "parameter",
             Self::Let => "constant",

@@ -8,7 +8,18 @@ use crate::source::Span;
 pub const MAX_DIAGNOSTICS: usize = 100;
 
 /// A stable code, such as `KIT1005`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    derive_more::Display,
+    derive_more::From,
+)]
 pub struct Code(pub &'static str);
 
 impl Code {
@@ -20,18 +31,6 @@ impl Code {
     /// Returns the documentation of a code of this crate (`KIT10xx`).
     pub fn info(self) -> Option<&'static CodeInfo> {
         CODES.iter().find(|info| info.code == self)
-    }
-}
-
-impl From<&'static str> for Code {
-    fn from(code: &'static str) -> Code {
-        Code(code)
-    }
-}
-
-impl std::fmt::Display for Code {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.0)
     }
 }
 

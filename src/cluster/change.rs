@@ -76,7 +76,7 @@ impl ConsentArgs {
 }
 
 // The options of a change that the controllers carry out.
-#[derive(Default, Args)]
+#[derive(Args)]
 pub(crate) struct ChangeArgs {
     #[command(flatten)]
     pub(crate) consent: ConsentArgs,
@@ -118,7 +118,7 @@ impl ChangeArgs {
         notices::warn_if_on_hold(operator, changed.now.value.paused.as_deref(), console).await?;
         if self.wait {
             console.flush()?;
-            let spec = operator.committed_spec(None).await?;
+            let spec = operator.committed_spec().await?;
             let time_limit = self
                 .timeout
                 .unwrap_or_else(|| spec.time_for_starts(TIMEOUT));

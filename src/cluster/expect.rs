@@ -1,6 +1,5 @@
 //! `--expect`: pins `apply` and `commit` to a reviewed plan.
 
-use std::fmt;
 use std::str::FromStr;
 
 use kit_graph::Graph;
@@ -24,7 +23,8 @@ const NEW: &str = "new";
 const DESTROYED: &str = "destroyed";
 
 /// Start and target of a plan, written as `START..TARGET`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{start}..{target}")]
 pub(crate) struct PlanId {
     /// First digits of the committed revision, [`NEW`] or [`DESTROYED`].
     start: String,
@@ -134,12 +134,6 @@ impl FromStr for PlanId {
             start: start.to_owned(),
             target: target.to_owned(),
         })
-    }
-}
-
-impl fmt::Display for PlanId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}..{}", self.start, self.target)
     }
 }
 

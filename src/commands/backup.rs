@@ -60,7 +60,7 @@ impl Backup {
         let operator = self.cluster.operator(console).await?;
         let mut recipients = self.recipient;
         if recipients.is_empty() {
-            let schedule = operator.committed_spec(None).await?.backup.clone();
+            let schedule = operator.committed_spec().await?.backup.clone();
             recipients = schedule.ok_or_else(no_recipient)?.recipients;
         }
         let backup = operator.take_backup(&recipients).await?;

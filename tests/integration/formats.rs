@@ -26,7 +26,8 @@ fn files() -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = entries
         .map(|entry| Path::new("tests/wrong").join(entry.file_name()))
         .filter(|path| path.extension().is_some_and(|end| end == "kit"))
-        // Large files add nothing here.
+        // Large files and long loops add nothing here.
+        .filter(|path| !path.ends_with("cluster-for-squared.kit"))
         .filter(|path| fs::metadata(root().join(path)).is_ok_and(|file| file.len() < 4096))
         .collect();
     files.sort();

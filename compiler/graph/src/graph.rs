@@ -221,20 +221,6 @@ impl Graph {
             .insert(PARAMETERS.to_owned(), Value::Map(parameters));
         self.sealed()
     }
-
-    /// Finds a group by name.
-    #[must_use]
-    pub fn group(&self, name: &str) -> Option<&Group> {
-        self.groups.iter().find(|group| group.name == name)
-    }
-
-    /// Finds a resource by address.
-    #[must_use]
-    pub fn resource(&self, address: &str) -> Option<&Resource> {
-        self.resources
-            .iter()
-            .find(|resource| resource.address == address)
-    }
 }
 
 impl Group {

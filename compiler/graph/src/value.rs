@@ -1,16 +1,29 @@
 //! Values in a graph.
 
 use std::fmt;
-use std::ops::{Deref, DerefMut};
 
+use derive_more::{Deref, DerefMut, IntoIterator};
 use litemap::LiteMap;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde::ser::{Serialize, Serializer};
 
 use crate::script::Script;
 
 /// Fields by name, in the order of their names.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    serde::Deserialize,
+    Deref,
+    DerefMut,
+    IntoIterator,
+)]
+#[into_iterator(owned, ref)]
 pub struct Properties(LiteMap<String, Value>);
 
 impl Properties {
@@ -27,41 +40,9 @@ impl Properties {
     }
 }
 
-impl Deref for Properties {
-    type Target = LiteMap<String, Value>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.0
-    }
-}
-
-impl DerefMut for Properties {
-    fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.0
-    }
-}
-
 impl FromIterator<(String, Value)> for Properties {
     fn from_iter<I: IntoIterator<Item = (String, Value)>>(fields: I) -> Self {
         Self(fields.into_iter().collect())
-    }
-}
-
-impl IntoIterator for Properties {
-    type Item = (String, Value);
-    type IntoIter = std::vec::IntoIter<(String, Value)>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.0.into_tuple_vec().into_iter()
-    }
-}
-
-impl<'a> IntoIterator for &'a Properties {
-    type Item = (&'a String, &'a Value);
-    type IntoIter = <&'a LiteMap<String, Value> as IntoIterator>::IntoIter;
-
-    fn into_iter(self) -> Self::IntoIter {
-        (&self.0).into_iter()
     }
 }
 
@@ -183,15 +164,6 @@ impl From<&str> for Value {
 
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        fn single<S: Serializer>(
-            out: S,
-            key: &str,
-            value: &impl Serialize,
-        ) -> Result<S::Ok, S::Error> {
-            let mut map = out.serialize_map(Some(1))?;
-            map.serialize_entry(key, value)?;
-            map.end()
-        }
         match self {
             Self::Null => out.serialize_unit(),
             Self::Bool(truth) => out.serialize_bool(*truth),
@@ -199,10 +171,10 @@ impl Serialize for Value {
             Self::String(text) => out.serialize_str(text),
             Self::List(items) => items.serialize(out),
             Self::Map(fields) => fields.serialize(out),
-            Self::Ref(address) => single(out, "$ref", address),
-            Self::Concat(parts) => single(out, "$concat", parts),
-            Self::Secret(name) => single(out, "$secret", name),
-            Self::Script(script) => single(out, "$script", script),
+            Self::Ref(address) => out.collect_map([("$ref", address)]),
+            Self::Concat(parts) => out.collect_map([("$concat", parts)]),
+            Self::Secret(name) => out.collect_map([("$secret", name)]),
+            Self::Script(script) => out.collect_map([("$script", script)]),
         }
     }
 }

@@ -18,7 +18,7 @@ pub const MAX_LOCK_BYTES: usize = 16 * 1024 * 1024;
 const VERSION: u64 = 1;
 
 /// SHA-256 hash of a module: `sha256:` and 64 hexadecimal digits.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 pub struct Pin(String);
 
 impl Pin {
@@ -40,12 +40,6 @@ impl Pin {
         let digits = text.strip_prefix(Self::PREFIX)?;
         let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         (digits.len() == 64 && digits.bytes().all(is_digit)).then(|| Pin(text.to_owned()))
-    }
-}
-
-impl fmt::Display for Pin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -9,21 +9,14 @@ pub(crate) fn kind(kind: SymbolKind) -> &'static str {
     match kind {
         SymbolKind::Param => "param",
         SymbolKind::Let | SymbolKind::Error => "let",
-        SymbolKind::Type => "type",
         SymbolKind::Fn => "fn",
-        SymbolKind::Resource => "resource",
-        SymbolKind::Group => "group",
-        SymbolKind::Member => "member",
-        SymbolKind::Component => "component",
-        SymbolKind::Output => "output",
         SymbolKind::ResourceType => "extern resource",
         SymbolKind::Role => "extern role",
         SymbolKind::Module => "use",
         SymbolKind::Variable => "for",
-        SymbolKind::Field | SymbolKind::BuiltInField => "field",
         SymbolKind::RuntimeField => "live",
         SymbolKind::Metadata => "metadata",
-        SymbolKind::Method => "method",
+        _ => kind.name(),
     }
 }
 

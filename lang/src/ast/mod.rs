@@ -65,12 +65,6 @@ impl Name {
     }
 }
 
-impl std::fmt::Display for Name {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.text())
-    }
-}
-
 /// Defines the types of nodes. In braces, `right: Expr[1]` defines the method `right`, which
 /// returns the second child of type `Expr`.
 macro_rules! ast_nodes {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kit_graph::Script;
 use kit_model::{Hook, HookRun};
-use kit_system::process::{Output, ScriptError, run_script};
+use kit_system::process::{ScriptError, run_script};
 use kit_system::root_cause;
 use reqwest::{Client, StatusCode, Url, redirect};
 use serde_json::Value;
@@ -83,7 +83,7 @@ async fn command(script: &Script, run: &HookRun) -> Result<String, HookError> {
     ];
     let mut variables = Vec::from(numbers.map(|(name, number)| (name, number.to_string())));
     variables.push(("KIT_GROUP", run.group.clone()));
-    run_script(script, "the command", &variables, Output::Value)
+    run_script(script, "the command", &variables)
         .await
         .map_err(HookError::Script)
 }

@@ -90,8 +90,9 @@ pub trait JoinHandler: Send + Sync {
     }
 }
 
-/// Reason why a connection was rejected.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
+/// Reason why a connection was rejected. As a `&str`, it is a stable code for the log.
+#[derive(Debug, Clone, PartialEq, Eq, Error, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Rejected {
     /// Docker has not written it yet, or this node is no manager.
     #[error("cannot read the certificate of this node: {0}")]
@@ -107,28 +108,15 @@ pub enum Rejected {
     TooSlow,
     /// The request is not JSON of a known form.
     #[error("invalid request: {0}")]
+    #[strum(serialize = "garbage")]
     Invalid(String),
     /// The client's address has used its share of connections.
     #[error("more than {MAX_PER_IP} open requests")]
+    #[strum(serialize = "too-many-connections")]
     TooMany,
     /// Addresses without a reserved place have used all shared connections.
     #[error("other machines have {MAX_OPEN} open connections")]
     Full,
-}
-
-impl Rejected {
-    /// Returns a stable code.
-    pub const fn code(&self) -> &'static str {
-        match self {
-            Self::NoCertificate(_) => "no-certificate",
-            Self::NoTls(_) => "no-tls",
-            Self::TooLarge => "too-large",
-            Self::TooSlow => "too-slow",
-            Self::Invalid(_) => "garbage",
-            Self::TooMany => "too-many-connections",
-            Self::Full => "full",
-        }
-    }
 }
 
 /// Serves requests on `listener` with the node's certificate in `certificates`. `handler` decides

@@ -51,7 +51,7 @@ impl JoinHandler for Recorder {
     }
 
     fn rejected(&self, _: IpAddr, why: Rejected) {
-        self.rejected.lock().unwrap().push(why.code());
+        self.rejected.lock().unwrap().push(why.into());
     }
 
     fn is_reserved(&self, from: IpAddr) -> bool {

@@ -135,7 +135,7 @@ pub struct MachineLogin {
 }
 
 /// Write-once tags of a machine or volume, set when it is created.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Hash)]
 pub struct OwnershipTags {
     pub uid: ClusterUid,
     /// Member or slot.
@@ -181,11 +181,10 @@ impl OwnershipTags {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Machine {
     /// Provider's ID.
     pub id: MachineId,
-    #[serde(rename = "marks")]
     pub ownership: OwnershipTags,
     pub state: MachineState,
     /// Private IP address, which it keeps until it is terminated.
@@ -235,19 +234,17 @@ impl MachineState {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Volume {
     /// Provider's ID.
     pub id: VolumeId,
-    #[serde(rename = "marks")]
     pub ownership: OwnershipTags,
     pub state: VolumeState,
     /// True if it has the write-once tag of a formed Swarm.
     pub formed: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum VolumeState {
     /// It is being created.
     Creating,
@@ -260,7 +257,7 @@ pub enum VolumeState {
 }
 
 /// Attachment of a volume.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Attachment {
     pub machine: MachineId,
     /// True if the machine can use it; false while it is being attached or detached.
@@ -268,14 +265,13 @@ pub struct Attachment {
 }
 
 /// Snapshot of a member's volume.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
     /// Provider's ID.
     pub id: SnapshotId,
     /// The volume, which may no longer exist.
     pub volume: VolumeId,
     /// Time of the data in it.
-    #[serde(rename = "at_wall_ms")]
     pub at: Timestamp,
     /// True if a volume can be created from it.
     pub complete: bool,
@@ -295,7 +291,7 @@ pub struct LiveResource {
 }
 
 /// Load balancer with its targets.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LoadBalancer {
     /// Provider's ID of the declared resource.
     pub id: ResourceId,

@@ -1,7 +1,6 @@
 //! Open operations and their phases, as the cluster state stores them.
 
 use std::collections::BTreeSet;
-use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -85,9 +84,10 @@ pub enum Phase {
 
 /// One operation for many slots of a group, so that thousands of workers need a few bytes. The
 /// batch of an update is a *wave*; a group has at most one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Deref)]
 #[serde(deny_unknown_fields)]
 pub struct Batch {
+    #[deref]
     pub operation: Operation,
     pub group: String,
     /// Ascending ranges of slots that include both ends.
@@ -155,14 +155,6 @@ impl Batch {
             .iter()
             .flat_map(|&(first, last)| first..=last)
             .map(|slot| Address::of_slot(&self.group, slot))
-    }
-}
-
-impl Deref for Batch {
-    type Target = Operation;
-
-    fn deref(&self) -> &Operation {
-        &self.operation
     }
 }
 

@@ -2,16 +2,20 @@
 
 use std::fmt;
 
+use derive_more::{From, Into};
 use serde::{Deserialize, Serialize};
 
-/// Memory and CPUs, as Docker's scheduler counts them.
+/// Memory and CPUs, as Docker's scheduler counts them. The cluster state stores them as a pair, in
+/// this order.
 ///
 /// ```
 /// let (node, task) = (kit_model::Resources::new(2, 4 << 30), kit_model::Resources::new(0, 1536 << 20));
 /// assert_eq!(node.room_for(task), 2);
 /// assert_eq!(node.without(task).to_string(), "2560MiB and 2 CPUs");
 /// ```
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, From, Into,
+)]
 #[serde(from = "(u64, u64)", into = "(u64, u64)")]
 pub struct Resources {
     /// Memory in bytes.
@@ -53,18 +57,6 @@ impl Resources {
         let room = by_memory.into_iter().chain(by_cpus).min();
         room.and_then(|room| room.try_into().ok())
             .unwrap_or(u32::MAX)
-    }
-}
-
-impl From<(u64, u64)> for Resources {
-    fn from((memory, nano_cpus): (u64, u64)) -> Self {
-        Self { memory, nano_cpus }
-    }
-}
-
-impl From<Resources> for (u64, u64) {
-    fn from(resources: Resources) -> Self {
-        (resources.memory, resources.nano_cpus)
     }
 }
 

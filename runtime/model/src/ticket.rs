@@ -140,12 +140,6 @@ impl CaDigest {
         pem.push_str("-----END CERTIFICATE-----\n");
         Self(in_base_36(Sha256::digest(pem).into()))
     }
-
-    /// Returns the digits.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
 }
 
 /// Data with which a new machine joins.
@@ -307,7 +301,7 @@ mod tests {
             GdNYWHGz";
         let der = STANDARD.decode(certificate).unwrap();
         assert_eq!(
-            CaDigest::of_der(&der).as_str(),
+            CaDigest::of_der(&der).0,
             "1pkh3uq6nh55qxiplpkg1vm7anxv8osv921fpbwct0ydp1i5or"
         );
         assert_eq!(in_base_36([0; 32]), "0".repeat(50));

@@ -28,13 +28,11 @@ use serde::{Deserialize, Serialize};
 /// let now = kit_model::Now::default();
 /// let elapsed = now.wall - now.boot;
 /// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Now {
     /// Time for leases and timeouts.
-    #[serde(rename = "boot_ms")]
     pub boot: BootInstant,
     /// Time for logs, and for records that must survive a reboot.
-    #[serde(rename = "wall_ms")]
     pub wall: Timestamp,
 }
 
@@ -196,19 +194,16 @@ mod tests {
     fn times_are_serialized_as_milliseconds() {
         #[derive(Debug, PartialEq, Serialize, Deserialize)]
         struct Times(
-            Now,
+            (BootInstant, Timestamp),
             #[serde(with = "serde_millis")] Duration,
             #[serde(with = "serde_millis::option")] Option<Duration>,
             #[serde(with = "serde_millis::option")] Option<Duration>,
         );
 
-        let now = Now {
-            boot: BootInstant::from_millis(1),
-            wall: Timestamp::from_millis(2),
-        };
+        let now = (BootInstant::from_millis(1), Timestamp::from_millis(2));
         let duration = Duration::from_millis(1_500);
         let times = Times(now, duration, Some(duration), None);
-        let json = r#"[{"boot_ms":1,"wall_ms":2},1500,1500,null]"#;
+        let json = r#"[[1,2],1500,1500,null]"#;
         assert_eq!(serde_json::to_string(&times).unwrap(), json);
         assert_eq!(serde_json::from_str::<Times>(json).unwrap(), times);
     }

@@ -115,14 +115,11 @@ impl World {
         let mut hasher = DefaultHasher::new();
         let timed = serde_json::to_value((&self.memory, &self.late)).expect("JSON");
         hash_ages(&timed, self.now.boot.as_millis(), &mut hasher);
-        let listed = (
-            &self.inventory.machines,
-            &self.inventory.volumes,
-            &self.swarm.nodes,
-            &self.state,
-        );
+        let listed = (&self.swarm.nodes, &self.state);
         serde_json::to_vec(&listed).expect("JSON").hash(&mut hasher);
         (
+            &self.inventory.machines,
+            &self.inventory.volumes,
             &self.booting,
             &self.broken,
             self.left,

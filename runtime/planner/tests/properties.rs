@@ -266,8 +266,9 @@ proptest! {
         let text = serde_json::to_string(&observed.0).expect("text");
         let read: ReconcileState = serde_json::from_str(&text).expect("a state");
         prop_assert_eq!(&read, &observed.0, "the reconcile state survives serialization");
+        let again = cluster.plan_after((read, observed.1.clone(), observed.2));
         let plan = cluster.plan_after(observed);
-        prop_assert_eq!(&plan, &cluster.plan(), "the same inputs give the same plan");
+        prop_assert_eq!(&plan, &again, "the same inputs give the same plan");
         let state = new_state(&cluster, &plan);
         prop_assert!(state.to_bytes().is_ok());
         prop_assert_ne!(plan.cluster_state.as_deref(), Some(&cluster.state), "an unchanged state is not written");

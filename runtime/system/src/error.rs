@@ -3,7 +3,6 @@
 use std::error::Error;
 use std::fmt::Display;
 use std::io;
-use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -54,16 +53,9 @@ pub struct OperatorError {
 pub type AnyError = Box<dyn Error + Send + Sync>;
 
 /// Source of an [`OperatorError`]. Clones share it, and it is compared as its message.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Deref)]
+#[deref(forward)]
 struct Source(Arc<dyn Error + Send + Sync>);
-
-impl Deref for Source {
-    type Target = dyn Error + Send + Sync;
-
-    fn deref(&self) -> &Self::Target {
-        &*self.0
-    }
-}
 
 impl PartialEq for Source {
     fn eq(&self, other: &Self) -> bool {

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{fmt, io};
 
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
@@ -30,7 +30,7 @@ static VERSION_MARK: &str = concat!("[kitc for machines ", env!("CARGO_PKG_VERSI
 const FILE_PREFIX: &str = "kitc-linux-";
 
 /// Architecture of a machine or a program, as Debian and Docker name it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub struct Architecture(String);
 
 impl Architecture {
@@ -66,12 +66,6 @@ impl Architecture {
             [183, 0] => Some(Self::from_name("arm64")),
             _ => None,
         }
-    }
-}
-
-impl fmt::Display for Architecture {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
     }
 }
 

@@ -26,6 +26,3 @@ pub const FOLDS_QUERY: &str = include_str!("../../queries/folds.scm");
 
 /// Indentation for nvim-treesitter.
 pub const INDENTS_QUERY: &str = include_str!("../../queries/indents.scm");
-
-/// Node types as JSON.
-pub const NODE_TYPES: &str = include_str!("../../src/node-types.json");

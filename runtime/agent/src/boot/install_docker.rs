@@ -1,7 +1,7 @@
 //! Installation of Docker, by one rule on all machines with systemd: after `setup`, Kit installs
 //! what is missing.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use kit_system::file_lock::FileLock;
 use kit_system::process::output_of;
@@ -29,7 +29,7 @@ impl Machine<'_> {
         shell
             .args(["-c", SCRIPT, "sh", &has_engine.to_string(), &version])
             .envs(setup::environment());
-        match output_of(shell, Stdio::null()).await {
+        match output_of(shell).await {
             Ok(packages) if packages.is_empty() => {}
             Ok(packages) => {
                 let packages = String::from_utf8_lossy(&packages);

@@ -7,7 +7,7 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use kit_model::{FloatingIpFacts, FloatingIpFault};
@@ -140,7 +140,7 @@ impl Keepalived {
         if program().is_none() {
             let mut shell = Command::new("sh");
             shell.args(["-c", INSTALL]).envs(self.environment.clone());
-            let installed = output_of(shell, Stdio::null()).await;
+            let installed = output_of(shell).await;
             // The order may have changed during that time.
             return match (installed, program()) {
                 (_, Some(_)) => Ok(()),

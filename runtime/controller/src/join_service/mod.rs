@@ -273,7 +273,7 @@ impl JoinHandler for JoinQueue {
 
     fn rejected(&self, from: IpAddr, why: Rejected) {
         self.service
-            .log_refusal(None, from, why.code(), &why.to_string());
+            .log_refusal(None, from, (&why).into(), &why.to_string());
     }
 
     /// Kit repairs a stateful member that stops reporting, and needs its managers most. Workers are

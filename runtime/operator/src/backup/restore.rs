@@ -230,7 +230,7 @@ impl Operator {
         origin: &BackupOrigin,
         progress: &dyn Progress,
     ) -> Result<Vec<Address>> {
-        let spec = self.committed_spec(None).await?;
+        let spec = self.committed_spec().await?;
         let mut poller = self.poller(RECONNECT_TIMEOUT);
         let (inventory, swarm, outside) = loop {
             let inventory = self.list(&origin.uid, Some(&spec)).await?;

@@ -68,8 +68,8 @@ impl Operator {
     ///
     /// # Errors
     /// If no manager answers, or the revision cannot be read.
-    pub async fn committed_spec(&self, spec: Option<&Spec>) -> Result<Arc<Spec>> {
-        Ok(self.committed(spec).await?.1.spec)
+    pub async fn committed_spec(&self) -> Result<Arc<Spec>> {
+        Ok(self.committed(None).await?.1.spec)
     }
 
     /// Stores the committed revision again if its copy in the Swarm is damaged.

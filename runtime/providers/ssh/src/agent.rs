@@ -7,7 +7,6 @@ use std::io::{self, BufRead, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use kit_agent::{BootPaths, HOST_RECORD, Installation};
@@ -199,7 +198,7 @@ impl Agent<'_> {
             "HOME",
             std::env::home_dir().unwrap_or_else(|| "/root".into()),
         );
-        match timeout(POWER_TIMEOUT, output_of(command, Stdio::null())).await {
+        match timeout(POWER_TIMEOUT, output_of(command)).await {
             Ok(result) => result.map(drop).map_err(AgentError::PowerFailed),
             Err(_) => Err(AgentError::PowerTimeout(POWER_TIMEOUT)),
         }

@@ -2,7 +2,6 @@
 //! Each manager has a copy, so that it needs no quorum.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::IpAddr;
 
 use kit_model::{Address, ClusterUid};
@@ -49,7 +48,7 @@ pub(super) struct HostEntry {
 
 /// Public SSH key as `TYPE BASE64`. It cannot contain options or a second line, because a host may
 /// report anything.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String")]
 pub(super) struct PublicKey(String);
 
@@ -67,12 +66,6 @@ impl TryFrom<String> for PublicKey {
             }
             _ => Err("expected a public SSH key"),
         }
-    }
-}
-
-impl fmt::Display for PublicKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

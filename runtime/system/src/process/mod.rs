@@ -9,7 +9,7 @@ use std::process::{Command, ExitStatus, Stdio};
 
 pub use error_output::{ErrorOutput, LastLine};
 pub use root_command::{Input, RootCommand};
-pub use script::{Output, ProcessGroup, ScriptError, run_script, run_script_with_secrets};
+pub use script::{ProcessGroup, ScriptError, run_script, run_script_with_secrets};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
@@ -43,8 +43,8 @@ pub enum ProcessError {
 ///
 /// # Errors
 /// If it cannot be run, or fails.
-pub async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, ProcessError> {
-    output_within(MAX_FILE_BYTES, command, input).await
+pub async fn output_of(command: Command) -> Result<Vec<u8>, ProcessError> {
+    output_within(MAX_FILE_BYTES, command, Stdio::null()).await
 }
 
 /// Returns a standard input with these bytes. They are never written to a disk.

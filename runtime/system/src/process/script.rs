@@ -40,7 +40,7 @@ impl Drop for ProcessGroup {
 
 /// Use of a script's standard output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Output {
+enum Output {
     /// It is the script's result, and must not be empty.
     Value,
     /// Only the exit code counts.
@@ -79,9 +79,8 @@ pub async fn run_script(
     script: &Script,
     name: &'static str,
     variables: &[(&str, String)],
-    output_use: Output,
 ) -> Result<String, ScriptError> {
-    run(script, name, variables, &Secrets::default(), output_use).await
+    run(script, name, variables, &Secrets::default(), Output::Value).await
 }
 
 /// Runs a script that may read secrets, and ignores its output. The shell reads the secrets from a

@@ -1,7 +1,6 @@
 //! Logins at several addresses at once.
 
 use std::collections::BTreeMap;
-use std::process::Stdio;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -22,7 +21,7 @@ pub async fn working_login(logins: Vec<SshLogin>) -> Result<SshLogin, SshError> 
     let attempts = logins.into_iter().map(|login| async move {
         let mut ssh = login.batch_command(&[]);
         ssh.arg("true");
-        output_of(ssh, Stdio::null()).await.map(|_| login)
+        output_of(ssh).await.map(|_| login)
     });
     first_success(attempts).await.map_err(|errors| {
         errors

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use itertools::Itertools as _;
 
@@ -43,7 +43,7 @@ impl SshSettings {
     pub async fn of(host: &str) -> Result<Self, ProcessError> {
         let mut ssh = Command::new(ssh_program());
         ssh.args(["-G", "--", host]);
-        let output = output_of(ssh, Stdio::null()).await?;
+        let output = output_of(ssh).await?;
         Ok(Self(String::from_utf8_lossy(&output).into_owned()))
     }
 

@@ -550,7 +550,7 @@ mod tests {
             let mut ssh = Command::new(far.path().join("ssh"));
             ssh.args(tunnel.login().batch_command(&[]).get_args());
             ssh.arg(RootCommand::read_file(&path).shell_line()?);
-            Ok::<_, SshError>(output_of(ssh, Stdio::null()).await?)
+            Ok::<_, SshError>(output_of(ssh).await?)
         };
         assert_eq!(read("events").await.unwrap(), b"a\nb");
         assert_eq!(read("nothing").await.unwrap(), b"");
