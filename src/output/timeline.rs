@@ -152,23 +152,23 @@ impl<'a> Page<'a> {
                 }
                 None => writeln!(out, "{address} has not recovered.")?,
                 Some(ready_at) => {
-                    let kept = [
+                    let same_parts = [
                         (recovery.same_ip, "the same IP"),
                         (recovery.same_volume, "the same volume"),
                         (recovery.same_node, "the same node"),
                     ]
                     .into_iter()
-                    .filter_map(|(is_same, what)| is_same.then_some(what))
+                    .filter_map(|(holds, what)| holds.then_some(what))
                     .join(", ");
                     let machine = if recovery.other_machine {
                         "a new machine"
                     } else {
                         "the same machine"
                     };
-                    let with = if kept.is_empty() { "" } else { " with " };
+                    let with = if same_parts.is_empty() { "" } else { " with " };
                     writeln!(
                         out,
-                        "{address} recovered in {}: {machine}{with}{kept}.",
+                        "{address} recovered in {}: {machine}{with}{same_parts}.",
                         span(ready_at - recovery.faulted_at)
                     )?;
                 }
