@@ -274,7 +274,9 @@ impl<'s> PlanInput<'s> {
         };
         let is_unsent = match state.operations.get(address) {
             Some(operation) => {
-                operation.kind == OperationKind::Create && operation.request_hash.is_none()
+                operation.kind == OperationKind::Create
+                    && operation.request_hash.is_none()
+                    && operation.pending_termination.is_empty()
             }
             None => state.batch_of(address).is_none(),
         };

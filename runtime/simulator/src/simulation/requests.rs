@@ -464,22 +464,22 @@ impl Simulation {
         if let Some((token, request)) = token_of(action) {
             self.history.tokens.entry(token.clone()).or_insert(request);
         }
-        let is_removed = |spec: &Arc<Spec>| !spec.contains(&sent.call.address);
+        let address = &sent.call.address;
+        let is_removed = |spec: &Arc<Spec>| !spec.contains(address);
         let has_ended = match action {
             Action::TerminateMachine { .. } => true,
             // Its machine may have ended by itself.
-            Action::RemoveNode { .. } => {
-                let mut live = self.cloud.live_machines_at(&sent.call.address);
-                live.next().is_none()
-            }
+            Action::RemoveNode { .. } => self.cloud.live_machines_at(address).next().is_none(),
             _ => false,
         };
         if has_ended && self.history.spec().is_some_and(is_removed) {
-            self.history.created.remove(&sent.call.address);
+            self.history.created.remove(address);
+            // A removal is no failure.
+            self.history.creations.remove(address);
         }
         match action {
             Action::CreateMachine(request) => {
-                let (address, generation) = (&request.address, request.generation);
+                let generation = request.generation;
                 self.history.created.insert(address.clone());
                 if matches!(sent.call.authority, Authority::Lease(_)) {
                     let token = self
@@ -501,24 +501,19 @@ impl Simulation {
             }
             Action::RebootMachine { .. } => {
                 // The power command of a host names no machine.
-                let generations = self
-                    .cloud
-                    .machines_at(&sent.call.address)
-                    .map(|machine| machine.ownership.generation);
-                self.history
-                    .rebooted
-                    .extend(generations.map(|generation| (sent.call.address.clone(), generation)));
+                for machine in self.cloud.machines_at(address) {
+                    self.history
+                        .rebooted
+                        .insert((address.clone(), machine.ownership.generation));
+                }
             }
             Action::TerminateMachine { machine } => {
                 // A machine that was healthy has no creation any more.
-                if let Some(ownership) = self
-                    .cloud
-                    .machine(machine)
-                    .map(|machine| &machine.ownership)
-                    && let Some(creations) = self.history.creations.get_mut(&ownership.address)
+                if let Some(machine) = self.cloud.machine(machine)
+                    && let Some(creations) = self.history.creations.get_mut(address)
                     && let Some(creation) = creations
                         .iter_mut()
-                        .find(|it| it.generation == ownership.generation)
+                        .find(|it| it.generation == machine.ownership.generation)
                 {
                     creation.failed = true;
                 }
