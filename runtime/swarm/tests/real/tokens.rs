@@ -20,6 +20,8 @@ async fn tokens_rotate_by_role_and_contain_ca_digest() {
     let [digest] = pin.ca.as_slice() else {
         panic!("{pin:?}")
     };
+    let digest = serde_json::to_value(digest).unwrap();
+    let prefix = format!("SWMTKN-1-{}-", digest.as_str().unwrap());
     let tokens = async || {
         let of = async |role| {
             one.engine()
@@ -33,10 +35,7 @@ async fn tokens_rotate_by_role_and_contain_ca_digest() {
     };
     let before = tokens().await;
     for token in &before {
-        assert!(
-            token.starts_with(&format!("SWMTKN-1-{}-", digest.as_str())),
-            "the token has another digest"
-        );
+        assert!(token.starts_with(&prefix), "the token has another digest");
     }
     let nodes = async || {
         let seen = one.nodes().await.unwrap();
