@@ -4,10 +4,7 @@
 
 mod expressions;
 
-use std::hash::Hasher as _;
-
-use rowan::{GreenNode, GreenNodeData, GreenToken, GreenTokenData, NodeOrToken};
-use rustc_hash::FxHasher;
+use rowan::{Checkpoint, GreenNode, GreenNodeBuilder};
 
 use crate::diagnostic::MAX_DIAGNOSTICS;
 use crate::diagnostics::token_end;
@@ -129,7 +126,7 @@ pub(crate) struct TreeBuilder<'text> {
     text: &'text str,
     /// The text of the tokens. It differs only in comments.
     original: &'text str,
-    green: GreenBuilder,
+    green: GreenNodeBuilder<'static>,
     /// The end of the text that is in the tree.
     at: usize,
     frames: Vec<Frame>,
@@ -188,7 +185,7 @@ impl<'text> TreeBuilder<'text> {
             }
             Part::Literal | Part::MultilineString => {
                 self.operand_begins();
-                self.green.start_node(SyntaxKind::LITERAL_EXPR);
+                self.green.start_node(SyntaxKind::LITERAL_EXPR.into());
             }
             Part::Token(_) | Part::Name | Part::Value => {}
             Part::Expr => {
@@ -214,9 +211,9 @@ impl<'text> TreeBuilder<'text> {
             }
             Part::Suffix(outer, inner) => {
                 let operand = self.operand().unwrap_or(self.green.checkpoint());
-                self.green.start_node_at(operand, outer);
+                self.green.start_node_at(operand, outer.into());
                 if let Some(inner) = inner {
-                    self.green.start_node(inner);
+                    self.green.start_node(inner.into());
                 }
                 self.push(FrameKind::Suffix(inner.is_some()), start);
             }
@@ -224,7 +221,7 @@ impl<'text> TreeBuilder<'text> {
                 let condition = self.pending_if.take();
                 if let Some(condition) = &condition {
                     self.green
-                        .start_node_at(condition.checkpoint, SyntaxKind::IF);
+                        .start_node_at(condition.checkpoint, SyntaxKind::IF.into());
                 } else if !self.parent_is(SyntaxKind::FOR) {
                     self.report(
                         Problem::Unexpected(ErrorContext::AfterItem),
@@ -232,7 +229,7 @@ impl<'text> TreeBuilder<'text> {
                         start + 1,
                     );
                 }
-                self.green.start_node(SyntaxKind::ELEMENT_BLOCK);
+                self.green.start_node(SyntaxKind::ELEMENT_BLOCK.into());
                 self.push(FrameKind::ElementBlock(condition.is_some()), start);
             }
             Part::Missing(expected) => self.missing(expected),
@@ -252,7 +249,7 @@ impl<'text> TreeBuilder<'text> {
                 self.is_unbalanced = true;
             }
             Part::Unexpected(_) => {
-                self.green.start_node(SyntaxKind::ERROR);
+                self.green.start_node(SyntaxKind::ERROR.into());
                 self.push(FrameKind::Unexpected, start);
             }
         }
@@ -455,7 +452,7 @@ impl<'text> TreeBuilder<'text> {
         if end <= self.at {
             return;
         }
-        self.green.token(kind, &self.original[self.at..end]);
+        self.green.token(kind.into(), &self.original[self.at..end]);
         match kind {
             SyntaxKind::NEWLINE => {
                 self.line = Line {
@@ -538,12 +535,12 @@ impl<'text> TreeBuilder<'text> {
                 start, is_union, ..
             }) if kind == PIPE => {
                 if !std::mem::replace(is_union, true) {
-                    self.green.start_node_at(*start, UNION_TYPE);
+                    self.green.start_node_at(*start, UNION_TYPE.into());
                 }
                 self.token(kind, end);
             }
             Some(FrameKind::Type { atom, .. }) if kind == QUESTION => {
-                self.green.start_node_at(*atom, OPTIONAL_TYPE);
+                self.green.start_node_at(*atom, OPTIONAL_TYPE.into());
                 self.token(kind, end);
                 self.green.finish_node();
                 self.raise(self.height() + 1);
@@ -590,10 +587,10 @@ impl<'text> TreeBuilder<'text> {
 
     fn plain_value(&mut self, end: usize) {
         if !self.text[self.at..].starts_with('"') {
-            self.green.start_node(SyntaxKind::LITERAL_EXPR);
+            self.green.start_node(SyntaxKind::LITERAL_EXPR.into());
             return self.literal(end);
         }
-        self.green.start_node(SyntaxKind::STRING);
+        self.green.start_node(SyntaxKind::STRING.into());
         self.token(SyntaxKind::QUOTE, self.at + 1);
         self.token(SyntaxKind::STRING_TEXT, end - 1);
         self.token(SyntaxKind::QUOTE, end);
@@ -631,7 +628,7 @@ impl<'text> TreeBuilder<'text> {
             // A declaration.
             (self.is_unbalanced, self.misaligned) = (false, None);
         }
-        self.green.start_node(kind);
+        self.green.start_node(kind.into());
         self.push(FrameKind::Node(kind), start);
     }
 
@@ -673,13 +670,13 @@ impl<'text> TreeBuilder<'text> {
 
 /// The tree of a text that is refused as a whole: tokens without structure.
 pub(crate) fn unparsed(text: &str, problem: Problem, at: usize) -> (GreenNode, SyntaxErrors) {
-    let mut green = GreenBuilder::default();
-    green.start_node(SyntaxKind::FILE);
-    green.start_node(SyntaxKind::ERROR);
+    let mut green = GreenNodeBuilder::new();
+    green.start_node(SyntaxKind::FILE.into());
+    green.start_node(SyntaxKind::ERROR.into());
     let mut start = 0;
     while start < text.len() {
         let (kind, length) = plain_token::first(&text[start..]);
-        green.token(kind, &text[start..start + length]);
+        green.token(kind.into(), &text[start..start + length]);
         start += length;
     }
     green.finish_node();
@@ -687,105 +684,4 @@ pub(crate) fn unparsed(text: &str, problem: Problem, at: usize) -> (GreenNode, S
     let mut errors = SyntaxErrors::default();
     errors.push(problem, at, token_end(text, at));
     (green.finish(), errors)
-}
-
-/// The number of recent tokens, and of recent nodes, that are kept, so that equal ones share their
-/// memory.
-const RECENT: usize = 1024;
-
-/// A place at which a node can be started later.
-#[derive(Clone, Copy)]
-struct Checkpoint(usize);
-
-/// A tree whose nodes are started and finished in the order of the text.
-///
-/// Unlike `rowan::GreenNodeBuilder`, it remembers only recent tokens and nodes, which is faster,
-/// and shares nodes of any size. The members of a large group repeat most of their fields.
-struct GreenBuilder {
-    /// Open nodes, each with the place of its first child.
-    parents: Vec<(rowan::SyntaxKind, Checkpoint)>,
-    /// Children of all open nodes.
-    children: Vec<NodeOrToken<GreenNode, GreenToken>>,
-    /// Recent tokens, by the hash of their text.
-    tokens: Vec<Option<GreenToken>>,
-    /// Recent nodes, by the hash of their children's addresses.
-    nodes: Vec<Option<GreenNode>>,
-}
-
-impl Default for GreenBuilder {
-    fn default() -> Self {
-        Self {
-            parents: Vec::new(),
-            children: Vec::new(),
-            tokens: vec![None; RECENT],
-            nodes: vec![None; RECENT],
-        }
-    }
-}
-
-impl GreenBuilder {
-    fn token(&mut self, kind: SyntaxKind, text: &str) {
-        let kind = kind.into();
-        let recent = &mut self.tokens[slot(kind, text.bytes().map(usize::from))];
-        let token = match recent {
-            // Most tokens are so short that a call of `memcmp` would be slower.
-            Some(token) if token.kind() == kind && token.text().bytes().eq(text.bytes()) => token,
-            _ => recent.insert(GreenToken::new(kind, text)),
-        };
-        self.children.push(token.clone().into());
-    }
-
-    fn checkpoint(&self) -> Checkpoint {
-        Checkpoint(self.children.len())
-    }
-
-    fn start_node(&mut self, kind: SyntaxKind) {
-        self.start_node_at(self.checkpoint(), kind);
-    }
-
-    /// Starts a node that contains everything after `checkpoint`, which must be in the current
-    /// node.
-    fn start_node_at(&mut self, checkpoint: Checkpoint, kind: SyntaxKind) {
-        self.parents.push((kind.into(), checkpoint));
-    }
-
-    fn finish_node(&mut self) {
-        let Some((kind, Checkpoint(first))) = self.parents.pop() else {
-            unreachable!("a node is open")
-        };
-        let addresses = self.children[first..].iter().map(|child| match child {
-            NodeOrToken::Node(node) => address(NodeOrToken::Node(node)),
-            NodeOrToken::Token(token) => address(NodeOrToken::Token(token)),
-        });
-        let recent = &mut self.nodes[slot(kind, addresses.clone())];
-        let node = match recent {
-            Some(node) if node.kind() == kind && node.children().map(address).eq(addresses) => node,
-            _ => recent.insert(GreenNode::new(kind, self.children.drain(first..))),
-        };
-        self.children.truncate(first);
-        self.children.push(node.clone().into());
-    }
-
-    /// Returns the root, which must be finished.
-    fn finish(mut self) -> GreenNode {
-        match self.children.pop() {
-            Some(NodeOrToken::Node(root)) if self.children.is_empty() => root,
-            _ => unreachable!("the tree has one root"),
-        }
-    }
-}
-
-fn slot(kind: rowan::SyntaxKind, parts: impl Iterator<Item = usize>) -> usize {
-    let mut hasher = FxHasher::default();
-    hasher.write_u16(kind.0);
-    parts.for_each(|part| hasher.write_usize(part));
-    hasher.finish() as usize % RECENT
-}
-
-/// The identity of a child.
-fn address(child: NodeOrToken<&GreenNodeData, &GreenTokenData>) -> usize {
-    match child {
-        NodeOrToken::Node(node) => std::ptr::from_ref(node).addr(),
-        NodeOrToken::Token(token) => std::ptr::from_ref(token).addr(),
-    }
 }

@@ -57,7 +57,7 @@ impl TreeBuilder<'_> {
         match kind {
             SyntaxKind::MINUS | SyntaxKind::BANG if expects_operand => {
                 let checkpoint = self.green.checkpoint();
-                self.green.start_node(SyntaxKind::UNARY_EXPR);
+                self.green.start_node(SyntaxKind::UNARY_EXPR.into());
                 self.push_operator(OperatorKind::Prefix, checkpoint, 0, start);
             }
             SyntaxKind::IF_KW if expects_operand => {
@@ -68,7 +68,8 @@ impl TreeBuilder<'_> {
             SyntaxKind::ELSE_KW => self.otherwise(start),
             SyntaxKind::DOT => {
                 if let Some(operand) = self.operand() {
-                    self.green.start_node_at(operand, SyntaxKind::FIELD_EXPR);
+                    self.green
+                        .start_node_at(operand, SyntaxKind::FIELD_EXPR.into());
                 }
                 if let Some(expr) = self.expr() {
                     expr.after_dot = true;
@@ -140,7 +141,8 @@ impl TreeBuilder<'_> {
         }
         if let Some(operand) = self.operand() {
             let height = self.height();
-            self.green.start_node_at(operand, SyntaxKind::BINARY_EXPR);
+            self.green
+                .start_node_at(operand, SyntaxKind::BINARY_EXPR.into());
             self.push_operator(OperatorKind::Binary(precedence), operand, height, start);
         }
     }
@@ -157,7 +159,7 @@ impl TreeBuilder<'_> {
         match operator.kind {
             OperatorKind::Condition => {
                 self.green
-                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR);
+                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR.into());
                 self.expected(Expected::Then);
             }
             OperatorKind::Then => self.expected(Expected::Else),
@@ -205,7 +207,7 @@ impl TreeBuilder<'_> {
                 operator.kind = OperatorKind::Then;
                 operator.left_height = height;
                 self.green
-                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR);
+                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR.into());
             }
         } else {
             self.reduce_all();
@@ -288,7 +290,7 @@ impl TreeBuilder<'_> {
     pub(super) fn resolve_pending_if(&mut self) {
         if let Some(condition) = self.pending_if.take() {
             self.green
-                .start_node_at(condition.checkpoint, SyntaxKind::IF_EXPR);
+                .start_node_at(condition.checkpoint, SyntaxKind::IF_EXPR.into());
             self.green.finish_node();
             self.expected(Expected::Then);
         }
