@@ -23,7 +23,7 @@ pub use self::services::{AffectedService, ServiceForecast};
 use crate::data::{DataEffect, DataFate, DataView};
 use crate::observed::{ObservedState, Specs};
 use crate::outdated::Outdated;
-use crate::placement::{could_swap_nodes, may_stay, needs_pin};
+use crate::placement::{could_swap_nodes, may_stay, needs_manager_on, needs_pin};
 use crate::plan::{held_updates, is_former, wanted_availability, wanted_labels};
 
 /// Number of items in one line of text. JSON has all.
@@ -97,12 +97,18 @@ pub fn forecast(
         specs,
     };
     let (mut forecast, mut leaving) = (Forecast::default(), BTreeSet::new());
-    let mut stops_voter = false;
-    for (address, node) in view.nodes() {
+    let ends = |address, node| {
         let machine = view.machine_of(node);
-        let ends = !spec.contains(address)
-            || machine.is_some_and(|machine| will_end(machine, view.observed, state));
-        stops_voter |= ends && node.may_vote();
+        !spec.contains(address)
+            || machine.is_some_and(|machine| will_end(machine, view.observed, state))
+    };
+    let stops_voter = view
+        .nodes()
+        .any(|(address, node)| node.may_vote() && ends(address, node));
+    for (address, node) in view.nodes() {
+        let (machine, ends) = (view.machine_of(node), ends(address, node));
+        // A promoted worker is demoted before the leader stops, and any voter may lead by then.
+        let is_demoted = stops_voter && !spec.managers().contains(address);
         if machine.is_some_and(|machine| machine.state == MachineState::ShuttingDown) {
             continue;
         }
@@ -120,8 +126,9 @@ pub fn forecast(
             });
             let swaps = service
                 .is_some_and(|service| service.has_task_on(&node.id) && could_swap_nodes(service));
-            if can_move && drain.is_some_and(|drain| swaps || drain.moving.contains(&effect.owner))
-            {
+            let moves = drain.is_some_and(|drain| swaps || drain.moving.contains(&effect.owner));
+            let needs_vote = service.is_some_and(|service| needs_manager_on(service, node));
+            if (can_move && moves) || (is_demoted && needs_vote) {
                 effect.fate = effect.fate.min(DataFate::LeftBehind);
             }
             let is_evicted = service.is_some_and(|service| {

@@ -27,16 +27,24 @@ pub(crate) fn may_stay(service: &SwarmService, node: &Node, spec: &Spec) -> bool
 
 /// True if `service` needs a worker, and `node` is a demoted manager that gets its vote back.
 pub(crate) fn ends_with_promotion(service: &SwarmService, node: &Node, spec: &Spec) -> bool {
-    let needs_worker = |constraint: Constraint<'_>| {
-        constraint.attribute().as_deref() == Some("node.role")
-            && !constraint.allows_value("manager")
-    };
     !node.may_vote()
         && node
             .address
             .iter()
             .any(|address| spec.managers().contains(address))
-        && service.constraints().any(needs_worker)
+        && excludes_role(service, "manager")
+}
+
+/// True if the demotion of `node` takes a task of `service` away from its data.
+pub(crate) fn needs_manager_on(service: &SwarmService, node: &Node) -> bool {
+    runs_with_data_on(service, node) && excludes_role(service, "worker")
+}
+
+/// True if a constraint keeps `service` off the nodes with this value of `node.role`.
+fn excludes_role(service: &SwarmService, role: &str) -> bool {
+    service.constraints().any(|constraint| {
+        constraint.attribute().as_deref() == Some("node.role") && !constraint.allows_value(role)
+    })
 }
 
 /// Returns a constraint that a new node at `address` does not meet. Attributes that only the node

@@ -280,6 +280,19 @@ fn second_drain_could_swap_the_volumes_of_two_slots() {
 }
 
 #[test]
+fn demotion_of_a_promoted_worker_needs_consent_for_its_data() {
+    let loses_data = |replaced: &str| {
+        let cluster = cluster(&format!(
+            "node workers.1 promoted; swarm-service db 1 volume=db running@workers.1 on-managers; approve replace {replaced}"
+        ));
+        let lines = lines_of(&cluster, None);
+        lines.iter().any(|line| line.starts_with("Data: db LOSES"))
+    };
+    assert!(loses_data("managers.m1"));
+    assert!(!loses_data("workers.2"));
+}
+
+#[test]
 fn forecast_names_the_refusal_of_the_gate() {
     let waits = |lines: &str| lines_of(&cluster(&format!("{UPDATE}; {lines}")), None);
     assert_eq!(

@@ -155,16 +155,21 @@ impl<'s> Planner<'s> {
         let is_protected =
             !service.data.is_empty() && !input.state.guard.may_lose_data_of(&service.name);
         // A member was removed while its node was down, or no longer fits.
-        let never_returns = |member: &&Address| match input.swarm.node(&pin.nodes[*member]) {
-            None => !input.spec.contains(member),
-            Some(node) => {
+        let never_returning = pin.nodes.iter().find_map(|(key, id)| {
+            let Some(node) = input.swarm.node(id) else {
+                return pin
+                    .members()
+                    .find(|member| *member == key && !input.spec.contains(member));
+            };
+            // The pin names the node of a slot by its ID.
+            node.address.as_ref().filter(|member| {
                 input.spec.contains(member)
-                    && !service.has_task_on(&node.id)
+                    && !service.has_task_on(id)
                     && input.state.intent(member).is_none()
                     && input.data().moves_away(service, node)
-            }
-        };
-        if let Some(member) = pin.members().filter(|_| is_protected).find(never_returns) {
+            })
+        });
+        if let Some(member) = never_returning.filter(|_| is_protected) {
             let owners = vec![service.name.clone()];
             return self.wait(Some(member), Condition::DataAtRisk { owners });
         }

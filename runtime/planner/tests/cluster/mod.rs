@@ -438,7 +438,12 @@ impl TestCluster {
                         generation: Generation(4),
                     };
                     let pin = service.pin.get_or_insert(empty);
-                    pin.nodes.insert(value.into(), node());
+                    // As in `pin_in_place`: a slot can have two nodes.
+                    let key = match Address::from(value).slot() {
+                        Some(_) => node().as_str().into(),
+                        None => value.into(),
+                    };
+                    pin.nodes.insert(key, node());
                     pin.max_per_node = (pin.nodes.len() > 1).then_some(1);
                     self.state.guard.pinning = true;
                 }
@@ -452,6 +457,11 @@ impl TestCluster {
                     let workers = self.swarm.nodes.iter().filter(|node| !node.may_vote());
                     service.eligible = Some(workers.map(|node| node.id.clone()).collect());
                     service.constraints.push("node.role==worker".to_owned());
+                }
+                "on-managers" => {
+                    let managers = self.swarm.nodes.iter().filter(|node| node.may_vote());
+                    service.eligible = Some(managers.map(|node| node.id.clone()).collect());
+                    service.constraints.push("node.role==manager".to_owned());
                 }
                 "stale" => service.has_stale_task = true,
                 "per-node" => service.max_per_node = value.parse().ok(),

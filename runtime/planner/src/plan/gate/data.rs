@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use kit_model::{Availability, Condition, Machine, MachineState, Node, NodeState, Role};
 
 use crate::data::{DataEffect, DataFate, DataView};
-use crate::plan::gate::{Cause, Disruption, Harm};
+use crate::placement::needs_manager_on;
+use crate::plan::gate::{Cause, Disruption, Harm, refuse};
 use crate::plan::{MemberContext, PlanInput, Planner, StepResult};
 
 impl<'s> PlanInput<'s> {
@@ -38,11 +39,16 @@ impl<'s> PlanInput<'s> {
             return Ok(());
         }
         let owners = Vec::from_iter(self.without_consent(self.data().effects(node, ends)));
-        if owners.is_empty() {
-            Ok(())
-        } else {
-            Err(Condition::DataAtRisk { owners })
-        }
+        check_none_at_risk(owners)
+    }
+
+    /// Checks that no task has to leave its data if `node` becomes a worker.
+    fn check_demotion(&'s self, node: &Node) -> StepResult {
+        let services = self.services()?.iter().map(|health| health.service);
+        let evicted = services.filter(|service| {
+            needs_manager_on(service, node) && !self.state.guard.may_lose_data_of(&service.name)
+        });
+        check_none_at_risk(evicted.map(|service| service.name.clone()).collect())
     }
 
     /// True if nothing can save the disk of `machine` any more.
@@ -73,7 +79,10 @@ impl<'s> Planner<'s> {
             (Harm::Demote, Cause::Removal) => {
                 (node.filter(|node| node.state != NodeState::Down), true)
             }
-            (Harm::Demote, _) => return Ok(()),
+            (Harm::Demote, _) => {
+                let working = node.filter(|node| node.is_healthy_voter());
+                return working.map_or(Ok(()), |node| self.input.check_demotion(node));
+            }
             _ => (
                 node.filter(|node| {
                     node.is_ready()
@@ -149,6 +158,10 @@ impl<'s> Planner<'s> {
             owners,
         })
     }
+}
+
+fn check_none_at_risk(owners: Vec<String>) -> StepResult {
+    refuse((!owners.is_empty()).then_some(Condition::DataAtRisk { owners }))
 }
 
 /// True if a machine runs with a ready node, which answers if it is a voter.
