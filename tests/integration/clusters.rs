@@ -256,6 +256,21 @@ fn status_does_not_call_a_swarm_down_whose_managers_only_do_not_answer() {
     assert!(printed.contains(headline), "{printed}");
 }
 
+#[test]
+fn status_of_a_simulated_cluster_expects_no_keepalived() {
+    let cluster = Cluster {
+        directory: tempfile::tempdir().expect("a directory"),
+        controllers: Vec::new(),
+    };
+    let text = std::fs::read_to_string(FILE).expect("the example");
+    let text = text.replace("member m1 {", "floating_ip = 172.31.16.100\n  member m1 {");
+    std::fs::write(cluster.path("cluster.kit"), text).expect("the file");
+    cluster.ok(&["apply", "--yes", "--pace", "20"]);
+    let printed = String::from_utf8_lossy(&cluster.run(&["status"]).stdout).to_lowercase();
+    assert!(printed.contains("managers.m1"), "{printed}");
+    assert!(!printed.contains("floating ip"), "{printed}");
+}
+
 /// Changes what the simulated cloud has stored about a member: in `machines`, or in the Swarm's
 /// `entries`.
 fn edit_cloud(cluster: &Cluster, list: &str, address: &str, edit: impl Fn(&mut Value)) {

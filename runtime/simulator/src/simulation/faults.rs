@@ -416,8 +416,8 @@ impl Simulation {
                 .any(|machine| machine.engine == Engine::Up)
             {
                 // The Swarm reports a worker that has registered as ready for a while, so its start
-                // did not fail.
-                if !self.cluster.managers().contains(&member) && self.serves(&member) {
+                // did not fail. It may still be drained.
+                if !self.cluster.managers().contains(&member) && self.is_ready(&member) {
                     self.history.creations.remove(&member);
                 }
                 self.inject(&CloudFault::FailDocker(member));
