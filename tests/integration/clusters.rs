@@ -265,7 +265,7 @@ fn status_of_a_simulated_cluster_expects_no_keepalived() {
     let text = std::fs::read_to_string(FILE).expect("the example");
     let text = text.replace("member m1 {", "floating_ip = 172.31.16.100\n  member m1 {");
     std::fs::write(cluster.path("cluster.kit"), text).expect("the file");
-    cluster.ok(&["apply", "--yes", "--pace", "20"]);
+    cluster.ok(&["apply", "cluster.kit", "--yes", "--pace", "20"]);
     let printed = String::from_utf8_lossy(&cluster.run(&["status"]).stdout).to_lowercase();
     assert!(printed.contains("managers.m1"), "{printed}");
     assert!(!printed.contains("floating ip"), "{printed}");
