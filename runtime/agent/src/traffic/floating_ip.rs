@@ -22,6 +22,9 @@ const UNIT: &str = "kit-keepalived.service";
 /// Places of keepalived: in Debian's package, and after a build from its source.
 const PROGRAMS: [&str; 2] = ["/usr/sbin/keepalived", "/usr/local/sbin/keepalived"];
 
+/// Directory of the guest API, in each container and virtual machine of Incus.
+const INCUS_GUEST_API: &str = "/dev/incus";
+
 /// A new machine often runs its first upgrade, and a power cut may have interrupted an installation.
 const INSTALL: &str = "apt='apt-get -qy -o DPkg::Lock::Timeout=120'
 $apt update; dpkg --configure -a; $apt install --no-remove --no-install-recommends keepalived";
@@ -222,9 +225,28 @@ impl Keepalived {
 
 /// Returns the configuration for the interface in the network of the floating IP, or else for that
 /// with the node's own address.
+///
+/// A guest of Incus advertises from a link-local address. With `br_netfilter`, which Docker loads,
+/// the NAT of Incus 6.0.4 also applies to multicast from the subnet within a bridge. That breaks the
+/// checksum of VRRP 3, and lets only the first sender of VRRP 2 through. LXD had the same fault:
+/// canonical/lxd#14279.
 fn config_of(wanted: Wanted) -> String {
     let interface = own_address::interface_for(wanted.ip, wanted.own);
-    config(wanted.ip, wanted.own, &interface.unwrap_or_default())
+    let link_local = link_local(wanted.own);
+    // `rp_filter` drops a packet from an address to which the interface has no route.
+    let route = own_address::toward(link_local.into());
+    let is_routed = route.and_then(|own| own_address::interface_for(link_local, own)) == interface;
+    let avoids_nat = is_routed && Path::new(INCUS_GUEST_API).exists();
+    config(wanted, &interface.unwrap_or_default(), avoids_nat)
+}
+
+/// Returns the address in 169.254.0.0/16 that ends as `own` does.
+fn link_local(own: IpAddr) -> Ipv4Addr {
+    let [.., high, low] = match own {
+        IpAddr::V4(own) => own.to_ipv6_mapped().octets(),
+        IpAddr::V6(own) => own.octets(),
+    };
+    Ipv4Addr::new(169, 254, high, low)
 }
 
 /// Returns the configuration of keepalived. Source: keepalived.conf(5).
@@ -232,16 +254,16 @@ fn config_of(wanted: Wanted) -> String {
 /// With `nopreempt`, the address moves only when its node gives it up. Its successor is the node
 /// with the highest priority, which waits least (RFC 9568, section 6.1). Neighbouring addresses get
 /// distant priorities, so that two nodes do not take it at the same moment.
-fn config(ip: Ipv4Addr, own: IpAddr, interface: &str) -> String {
-    let own = match own {
-        IpAddr::V4(own) => own.octets()[3],
-        IpAddr::V6(own) => own.octets()[15],
-    };
-    let (id, priority) = (ip.octets()[3].max(1), 128 + u32::from(own) * 41 % 127);
+fn config(Wanted { ip, own, .. }: Wanted, interface: &str, avoids_nat: bool) -> String {
+    let own = link_local(own);
+    let id = ip.octets()[3].max(1);
+    let priority = 128 + u32::from(own.octets()[3]) * 41 % 127;
+    let source = avoids_nat.then(|| format!("\n  mcast_src_ip {own}"));
+    let source = source.unwrap_or_default();
     format!(
         "vrrp_instance kit {{
   version 3
-  interface {interface}
+  interface {interface}{source}
   virtual_router_id {id}
   priority {priority}
   nopreempt
@@ -265,10 +287,21 @@ fn address_in(config: &str) -> Option<(IpAddr, &str)> {
 mod tests {
     use super::*;
 
+    const WANTED: Wanted = Wanted {
+        ip: Ipv4Addr::new(10, 77, 0, 10),
+        own: IpAddr::V4(Ipv4Addr::new(10, 77, 3, 11)),
+        serves: true,
+    };
+
     #[test]
     fn next_process_finds_the_address_in_the_configuration() {
-        let ip = Ipv4Addr::new(10, 77, 0, 10);
-        let config = config(ip, [10, 77, 0, 11].into(), "eth0.4000");
-        assert_eq!(address_in(&config), Some((ip.into(), "eth0.4000")));
+        let config = config(WANTED, "eth0.4000", false);
+        assert_eq!(address_in(&config), Some((WANTED.ip.into(), "eth0.4000")));
+    }
+
+    #[test]
+    fn source_is_link_local_only_to_avoid_nat() {
+        assert!(config(WANTED, "eth0", true).contains("\n  mcast_src_ip 169.254.3.11\n"));
+        assert!(!config(WANTED, "eth0", false).contains("mcast_src_ip"));
     }
 }
