@@ -20,7 +20,6 @@ mod budget;
 mod change;
 mod data;
 mod drift;
-mod few;
 mod forecast;
 mod identity;
 mod join;

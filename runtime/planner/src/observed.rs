@@ -12,7 +12,6 @@ use kit_model::{
     SwarmView, Token, Volume, VolumeState,
 };
 
-use crate::few::Few;
 use crate::quorum::{leaving_service_members, recorded_voters};
 
 /// One observation, grouped by address.
@@ -31,9 +30,9 @@ pub(crate) struct ObservedState<'a> {
 /// Observed machines, volumes and nodes of one member or slot, each in order of ID.
 #[derive(Default)]
 pub struct ObservedMember<'a> {
-    pub machines: Few<&'a Machine>,
-    pub volumes: Few<&'a Volume>,
-    pub nodes: Few<&'a Node>,
+    pub machines: Vec<&'a Machine>,
+    pub volumes: Vec<&'a Volume>,
+    pub nodes: Vec<&'a Node>,
     pub(crate) service: Option<&'a ServiceReport>,
     /// Its health, once [`ObservedState::health_of`] has assessed it.
     pub(crate) health: OnceCell<Option<MemberHealth>>,

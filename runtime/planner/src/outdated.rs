@@ -24,7 +24,9 @@ impl Outdated {
     pub(crate) fn describe(self, wording: Wording) -> String {
         let (machines, hosts) = match self {
             Self::InTheWay(ip) => {
-                return format!("its IP address {ip} now belongs to another member or group");
+                return format!(
+                    "its IP address {ip} now belongs to another member or is a floating IP"
+                );
             }
             Self::Maintenance => return "its maintenance is due".to_owned(),
             Self::Ordered => (

@@ -32,6 +32,9 @@ pub(crate) struct Load<'a> {
     by_node: BTreeMap<&'a NodeId, Vec<Demand<'a>>>,
     /// Tasks for which Docker has found no room.
     pub(crate) waiting: Vec<Demand<'a>>,
+    /// Failed replicas that Docker has not replaced yet. It waits for the restart delay after a node
+    /// has rejected one, for example for a missing image.
+    pub(crate) failed: Vec<Demand<'a>>,
     /// One task of each global service.
     global: Vec<Demand<'a>>,
 }
@@ -48,7 +51,18 @@ impl<'a> Load<'a> {
             if service.mode == ServiceMode::Global {
                 load.global.push(demand(service.reserved, false));
             }
-            for task in service.tasks.iter().filter(|task| task.is_wanted()) {
+            let wanted = service.tasks.iter().filter(|task| task.is_wanted());
+            if let (ServiceMode::Replicated(replicas), None) = (service.mode, service.hazard) {
+                let missing = (replicas as usize).saturating_sub(wanted.clone().count());
+                let tasks = service.tasks.iter();
+                let failed = tasks.filter(|task| task.state == TaskState::Failed);
+                load.failed.extend(
+                    failed
+                        .take(missing)
+                        .map(|_| demand(service.reserved, false)),
+                );
+            }
+            for task in wanted {
                 if task.state == TaskState::Unplaced {
                     load.waiting
                         .push(demand(task.reserved, task.node.is_some()));

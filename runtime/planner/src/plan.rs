@@ -654,7 +654,7 @@ impl<'s> Planner<'s> {
         Plan {
             traffic,
             cluster_state: self.next_state.finish(self.input.state),
-            steps: self.steps.into_vec(),
+            steps: self.steps.into(),
             blocked: self.blocked,
             transfer_leadership: self.transfer_leadership,
             next_timer: self.input.next_timer.get(),

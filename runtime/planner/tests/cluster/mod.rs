@@ -1019,8 +1019,10 @@ impl TestCluster {
                 self.state.scaling.insert("workers".to_owned(), scaling);
             }
             "size" => {
-                for at in 2..words.len() {
-                    self.node(&address(at)).resources = resources(words[1]);
+                for node in &mut self.swarm.nodes {
+                    if (2..words.len()).any(|at| node.address == Some(address(at))) {
+                        node.resources = resources(words[1]);
+                    }
                 }
             }
             "sold-out" => self.sold_out = after("for").map(Address::from),

@@ -254,22 +254,8 @@ impl<'s> Planner<'s> {
 }
 
 /// The requests of a plan, in order. Only this file can add one.
-#[derive(Default)]
+#[derive(Default, derive_more::Deref, derive_more::Into)]
 pub(crate) struct Steps(Vec<Step>);
-
-impl Steps {
-    pub(crate) fn into_vec(self) -> Vec<Step> {
-        self.0
-    }
-}
-
-impl std::ops::Deref for Steps {
-    type Target = [Step];
-
-    fn deref(&self) -> &[Step] {
-        &self.0
-    }
-}
 
 impl<'s> Disruption<'_, 's> {
     const fn target_node(&self) -> &'s Node {

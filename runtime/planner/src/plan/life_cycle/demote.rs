@@ -91,7 +91,7 @@ impl<'s> Planner<'s> {
                 node: voter.id.clone(),
             })?;
         }
-        self.demote(permit, "removed from the revision")
+        self.demote(permit, "no longer wanted")
     }
 
     /// Demotes a worker that a person has promoted. Returns the condition to wait for.

@@ -226,13 +226,17 @@ impl<'s> Planner<'s> {
         // The clock of an earlier leader may have been ahead.
         let now = input.now.wall;
         scaling.cooldown_from = Some(scaling.cooldown_from.map_or(now, |from| from.min(now)));
+        let candidates = capacity.candidates(group, range);
+        // Nodes that take no tasks do not count for the minimum.
+        let surplus = saturating_count(candidates.len()).saturating_sub(range.min);
         let allowed = match range.cooldown_left(&scaling, now) {
-            Duration::ZERO => self.removable(group).min(group.count - range.min),
+            Duration::ZERO => self.removable(group).min(surplus),
             _ => 0,
         };
         let mut slots = BTreeSet::from_iter(group.skipped.slots(group.count));
         let (mut leaving, mut is_any_spare, mut obstacle) = (Vec::new(), false, None);
-        for (address, node, why_kept) in capacity.candidates(group, range) {
+        let tries = if surplus > 0 { MAX_CANDIDATES } else { 0 };
+        for (address, node, why_kept) in candidates.into_iter().take(tries) {
             if !capacity.can_spare(&[&leaving[..], &[(address, node)]].concat()) {
                 continue;
             }
@@ -330,6 +334,16 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
         })
     }
 
+    /// Returns the open nodes that are the only one of their member. An interrupted update leaves
+    /// two: one will go anyway, and a lower count would remove both.
+    fn sole_nodes(&self) -> impl Iterator<Item = &'a Node> {
+        let observed = self.input.observed;
+        self.open_nodes().filter(move |node| {
+            let mut address = node.address.iter();
+            address.all(|address| observed.member(address).nodes.len() <= 1)
+        })
+    }
+
     /// True if Kit creates no further machine for `address` until an operator resumes it.
     fn has_failed(&self, address: &Address) -> bool {
         let failures = self.input.state.failures.get(address);
@@ -420,7 +434,7 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
         group: &GroupSpec,
         range: &Autoscale,
     ) -> Vec<(&'a Address, &'a Node, Option<String>)> {
-        let nodes = self.open_nodes().filter(|_| group.count > range.min);
+        let nodes = self.sole_nodes().filter(|_| group.count > range.min);
         let own = nodes.filter_map(|node| {
             let address = node.address.as_ref()?;
             (address.group() == group.name).then(|| (address, node, self.why_kept(address, node)))
@@ -429,7 +443,7 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
             let tasks = self.load.moving_from(node).count();
             (why_kept.is_some(), tasks, Reverse(address.slot()))
         });
-        sorted.take(MAX_CANDIDATES).collect()
+        sorted.collect()
     }
 
     /// Returns what the end of a node would destroy, although other nodes have room.
@@ -471,12 +485,14 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
         };
         let removed = self.removed_nodes().map(|(_, node)| node).filter(stays);
         let nodes = leaving.iter().map(|(_, node)| *node).chain(removed);
-        let tasks = Vec::from_iter(nodes.flat_map(|node| self.load.moving_from(node)));
+        let mut tasks = Vec::from_iter(nodes.flat_map(|node| self.load.moving_from(node)));
+        let fits = |task: &&Demand<'_>| leaving.iter().any(|(_, node)| task.service.fits(node));
+        tasks.extend(self.load.failed.iter().filter(fits));
         let is_at_rest = |node: &&Node| {
             let mut address = node.address.iter();
             address.all(|address| self.input.state.intent(address).is_none())
         };
-        let others = self.open_nodes().filter(stays).filter(is_at_rest);
+        let others = self.sole_nodes().filter(stays).filter(is_at_rest);
         !leaving.iter().any(is_wanted_again)
             && (tasks.is_empty()
                 || can_spread(tasks, others.map(|node| self.room_on(node)).collect()))

@@ -211,7 +211,7 @@ impl<'s> Planner<'s> {
             .iter()
             .find(|node| member.observed.is_gone(node))
         {
-            self.remove_node(address, node, "removed from the revision".to_owned())?;
+            self.remove_node(address, node, "no longer wanted".to_owned())?;
             if member.observed.volume().is_some() {
                 // If the member is added again, the state of this node is of no use.
                 self.next_state.order_rejoin(address);
@@ -254,12 +254,8 @@ impl<'s> Planner<'s> {
         }
         let mut result = Ok(());
         for machine in member.observed.live() {
-            result = result.and(self.end_machine(
-                member,
-                machine,
-                cause(machine),
-                "removed from the revision",
-            ));
+            result =
+                result.and(self.end_machine(member, machine, cause(machine), "no longer wanted"));
         }
         result
     }
