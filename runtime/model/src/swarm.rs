@@ -219,16 +219,21 @@ impl Node {
 }
 
 impl SwarmView {
-    /// Adds the services, and counts their tasks on each node.
-    pub fn set_services(&mut self, services: Arc<[SwarmService]>) {
-        let mut counts: BTreeMap<&NodeId, u32> = BTreeMap::new();
-        let tasks = services
-            .iter()
-            .flat_map(|service| &service.tasks)
-            .filter(|task| task.occupies_node());
-        for node in tasks.filter_map(|task| task.node.as_ref()) {
+    /// Returns the number of tasks that run, start or stop on each node.
+    #[must_use]
+    pub fn tasks_by_node(services: &[SwarmService]) -> BTreeMap<NodeId, u32> {
+        let mut counts = BTreeMap::new();
+        let tasks = services.iter().flat_map(|service| &service.tasks);
+        let tasks = tasks.filter(|task| task.occupies_node());
+        for node in tasks.filter_map(|task| task.node.clone()) {
             *counts.entry(node).or_default() += 1;
         }
+        counts
+    }
+
+    /// Adds the services, and counts their tasks on each node.
+    pub fn set_services(&mut self, services: Arc<[SwarmService]>) {
+        let counts = Self::tasks_by_node(&services);
         // The tasks of a node that is down are unknown, and do not move.
         for node in &mut self.nodes {
             node.running_tasks = counts

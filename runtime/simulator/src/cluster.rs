@@ -243,12 +243,7 @@ impl SimulatedCluster {
 
     /// Members and slots that are workers of the Swarm.
     pub(crate) fn workers(&self) -> Vec<Address> {
-        let groups = self
-            .spec
-            .groups
-            .values()
-            .filter(|group| group.role == Role::Worker);
-        groups.flat_map(|group| group.addresses()).collect()
+        workers_of(&self.spec)
     }
 
     /// Returns the desired state after an operator's changes.
@@ -313,7 +308,7 @@ impl SimulatedCluster {
             && let Some(counted) = graph
                 .groups
                 .iter()
-                .find(|group| matches!(group.population, Population::Count(_)))
+                .find(|group| !matches!(group.population, Population::Members(_)))
             && let Some((name, id)) = ADDED_MEMBER.split_once('.')
         {
             let member = Member {
@@ -450,6 +445,13 @@ fn with_simulated_provider(mut graph: Graph) -> Graph {
         }
     }
     graph.sealed()
+}
+
+/// Returns the members and slots of a revision that are workers of the Swarm.
+pub(crate) fn workers_of(spec: &Spec) -> Vec<Address> {
+    let groups = spec.groups.values();
+    let groups = groups.filter(|group| group.role == Role::Worker);
+    groups.flat_map(GroupSpec::addresses).collect()
 }
 
 #[cfg(test)]

@@ -202,6 +202,21 @@ fn load_adds_its_machines_in_one_step_and_they_go_again_whenever_the_leader_fail
 }
 
 #[test]
+fn failure_of_all_workers_includes_those_of_autoscaling() {
+    let (run, _) = counts_of(&[
+        (FaultKind::Load, "10s+10min"),
+        (FaultKind::FailWorkers, "200s+1min"),
+    ]);
+    assert_eq!(run.outages[0].fewest_tasks, 0);
+}
+
+#[test]
+fn member_takes_the_address_of_a_worker_of_a_range() {
+    let (run, _) = counts_of(&[(FaultKind::Pin, "10s")]);
+    assert_eq!(run.totals.machines, 3 + 2 + 1);
+}
+
+#[test]
 fn repair_and_update_of_full_workers_add_no_slot() {
     let (_, changes) = counts_of(&[
         (FaultKind::Kill, "workers.1@10s"),

@@ -8,6 +8,7 @@ use kit_sim::{CloudFault, Engine, NodeChange};
 
 use super::operator::Change;
 use super::{ControllerTask, Simulation};
+use crate::cluster::workers_of;
 use crate::fault::{Fault, FaultKind, Target};
 use crate::run::TimelineActor;
 use crate::stack::{sample_stack, stack_with_data};
@@ -148,7 +149,10 @@ impl Simulation {
                     .change(|edition| _ = edition.pinned.get_or_insert(ip));
             }
             FaultKind::FailWorkers => {
-                for worker in self.cluster.workers() {
+                let specs = self.history.specs.values();
+                self.failed_workers
+                    .extend(specs.flat_map(|spec| workers_of(spec)));
+                for worker in self.failed_workers.clone() {
                     self.inject(&CloudFault::Kill(worker.clone()));
                     self.without_docker.insert(worker);
                 }
@@ -439,7 +443,7 @@ impl Simulation {
             (FaultKind::Capacity, _) => self.inject(&CloudFault::Capacity),
             (FaultKind::SlowStart, _) => self.change_boot_time(-millis(duration).cast_signed()),
             (FaultKind::FailWorkers, _) => {
-                for worker in self.cluster.workers() {
+                for worker in std::mem::take(&mut self.failed_workers) {
                     self.without_docker.remove(&worker);
                     self.inject(&CloudFault::StartDocker(worker));
                 }

@@ -169,6 +169,8 @@ pub(crate) struct Simulation {
     liars: BTreeSet<Address>,
     /// Members without a running Docker Engine.
     without_docker: BTreeSet<Address>,
+    /// Those of them that `--fail-workers` has hit.
+    failed_workers: BTreeSet<Address>,
     /// IP addresses that an unmanaged resource takes once they are free.
     unmanaged_ips: BTreeSet<IpAddr>,
 }
@@ -221,6 +223,7 @@ impl Simulation {
             services_ordered: None,
             liars: BTreeSet::new(),
             without_docker: BTreeSet::new(),
+            failed_workers: BTreeSet::new(),
             unmanaged_ips: BTreeSet::new(),
         };
         simulation.check_as_operator(Duration::ZERO);

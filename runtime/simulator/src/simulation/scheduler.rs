@@ -208,20 +208,6 @@ impl Scheduler {
             .map(|service| service.listed.name.as_str())
     }
 
-    /// Returns the number of tasks that run, start or stop on a node.
-    pub(super) fn tasks_by_node(&self) -> BTreeMap<NodeId, u32> {
-        let mut counts = BTreeMap::new();
-        let tasks = self
-            .listed
-            .iter()
-            .flat_map(|service| &service.tasks)
-            .filter(|task| task.occupies_node());
-        for node in tasks.filter_map(|task| task.node.clone()) {
-            *counts.entry(node).or_default() += 1;
-        }
-        counts
-    }
-
     /// Returns the nodes on which another service has a host port of the service at `index`.
     fn ports_in_use(&self, index: usize) -> BTreeSet<NodeId> {
         let ports = &self.services[index].settings.host_ports;
@@ -321,7 +307,7 @@ impl Simulation {
         if has_changed {
             self.scheduler.listed = listed.into();
             self.scheduler.changed_at = at;
-            self.history.tasks = Some(self.scheduler.tasks_by_node());
+            self.history.tasks = Some(kit_model::SwarmView::tasks_by_node(&self.scheduler.listed));
             self.wake_controllers_if(|_, _, running| running.reads_tasks);
             self.note_check();
         }
