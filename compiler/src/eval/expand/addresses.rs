@@ -43,25 +43,29 @@ impl Evaluator<'_> {
         self.check_floating_ips(&groups, &all);
     }
 
+    /// Returns the floating IP of a checked group, and its place in the file.
+    pub(super) fn floating_ip(&mut self, def: DefRef) -> Option<(IpAddr, Span)> {
+        let field = self.program.names.find("floating_ip")?;
+        let expr = self.program.group_field(def, field)?;
+        if !self.state(def).is_checked {
+            return None;
+        }
+        match self.role_field(def, field)?.data {
+            Data::Ip(ip) => Some((ip, self.program.expr_span(def.module, expr))),
+            _ => None,
+        }
+    }
+
     /// Reports each floating IP that one of the `members` or an earlier group has, whose VRRP ID
     /// is taken, or whose group can become empty.
     fn check_floating_ips(&mut self, groups: &[DefRef], members: &[(IpAddr, Member)]) {
         let program = self.program;
-        let Some(field) = program.names.find("floating_ip") else {
-            return;
-        };
         let mut owners = BTreeMap::new();
         for &def in groups {
-            let Some(expr) = program.group_field(def, field) else {
+            let Some((ip, span)) = self.floating_ip(def) else {
                 continue;
             };
-            if !self.state(def).is_checked {
-                continue;
-            }
-            let Some(Data::Ip(ip)) = self.role_field(def, field).map(|value| value.data) else {
-                continue;
-            };
-            let (span, group) = (program.expr_span(def.module, expr), program.path_of(def));
+            let group = program.path_of(def);
             self.group_count(def);
             if self.state(def).min_count == Some(0) {
                 let message = format!(
