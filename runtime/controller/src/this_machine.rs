@@ -10,9 +10,9 @@ use kit_model::{
     Address, BootDocument, BootId, BootReport, Host, HostState, NodeContents, NodeId, RevisionId,
     TrafficPlan, TrafficReport,
 };
-use kit_system::OperatorError;
 use kit_system::clock::boot_id;
 use kit_system::machine::{self, boot_document_at};
+use kit_system::{OperatorError, codes};
 
 use crate::join_service::BootReports;
 use crate::traffic_board::TrafficBoard;
@@ -41,7 +41,7 @@ impl ThisMachine {
     /// # Errors
     /// If Kit did not create this machine, or the document cannot be read.
     pub fn read_boot_document(&self) -> Result<BootDocument, OperatorError> {
-        machine::read_boot_document(&self.document)
+        machine::read_boot_document(&self.document, codes::NOT_A_MANAGER)
     }
 
     /// Returns the first revision from the boot files, if it is `revision`.

@@ -82,6 +82,8 @@ impl Readiness {
 /// Report of a node about the floating IP of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FloatingIpFacts {
+    /// The address as the node knows it, which follows a new revision with a delay.
+    pub ip: Ipv4Addr,
     /// True while an interface of the node has the address.
     pub holds: bool,
     /// Time since `holds` has changed.

@@ -62,15 +62,15 @@ pub const REVISION: &str = "revision.json";
 /// Reads the boot document of this machine, at `document`.
 ///
 /// # Errors
-/// If Kit did not create this machine, or the document cannot be read.
-pub fn read_boot_document(document: &Path) -> Result<BootDocument, OperatorError> {
-    boot_document_at(document)
-        .at_path(document)?
-        .ok_or_else(|| {
-            let path = document.display();
-            let why = format!("this machine was not created by Kit: {path} does not exist");
-            OperatorError::new(codes::NOT_A_MANAGER, why)
-        })
+/// With `code` if Kit did not create this machine. KIT8040 if the document cannot be read.
+pub fn read_boot_document(
+    document: &Path,
+    code: &'static str,
+) -> Result<BootDocument, OperatorError> {
+    let path = document.display();
+    let found = boot_document_at(document).context(codes::BAD_BOOT_DOCUMENT, &path)?;
+    let why = format!("this machine was not created by Kit: {path} does not exist");
+    found.ok_or_else(|| OperatorError::new(code, why))
 }
 
 /// Returns the first revision from the boot files, if it is `revision`. `document` is the path of

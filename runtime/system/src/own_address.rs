@@ -44,10 +44,7 @@ pub fn toward(peer: IpAddr) -> Option<IpAddr> {
 /// Returns the MTU of the interface with the address [`toward`] `peer`.
 #[must_use]
 pub fn mtu_toward(peer: IpAddr) -> Option<u32> {
-    let own = toward(peer)?;
-    let interfaces = if_addrs::get_if_addrs().ok()?;
-    let interface = interfaces.iter().find(|interface| interface.ip() == own)?;
-    let name = name_of(interface);
+    let name = interface_with(toward(peer)?)?;
     let mtu = std::fs::read_to_string(format!("/sys/class/net/{name}/mtu")).ok()?;
     mtu.trim().parse().ok()
 }
@@ -55,27 +52,28 @@ pub fn mtu_toward(peer: IpAddr) -> Option<u32> {
 /// True if an interface has this address.
 #[must_use]
 pub fn has(ip: IpAddr) -> bool {
-    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-    interfaces.iter().any(|interface| interface.ip() == ip)
+    interface_with(ip).is_some()
 }
 
 /// Returns the name of the interface whose network has the address `neighbor`, or else of that with
 /// the address `own`.
 #[must_use]
 pub fn interface_for(neighbor: Ipv4Addr, own: IpAddr) -> Option<String> {
-    let interfaces = if_addrs::get_if_addrs().ok()?;
-    let is_near = |interface: &&Interface| {
+    let is_near = |interface: &Interface| {
         matches!(&interface.addr, IfAddr::V4(address)
             if address.ip != neighbor && address.ip & address.netmask == neighbor & address.netmask)
     };
-    let near = interfaces.iter().find(is_near);
-    let interface = near.or_else(|| interfaces.iter().find(|interface| interface.ip() == own))?;
-    Some(name_of(interface).to_owned())
+    find_interface(is_near).or_else(|| interface_with(own))
 }
 
-/// A second address may have a label, such as `eth0:1`.
-fn name_of(interface: &Interface) -> &str {
-    interface.name.split(':').next().unwrap_or_default()
+fn interface_with(ip: IpAddr) -> Option<String> {
+    find_interface(|interface| interface.ip() == ip)
+}
+
+/// Returns its name without the label that a second address may have, as in `eth0:1`.
+fn find_interface(is_wanted: impl Fn(&Interface) -> bool) -> Option<String> {
+    let interface = if_addrs::get_if_addrs().ok()?.into_iter().find(is_wanted)?;
+    interface.name.split(':').next().map(str::to_owned)
 }
 
 #[cfg(test)]

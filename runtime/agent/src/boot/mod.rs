@@ -46,7 +46,7 @@ use kit_provider::Registry;
 use kit_swarm::{Backup, Engine, EngineError, SwarmMembership, run_command};
 use kit_system::event_log::EventSink;
 use kit_system::file_lock::FileLock;
-use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_document_at, boot_revision};
+use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_revision, read_boot_document};
 use kit_system::mounts::{bind, is_mounted};
 use kit_system::{AnyError, OperatorError, PathError, ResultExt as _, codes, console, own_address};
 pub use last_boot::last_boot_error;
@@ -275,14 +275,7 @@ async fn wait_for(path: &Path, time_limit: Duration) -> bool {
 }
 
 fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
-    let path = paths.document.display();
-    let document = boot_document_at(&paths.document).context(codes::BAD_BOOT_DOCUMENT, &path)?;
-    document.ok_or_else(|| {
-        OperatorError::new(
-            codes::BAD_BOOT_DOCUMENT,
-            format!("this machine was not created by Kit: {path} does not exist"),
-        )
-    })
+    read_boot_document(&paths.document, codes::BAD_BOOT_DOCUMENT)
 }
 
 struct Machine<'a> {

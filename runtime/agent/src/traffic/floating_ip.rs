@@ -55,6 +55,7 @@ pub(crate) struct Wanted {
 /// State of the floating IP on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct State {
+    ip: Ipv4Addr,
     holds: bool,
     since: Instant,
     fault: Option<FloatingIpFault>,
@@ -63,6 +64,7 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn facts(self) -> FloatingIpFacts {
         FloatingIpFacts {
+            ip: self.ip,
             holds: self.holds,
             age: self.since.elapsed(),
             fault: self.fault,
@@ -102,6 +104,7 @@ impl Keepalived {
         loop {
             let order = *wanted.borrow_and_update();
             let config = order.filter(|order| order.serves).map(config_of);
+            let config = config.filter(|_| self.is_running());
             self.leave_unless(config.as_deref()).await;
             failure = failure.filter(|_| order.is_some());
             if let Some(order) = order
@@ -115,8 +118,9 @@ impl Keepalived {
             state.send_if_modified(|state| {
                 let next = order.map(|order| {
                     let holds = own_address::has(order.ip.into());
-                    let same = state.filter(|state| state.holds == holds);
+                    let same = state.filter(|state| (state.ip, state.holds) == (order.ip, holds));
                     State {
+                        ip: order.ip,
                         holds,
                         since: same.map_or_else(Instant::now, |state| state.since),
                         fault: failure.map(|(_, fault)| fault),
@@ -215,7 +219,10 @@ impl Keepalived {
             sleep(REQUESTS_END).await;
         }
         stop().await;
-        if holds {
+        if let Some((ip, interface)) = address.filter(|_| holds) {
+            // A keepalived that was killed leaves the address behind.
+            let ip = format!("{ip}/32");
+            let _ = run_command(&["ip", "address", "del", &ip, "dev", interface]).await;
             sleep(TAKE_OVER).await;
         }
         while hold_connections("-D").await.is_some() {}
@@ -225,28 +232,10 @@ impl Keepalived {
 
 /// Returns the configuration for the interface in the network of the floating IP, or else for that
 /// with the node's own address.
-///
-/// A guest of Incus advertises from a link-local address. With `br_netfilter`, which Docker loads,
-/// the NAT of Incus 6.0.4 also applies to multicast from the subnet within a bridge. That breaks the
-/// checksum of VRRP 3, and lets only the first sender of VRRP 2 through. LXD had the same fault:
-/// canonical/lxd#14279.
 fn config_of(wanted: Wanted) -> String {
     let interface = own_address::interface_for(wanted.ip, wanted.own);
-    let link_local = link_local(wanted.own);
-    // `rp_filter` drops a packet from an address to which the interface has no route.
-    let route = own_address::toward(link_local.into());
-    let is_routed = route.and_then(|own| own_address::interface_for(link_local, own)) == interface;
-    let avoids_nat = is_routed && Path::new(INCUS_GUEST_API).exists();
-    config(wanted, &interface.unwrap_or_default(), avoids_nat)
-}
-
-/// Returns the address in 169.254.0.0/16 that ends as `own` does.
-fn link_local(own: IpAddr) -> Ipv4Addr {
-    let [.., high, low] = match own {
-        IpAddr::V4(own) => own.to_ipv6_mapped().octets(),
-        IpAddr::V6(own) => own.octets(),
-    };
-    Ipv4Addr::new(169, 254, high, low)
+    let is_on_incus = Path::new(INCUS_GUEST_API).exists();
+    config(wanted, &interface.unwrap_or_default(), is_on_incus)
 }
 
 /// Returns the configuration of keepalived. Source: keepalived.conf(5).
@@ -254,14 +243,27 @@ fn link_local(own: IpAddr) -> Ipv4Addr {
 /// With `nopreempt`, the address moves only when its node gives it up. Its successor is the node
 /// with the highest priority, which waits least (RFC 9568, section 6.1). Neighbouring addresses get
 /// distant priorities, so that two nodes do not take it at the same moment.
-fn config(Wanted { ip, own, .. }: Wanted, interface: &str, avoids_nat: bool) -> String {
-    let own = link_local(own);
-    let id = ip.octets()[3].max(1);
-    let priority = 128 + u32::from(own.octets()[3]) * 41 % 127;
-    let source = avoids_nat.then(|| format!("\n  mcast_src_ip {own}"));
-    let source = source.unwrap_or_default();
+///
+/// A guest of Incus advertises from a link-local address. With `br_netfilter`, which Docker loads,
+/// the NAT of Incus 6.0.4 also applies to multicast from the subnet within a bridge. That breaks the
+/// checksum of VRRP 3, and lets only the first sender of VRRP 2 through. LXD had the same fault:
+/// canonical/lxd#14279.
+fn config(Wanted { ip, own, .. }: Wanted, interface: &str, is_on_incus: bool) -> String {
+    let [.., high, low] = match own {
+        IpAddr::V4(own) => own.to_ipv6_mapped().octets(),
+        IpAddr::V6(own) => own.octets(),
+    };
+    let (id, priority) = (ip.octets()[3].max(1), 128 + u32::from(low) * 41 % 127);
+    // `rp_filter` needs a route to the senders. It leaves out the metadata service, 169.254.169.254.
+    let (route, source) = match is_on_incus {
+        true => (
+            format!("static_routes {{\n  169.254.0.0/17 dev {interface}\n}}\n"),
+            format!("\n  mcast_src_ip 169.254.{}.{low}", high % 128),
+        ),
+        false => Default::default(),
+    };
     format!(
-        "vrrp_instance kit {{
+        "{route}vrrp_instance kit {{
   version 3
   interface {interface}{source}
   virtual_router_id {id}
@@ -295,13 +297,13 @@ mod tests {
 
     #[test]
     fn next_process_finds_the_address_in_the_configuration() {
-        let config = config(WANTED, "eth0.4000", false);
+        let config = config(WANTED, "eth0.4000", true);
         assert_eq!(address_in(&config), Some((WANTED.ip.into(), "eth0.4000")));
     }
 
     #[test]
-    fn source_is_link_local_only_to_avoid_nat() {
+    fn source_is_link_local_only_on_incus() {
         assert!(config(WANTED, "eth0", true).contains("\n  mcast_src_ip 169.254.3.11\n"));
-        assert!(!config(WANTED, "eth0", false).contains("mcast_src_ip"));
+        assert!(!config(WANTED, "eth0", false).contains("169.254."));
     }
 }

@@ -264,7 +264,9 @@ impl Comparison<'_> {
                 } else {
                     "replace machine"
                 };
-                format!("{replace}: its IP {ip} belongs to another member or group{keeps}")
+                format!(
+                    "{replace}: its IP {ip} belongs to another member or is a floating IP{keeps}"
+                )
             }
         };
         Some((Replace, why))

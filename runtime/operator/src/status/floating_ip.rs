@@ -8,6 +8,7 @@ use kit_model::{Address, FloatingIpFacts, Spec};
 use serde::Serialize;
 
 use super::conditions::{MAX_NAMES, list};
+use super::members::MemberState::{Ready, Removing, Replacing};
 use crate::{ConditionReport, Report};
 
 /// Code of a floating IP that does not work.
@@ -20,7 +21,7 @@ const SETTLED_AFTER: Duration = Duration::from_mins(2);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct FloatingIpReport {
     pub ip: IpAddr,
-    /// The ready node that has reported last that it took the address.
+    /// The working node that has reported last that it took the address.
     pub holder: Option<Address>,
 }
 
@@ -40,10 +41,17 @@ impl Report {
             let Some(ip) = group.floating_ip() else {
                 continue;
             };
-            let mut nodes = Vec::new();
-            let members = self.members.iter_mut();
-            for member in members.filter(|member| member.group == *name && member.is_ready()) {
-                let Some(facts) = member.facts.as_ref().and_then(|facts| facts.floating_ip) else {
+            let (mut nodes, mut expected) = (Vec::new(), 0);
+            let members = self
+                .members
+                .iter_mut()
+                .filter(|member| member.group == *name);
+            for member in
+                members.filter(|member| matches!(member.state, Ready | Replacing | Removing))
+            {
+                expected += member.nodes.len();
+                let facts = member.facts.as_ref().and_then(|facts| facts.floating_ip);
+                let Some(facts) = facts.filter(|facts| facts.ip == ip) else {
                     continue;
                 };
                 let address = &member.address;
@@ -57,10 +65,11 @@ impl Report {
                 }));
                 nodes.push((address.clone(), facts));
             }
-            self.conditions.extend(problem_of(ip, &nodes).map(|text| {
-                let command = format!("kitc explain {FLOATING_IP}");
-                ConditionReport::urgent(FLOATING_IP, text, Some(command))
-            }));
+            self.conditions
+                .extend(problem_of(ip, &nodes, expected).map(|text| {
+                    let command = format!("kitc explain {FLOATING_IP}");
+                    ConditionReport::urgent(FLOATING_IP, text, Some(command))
+                }));
             let holders = nodes.into_iter().filter(|(_, facts)| facts.holds);
             let holder = holders.min_by_key(|(_, facts)| facts.age);
             self.floating_ips.push(FloatingIpReport {
@@ -71,8 +80,8 @@ impl Report {
     }
 }
 
-/// Describes an address that several nodes have, or none. A move is neither.
-fn problem_of(ip: IpAddr, nodes: &[(Address, FloatingIpFacts)]) -> Option<String> {
+/// Describes an address that several nodes have, or none of the `expected` ones. A move is neither.
+fn problem_of(ip: IpAddr, nodes: &[(Address, FloatingIpFacts)], expected: usize) -> Option<String> {
     let settled = nodes.iter().filter(|(_, facts)| facts.age >= SETTLED_AFTER);
     let (holders, others): (Vec<_>, Vec<_>) = settled.partition(|(_, facts)| facts.holds);
     if holders.len() > 1 {
@@ -81,7 +90,7 @@ fn problem_of(ip: IpAddr, nodes: &[(Address, FloatingIpFacts)]) -> Option<String
             "the floating IP {ip} is on several nodes, which do not receive each other's VRRP: {names}"
         ));
     }
-    (!nodes.is_empty() && others.len() == nodes.len())
+    (!nodes.is_empty() && others.len() == expected)
         .then(|| format!("no node has the floating IP {ip}"))
 }
 
@@ -91,18 +100,36 @@ mod tests {
 
     /// Each node is whether it holds the address, and since how many seconds.
     fn problem(nodes: &[(bool, u64)]) -> String {
+        problem_among(nodes.len(), nodes)
+    }
+
+    fn problem_among(expected: usize, nodes: &[(bool, u64)]) -> String {
+        let ip = [10, 0, 0, 9].into();
         let nodes = nodes.iter().zip(1..).map(|(&(holds, age_s), number)| {
             let (age, fault) = (Duration::from_secs(age_s), None);
             let address = Address::new(format!("web.w{number}"));
-            (address, FloatingIpFacts { holds, age, fault })
+            (
+                address,
+                FloatingIpFacts {
+                    ip,
+                    holds,
+                    age,
+                    fault,
+                },
+            )
         });
-        problem_of([10, 0, 0, 9].into(), &Vec::from_iter(nodes)).unwrap_or_default()
+        problem_of(ip.into(), &Vec::from_iter(nodes), expected).unwrap_or_default()
     }
 
     #[test]
     fn old_reports_during_a_move_are_no_problem() {
         assert_eq!(problem(&[(true, 900), (true, 5), (false, 900)]), "");
         assert_eq!(problem(&[(false, 5), (false, 900)]), "");
+    }
+
+    #[test]
+    fn node_without_a_report_may_have_the_address() {
+        assert_eq!(problem_among(2, &[(false, 900)]), "");
     }
 
     #[test]
