@@ -203,8 +203,12 @@ impl<'s> Planner<'s> {
             let machine = machines
                 .find(|machine| Some(machine.ownership.generation) == node.generation)
                 .filter(|_| has_readiness);
-            let mut probes = operation
-                .is_some_and(|operation| operation.is_update() || operation.availability.is_some());
+            let last_good = input.state.last_good.get(address.group());
+            let mut probes = operation.is_some_and(|operation| {
+                operation.is_update()
+                    || operation.availability.is_some()
+                    || last_good.is_some_and(|good| *good != operation.revision)
+            });
             let is_leaving = |machine| {
                 operation.is_some_and(|operation| {
                     self.is_leaving(machine)

@@ -183,8 +183,10 @@ impl<'s> Planner<'s> {
         };
         let is_drained = node.availability == Availability::Drain
             && operation.availability == Some(Availability::Active);
+        let is_untried = operation.is_update()
+            || (operation.kind == OperationKind::Repair && self.has_former(member, operation));
         // Only an operator can replace the only manager again.
-        if input.spec.is_only_manager(address) || (!operation.is_update() && !is_drained) {
+        if input.spec.is_only_manager(address) || (!is_untried && !is_drained) {
             return Ok(Progress::Done);
         }
         let result = self.port_failure(member, node);
@@ -216,21 +218,14 @@ impl<'s> Planner<'s> {
         operation: &Operation,
         why: &str,
     ) -> StepResult<Progress> {
-        let (input, address, group) = (self.input, &member.address, member.group);
+        let (address, group) = (&member.address, member.group);
         let is_stopped = self.stopped_update(group).is_some();
         if self.is_outdated(member) && (!is_stopped || self.is_ordered(member)) {
             return self
                 .replace(member, Cause::Broken, OperationKind::Update, why)
                 .map(Progress::sent);
         }
-        // Otherwise a repair would create the same machine again.
-        let can_return = |former: &&Spec| {
-            operation.is_update() || !self.needs_new_data_volume(group, address, former)
-        };
-        let former = input.last_good(&group.name).filter(can_return);
-        let former = former.and_then(|former| former.content_of(address));
-        let own = member.observed.newest().map(|it| &it.ownership.content);
-        let has_former = former.is_some() && former != own;
+        let has_former = self.has_former(member, operation);
         // A repair, too, can create the first machine of a new configuration.
         if !is_stopped && (operation.is_update() || has_former) {
             self.next_state.fail(address, why);
@@ -241,6 +236,19 @@ impl<'s> Planner<'s> {
         }
         self.replace(member, Cause::Broken, OperationKind::Repair, why)
             .map(Progress::sent)
+    }
+
+    /// True if the member can return to a last good configuration, and its machine has another one.
+    fn has_former(&self, member: &MemberContext<'s>, operation: &Operation) -> bool {
+        let (address, group) = (&member.address, member.group);
+        // Otherwise a repair would create the same machine again.
+        let can_return = |former: &&Spec| {
+            operation.is_update() || !self.needs_new_data_volume(group, address, former)
+        };
+        let former = self.input.last_good(&group.name).filter(can_return);
+        let former = former.and_then(|former| former.content_of(address));
+        let own = member.observed.newest().map(|it| &it.ownership.content);
+        former.is_some() && former != own
     }
 
     /// Removes the node of a former machine.
