@@ -55,8 +55,8 @@ pub struct DockerCloud {
     /// The socket as a path on the Engine's host, which managers get mounted. None on a manager
     /// whose provider does not name it: its own container shows it.
     pub(crate) host_socket: Option<PathBuf>,
-    /// Replaces [`kit_system::machine_program`].
-    pub(crate) kitc: Option<PathBuf>,
+    /// Replaces [`kit_system::machine_program`] for machines whose image has no `kitc`.
+    pub kitc: Option<PathBuf>,
 }
 
 impl DockerCloud {
@@ -68,13 +68,6 @@ impl DockerCloud {
             host_socket: Some(socket),
             kitc: None,
         }
-    }
-
-    /// Sets another `kitc` for machines whose image has none.
-    #[must_use]
-    pub fn with_kitc(mut self, path: impl Into<PathBuf>) -> Self {
-        self.kitc = Some(path.into());
-        self
     }
 }
 

@@ -103,7 +103,9 @@ async fn new_machine_has_its_boot_files() {
     let directory = tempfile::tempdir().expect("a directory");
     let kitc = directory.path().join("kitc");
     std::fs::write(&kitc, "#!/bin/sh\necho \"kitc $*\" > /var/lib/kit/ran\n").expect("written");
-    let provider = provider_of(cloud_at(&world.host).with_kitc(&kitc));
+    let mut cloud = cloud_at(&world.host);
+    cloud.kitc = Some(kitc.clone());
+    let provider = provider_of(cloud);
     let call = Call {
         id: CallId(1),
         address: "managers.m1".into(),
@@ -174,7 +176,9 @@ async fn incomplete_kitc_is_copied_again() {
     let directory = tempfile::tempdir().expect("a directory");
     let kitc = directory.path().join("kitc");
     std::fs::write(&kitc, "#!/bin/sh\necho whole > /var/lib/kit/ran\n").expect("written");
-    let provider = provider_of(cloud_at(&world.host).with_kitc(&kitc));
+    let mut cloud = cloud_at(&world.host);
+    cloud.kitc = Some(kitc.clone());
+    let provider = provider_of(cloud);
     let call = Call {
         id: CallId(1),
         address: "managers.m1".into(),
@@ -254,7 +258,9 @@ async fn image_without_user_data_runs_kitc_first() {
     let directory = tempfile::tempdir().expect("a directory");
     let kitc = directory.path().join("kitc");
     std::fs::write(&kitc, "#!/bin/sh\necho \"$0 $*\"\nexec sleep 1000\n").expect("written");
-    let provider = provider_of(cloud_at(&world.host).with_kitc(&kitc));
+    let mut cloud = cloud_at(&world.host);
+    cloud.kitc = Some(kitc.clone());
+    let provider = provider_of(cloud);
     let machine = [
         ("image", plain.as_str().into()),
         ("network", Value::Ref("net".to_owned())),
