@@ -108,15 +108,7 @@ pub(crate) fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit,
         Command::Boot(command) => Box::pin(command.0.run(console)),
         Command::Host(command) => Box::pin(command.0.run()),
     };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| {
-            Failure::new(
-                kit_system::codes::STATE_UNREADABLE,
-                format!("cannot start the event loop: {error}"),
-            )
-        })?;
+    let runtime = kit_system::event_loop()?;
     let result = runtime.block_on(work);
     // Do not wait for calls that hang.
     runtime.shutdown_background();

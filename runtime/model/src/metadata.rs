@@ -74,9 +74,9 @@ pub struct MetadataError {
 impl MetadataError {
     /// Creates an error without a suggestion.
     #[must_use]
-    pub fn new(why: impl Into<String>) -> Self {
+    pub fn new(why: impl ToString) -> Self {
         Self {
-            why: why.into(),
+            why: why.to_string(),
             help: None,
         }
     }

@@ -40,3 +40,14 @@ pub use error::{AnyError, OperatorError, PathError, ResultExt, root_cause};
 
 /// Message of a build with `--no-default-features`, for each part that it lacks.
 pub const BUILT_TO_SIMULATE: &str = "this kitc was built with --no-default-features, which leaves out clusters, cloud providers and the language server: in Kit's source directory, run `cargo install --locked --path .`";
+
+/// Returns an event loop for this thread, with I/O and timers.
+///
+/// # Errors
+/// If the process can open no more files.
+pub fn event_loop() -> Result<tokio::runtime::Runtime, OperatorError> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime.context(codes::STATE_UNREADABLE, "cannot start an event loop")
+}

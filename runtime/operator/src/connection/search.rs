@@ -6,7 +6,6 @@ use futures_util::TryFutureExt as _;
 use kit_model::Spec;
 use kit_system::ssh::{FindManagers, SshTunnel, first_success};
 use kit_system::{OperatorError, ResultExt as _, codes};
-use tokio::runtime::Builder;
 use tokio::task::spawn_blocking;
 
 use super::Endpoints;
@@ -87,7 +86,7 @@ impl Operator {
     fn manager_finder(&self) -> FindManagers {
         let operator = self.clone();
         Box::new(move || {
-            let runtime = Builder::new_current_thread().enable_all().build().ok()?;
+            let runtime = kit_system::event_loop().ok()?;
             let (managers, _) = runtime.block_on(operator.manager_logins()).ok()?;
             Some(
                 managers

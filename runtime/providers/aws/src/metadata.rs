@@ -26,10 +26,7 @@ impl MetadataSource for AwsSource {
     }
 
     fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
-        let event_loop = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|error| MetadataError::new(format!("cannot start an event loop: {error}")))?;
+        let event_loop = kit_system::event_loop().map_err(MetadataError::new)?;
         event_loop.block_on(async {
             match question.path.as_str() {
                 "region" => region().await,

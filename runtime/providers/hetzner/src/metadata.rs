@@ -29,12 +29,9 @@ impl MetadataSource for HetznerSource {
     }
 
     fn look_up(&self, query: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
-        let event_loop = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|error| MetadataError::new(format!("cannot start an event loop: {error}")))?;
+        let event_loop = kit_system::event_loop().map_err(MetadataError::new)?;
         let answer = event_loop.block_on(look_up(query));
-        answer.map_err(|error| MetadataError::new(error.to_string()))
+        answer.map_err(MetadataError::new)
     }
 }
 

@@ -56,8 +56,8 @@ impl DialStdio {
         let (open, closed) = oneshot::channel();
         // A command may use several event loops, one after another.
         std::thread::spawn(move || {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            runtime.enable_all().build()?.block_on(async {
+            let runtime = crate::event_loop().map_err(io::Error::other)?;
+            runtime.block_on(async {
                 let listener = tokio::net::UnixListener::from_std(listener)?;
                 tokio::select! {
                     () = engine_proxy::serve(self, listener) => {}
