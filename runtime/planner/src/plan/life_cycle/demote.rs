@@ -74,7 +74,12 @@ impl<'s> Planner<'s> {
 
         let permit = self.admit_demotion(member, voter, Cause::Removal)?;
         self.start(address, OperationKind::Remove, &input.spec.revision, 0)?;
-        self.next_state.advance(address, Some(Phase::Demote));
+        let operation = self.next_state.operation(address)?;
+        if operation.kind == OperationKind::Create {
+            // If it is added again, it must be stable before the next disruption, unlike a new one (I2).
+            operation.kind = OperationKind::Remove;
+        }
+        operation.phase = Phase::Demote;
         if !voter.is_recorded_as(address) {
             // The member may be added again before its node is removed, and only recorded nodes are
             // promoted.
