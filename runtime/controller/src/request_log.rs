@@ -15,7 +15,7 @@ pub async fn logged(call: &Call, send: impl Future<Output = Outcome>) -> Outcome
     let request = async {
         let started = Instant::now();
         let outcome = send.await;
-        let duration_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let duration_ms = kit_model::millis(started.elapsed());
         let result = describe_failure(&outcome).unwrap_or_else(|| "done".to_owned());
         debug!(outcome = result, duration_ms, "provider request");
         outcome

@@ -217,11 +217,9 @@ impl SimulatedCluster {
 
     /// True if a listing shows no live machine of some manager.
     pub(crate) fn lacks_manager_in(&self, inventory: &Inventory) -> bool {
-        self.managers().iter().any(|manager| {
-            inventory
-                .machines_of(manager)
-                .all(|machine| machine.state.is_terminal())
-        })
+        self.managers()
+            .iter()
+            .any(|manager| inventory.live_machines_of(manager).next().is_none())
     }
 
     /// Members and slots that are checked in each listing.

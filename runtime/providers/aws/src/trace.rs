@@ -97,7 +97,7 @@ impl Drop for Attempt {
             code,
             request_id,
         } = self;
-        let duration_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let duration_ms = kit_model::millis(started.elapsed());
         debug!(target: TRACE_TARGET, action, token, status, code, request_id, duration_ms, "AWS request");
     }
 }

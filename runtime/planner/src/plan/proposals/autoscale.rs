@@ -439,11 +439,11 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
             let address = node.address.as_ref()?;
             (address.group() == group.name).then(|| (address, node, self.why_kept(address, node)))
         });
-        let sorted = own.sorted_by_cached_key(|(address, node, why_kept)| {
+        own.sorted_by_cached_key(|(address, node, why_kept)| {
             let tasks = self.load.moving_from(node).count();
             (why_kept.is_some(), tasks, Reverse(address.slot()))
-        });
-        sorted.collect()
+        })
+        .collect()
     }
 
     /// Returns what the end of a node would destroy, although other nodes have room.
