@@ -136,7 +136,21 @@ pub(crate) fn checked(
     let (program, checked) = load_into(program, sources, root, &[], inputs, &mut report);
     let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, inputs);
     evaluator.expand();
+    let may_have_lost_a_value = evaluator.has_unexplained();
     let values = evaluator.take_recorded();
+    // A check also has error values for what it cannot know, such as the leader of an unused
+    // component. Only a compilation tells them from a bug, which must not wait for `kitc plan`.
+    if may_have_lost_a_value
+        && sources.are_all_loaded()
+        && let Step::Failed(failed) = compile(sources, root, inputs)
+    {
+        report.extend(
+            failed
+                .diagnostics
+                .into_iter()
+                .filter(|found| found.code == codes::UNEXPLAINED),
+        );
+    }
     if report.has_errors() {
         report.retain_warnings(|_| false);
     }

@@ -83,6 +83,9 @@ pub(crate) enum LeaderGroup {
     Group(DefRef, Origin),
 }
 
+/// Expressions with their modules, and the last value of each. None if it was not evaluated.
+type Watched = FxIndexMap<(u16, ExprId), Option<Value>>;
+
 /// Evaluator of a program.
 pub(crate) struct Evaluator<'a> {
     pub(crate) program: &'a Program,
@@ -145,6 +148,8 @@ pub(crate) struct Evaluator<'a> {
     subnets: Vec<expand::subnets::Subnet>,
     /// Values for editors.
     recorded: Option<RecordedValues>,
+    /// Values for the labels of a diagnostic. Empty unless one is being written.
+    watched: Watched,
     /// The first error value that had no diagnostic: a bug in the compiler.
     unexplained: Option<Span>,
     /// Conditions may fail because of values that are known only at run time.
@@ -209,6 +214,7 @@ impl<'a> Evaluator<'a> {
             reported_providers: BTreeSet::new(),
             subnets: Vec::new(),
             recorded: program.is_recording().then(RecordedValues::default),
+            watched: Watched::default(),
             unexplained: None,
             is_quiet: false,
             is_presence_test: false,
@@ -249,6 +255,9 @@ impl<'a> Evaluator<'a> {
         }
         if let Some(recorded) = &mut self.recorded {
             recorded.note(written, expr, &value);
+        }
+        if let Some(watched) = self.watched.get_mut(&(module, expr)) {
+            *watched = Some(value.clone());
         }
         value
     }
@@ -311,6 +320,11 @@ impl<'a> Evaluator<'a> {
         if self.unexplained.is_none() && !self.is_quiet && !self.report.has_errors() {
             self.unexplained = Some(self.origin_span(origin));
         }
+    }
+
+    /// True if there is an error value, and no error is reported.
+    pub(crate) fn has_unexplained(&self) -> bool {
+        self.unexplained.is_some() && !self.report.has_errors()
     }
 
     /// Returns true if each error value has a diagnostic. Otherwise the graph would lack a machine,

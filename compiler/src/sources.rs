@@ -147,6 +147,14 @@ impl Sources {
         self.linked(user, path).is_some()
     }
 
+    /// True unless the file of a `use "path"` or `file("path")` could not be loaded.
+    pub(crate) fn are_all_loaded(&self) -> bool {
+        self.links
+            .values()
+            .chain(self.file_links.values())
+            .all(Option::is_some)
+    }
+
     /// Returns the syntax tree of a text, and keeps it for the compiler.
     pub fn parse(&mut self, id: SourceId) -> Parse {
         let text = self

@@ -2,7 +2,7 @@
 
 use kit_lang::{Diagnostic, Span};
 
-use super::super::Evaluator;
+use super::super::{Evaluator, Watched};
 use crate::hir::{
     DefKind, DefRef, Expr, ExprId, FieldTy, Item, Program, ROLE_VARIABLES, RequireDecl,
 };
@@ -221,16 +221,17 @@ impl<'a> Evaluator<'a> {
     pub(crate) fn mentions(&mut self, module: u16, expr: ExprId, names: &[Name]) -> Vec<Mention> {
         let mut paths = Vec::new();
         collect_paths(self.program, module, expr, &mut paths);
+        let values = self.values_read(module, expr, &paths);
         let mut found: Vec<Mention> = Vec::new();
         for path in paths {
-            let Some((value, at)) = self.own_value(module, path) else {
+            let Some((value, at)) = self.own_value(module, path, &values) else {
                 continue;
             };
             let span = self.origin_span(value.origin);
             if found.iter().any(|known| known.span == span) {
                 continue;
             }
-            let value_text = show_value(self.program, &value);
+            let value_text = show_value(self.program, value);
             let text = match path_name(self.program, module, at, names) {
                 Some(name) => format!("`{name}` is {value_text}"),
                 None => format!("this is {value_text}"),
@@ -246,25 +247,44 @@ impl<'a> Evaluator<'a> {
         found
     }
 
+    /// Evaluates `expr` again, and returns the values that it reads for `paths` and their prefixes.
+    ///
+    /// A path may have no value by itself, such as `a.b` in `a != none && a.b`. Its error would turn
+    /// the warning of a `prefer` into a failure.
+    fn values_read(&mut self, module: u16, expr: ExprId, paths: &[ExprId]) -> Watched {
+        let (program, in_scope) = (self.program, self.stack.len() - self.base);
+        // The variable of a `for` inside of the expression has no single value.
+        let has_one_value = |path: &&ExprId| {
+            variables_in(program, module, vec![**path]).all(|slot| (slot as usize) < in_scope)
+        };
+        let watched = paths
+            .iter()
+            .filter(has_one_value)
+            .flat_map(|path| prefixes(program, module, *path))
+            .map(|path| ((module, path), None));
+        let outer_watched = std::mem::replace(&mut self.watched, watched.collect());
+        // A cached call would not read its arguments.
+        let outer_loop = self.loop_cache.take();
+        self.eval(module, expr);
+        self.end_loop(outer_loop);
+        std::mem::replace(&mut self.watched, outer_watched)
+    }
+
     /// The value of a path, or of its beginning, that the user set.
-    fn own_value(&mut self, module: u16, path: ExprId) -> Option<(Value, ExprId)> {
-        let mut at = path;
-        // The length of a path is limited.
-        loop {
-            let value = self.eval(module, at);
-            if value.is_unresolved() {
-                return None;
-            }
-            let is_itself = value.origin == Origin::expr(module, at);
-            if self.is_own(value.origin) && (self.program.module(module).is_schema() || !is_itself)
-            {
-                return Some((value, at));
-            }
-            match self.program.expr(module, at) {
-                Expr::Field { base, .. } => at = *base,
-                _ => return None,
-            }
-        }
+    fn own_value<'v>(
+        &self,
+        module: u16,
+        path: ExprId,
+        values: &'v Watched,
+    ) -> Option<(&'v Value, ExprId)> {
+        let is_schema = self.program.module(module).is_schema();
+        prefixes(self.program, module, path)
+            .map_while(|at| Some((values.get(&(module, at))?.as_ref()?, at)))
+            .take_while(|(value, _)| !value.is_unresolved())
+            .find(|(value, at)| {
+                let is_itself = value.origin == Origin::expr(module, *at);
+                self.is_own(value.origin) && (is_schema || !is_itself)
+            })
     }
 
     /// The fields that each rule of a type uses, as bits. All bits if there are more fields than
@@ -304,12 +324,17 @@ pub(super) fn bit(position: usize) -> u64 {
     }
 }
 
+/// Returns `a.b.c`, `a.b` and `a` for the path `a.b.c`.
+fn prefixes(program: &Program, module: u16, path: ExprId) -> impl Iterator<Item = ExprId> {
+    std::iter::successors(Some(path), move |at| match program.expr(module, *at) {
+        Expr::Field { base, .. } => Some(*base),
+        _ => None,
+    })
+}
+
 /// Collects the paths (`a`, `a.b`) in an expression, in order.
 fn collect_paths(program: &Program, module: u16, expr: ExprId, paths: &mut Vec<ExprId>) {
-    let mut root = expr;
-    while let Expr::Field { base, .. } = program.expr(module, root) {
-        root = *base;
-    }
+    let root = prefixes(program, module, expr).last().unwrap_or(expr);
     if matches!(
         program.expr(module, root),
         Expr::Local(_) | Expr::Def(_) | Expr::Meta(..)
