@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use kit_graph::{Graph, Instance, SecretText};
-use kit_lang::{Diagnostic, Severity, SourceId};
+use kit_lang::{Diagnostic, Severity, SourceId, Span};
 
 use crate::check::{Checked, Checker};
 use crate::eval::expand::Expanded;
 use crate::eval::{Evaluator, Mode, RecordedValues};
-use crate::hir::{Def, DefKind, Item, Program, TestDecl};
+use crate::hir::{Def, DefKind, ExprId, Item, Program, TestDecl};
 use crate::index::Index;
 use crate::input_values::hide_inputs;
 use crate::inputs::{InputSource, Inputs};
@@ -172,6 +172,19 @@ pub fn check_with(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Fin
     }
     warnings::allow(&program, &mut report);
     Findings::of(report)
+}
+
+/// Returns the condition of each `require` and `prefer` that [`check`] reports for a file, also in
+/// its modules. This measures which rules of a schema a set of test files covers.
+pub fn failed_rules(sources: &mut Sources, root: SourceId) -> Vec<Span> {
+    let (mut report, inputs) = (Report::default(), Inputs::new());
+    let (program, checked) = load(sources, root, &inputs, &mut report);
+    Evaluator::new(&program, &checked, &mut report, Mode::Check, &inputs).expand();
+    [codes::REQUIRE_FAILED, codes::ADVICE]
+        .into_iter()
+        .flat_map(|code| report.causes(code))
+        .map(|cause| program.expr_span(cause.module, ExprId(cause.expr)))
+        .collect()
 }
 
 /// Compiles a file, or returns the lookups that it needs.
@@ -364,7 +377,7 @@ pub fn identify(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Ident
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hir::{BinaryOp, Expr, ExprId, Module, Ty};
+    use crate::hir::{BinaryOp, Expr, Module, Ty};
 
     #[test]
     fn definitions_of_the_example_have_their_types() {

@@ -52,7 +52,7 @@ pub use cluster_tests::{TestOutcome, TestRun, run_tests};
 pub use codes::CODES;
 pub use compile::{
     Compiled, Findings, Identity, ParameterValue, Step, analyse, check, check_cluster, check_with,
-    compile, identify,
+    compile, failed_rules, identify,
 };
 pub use files::{FilePath, file_paths, normalized_text};
 pub use hir::{SymbolId, SymbolKind, Use};

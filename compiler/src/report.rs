@@ -191,6 +191,15 @@ impl Report {
         self.kept.iter().any(|kept| kept.diagnostic.code == code)
     }
 
+    /// The expressions that have caused diagnostics with this code.
+    pub(crate) fn causes(&self, code: Code) -> impl Iterator<Item = Cause> {
+        let same = self
+            .kept
+            .iter()
+            .filter(move |kept| kept.diagnostic.code == code);
+        same.filter_map(|kept| kept.cause)
+    }
+
     pub(crate) fn has_errors(&self) -> bool {
         self.dropped > 0 || self.kept.iter().any(Kept::is_error)
     }

@@ -18,4 +18,5 @@ mod modules;
 mod prose;
 mod scripts;
 mod secrets;
+mod standard_rules;
 mod stored_answers;
