@@ -7,6 +7,7 @@ mod data_sources;
 mod declarations;
 mod expressions;
 mod files;
+mod hints;
 mod names;
 mod strings;
 mod types;
@@ -60,6 +61,8 @@ struct Resolver<'a> {
     outer: Option<Outer<'a>>,
     /// Depth of the current expression.
     depth: u32,
+    /// The last string that lacks its quotes. Its other words are not reported as names.
+    unquoted: std::ops::Range<u32>,
 
     /// The condition of each `if` of declarations.
     conditions: FxIndexMap<TextSpan, ExprId>,
@@ -163,6 +166,7 @@ impl<'a> Resolver<'a> {
             only_constants: false,
             outer: None,
             depth: 0,
+            unquoted: 0..0,
 
             conditions: FxIndexMap::default(),
         }

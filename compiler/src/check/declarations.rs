@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use kit_lang::Diagnostic;
 
-use super::mismatch::declaration;
+use super::mismatch::{declaration, without_quotes};
 use super::{Checker, ValueContext};
 use crate::hir::{
     Cluster, DefKind, DefRef, ExprId, FieldTy, FnParam, Item, Program, ROLE_VARIABLES, RecordTy,
-    Refinement, Target, TextSpan, Ty,
+    Refinement, SymbolKind, Target, TextSpan, Ty,
 };
 use crate::types::widen;
 use crate::{codes, diagnostics};
@@ -229,8 +229,14 @@ impl Checker<'_> {
             let message =
                 diagnostics::expected(text, expected, &program.show(&widen(program.strip(&ty))));
             let label = declaration(program, self.expr(*value));
+            let group = self
+                .quoted_name(*value, SymbolKind::Group)
+                .filter(|_| text == "leader");
             self.reject(*value, |span| {
-                Diagnostic::error(code, span, message).maybe_label(label)
+                without_quotes(
+                    Diagnostic::error(code, span, message).maybe_label(label),
+                    group,
+                )
             });
         }
     }

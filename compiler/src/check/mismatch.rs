@@ -4,7 +4,7 @@ use kit_lang::{Diagnostic, Span};
 
 use super::literals::literal_hint;
 use super::{Checker, ValueContext};
-use crate::hir::{Expr, ExprId, Lit, Program, Ty};
+use crate::hir::{Expr, ExprId, Lit, Program, SymbolKind, Ty};
 use crate::report::suggest;
 use crate::types::{general, widen};
 use crate::{codes, diagnostics};
@@ -20,9 +20,26 @@ impl Checker<'_> {
         found: &Ty,
     ) -> Ty {
         let found = self.program.show(&widen(self.program.strip(found)));
+        let machine = self
+            .quoted_name(expr, SymbolKind::Let)
+            .filter(|_| subject == "machine");
         self.reject(expr, |span| {
-            diagnostics::mismatch(span, subject, expected, &found)
+            without_quotes(
+                diagnostics::mismatch(span, subject, expected, &found),
+                machine,
+            )
         })
+    }
+
+    /// Returns the text of a string such as `"net"`, if a declaration of this kind has that name.
+    pub(super) fn quoted_name(&self, expr: ExprId, kind: SymbolKind) -> Option<String> {
+        let Expr::Str(text) = self.expr(expr) else {
+            return None;
+        };
+        let def = self
+            .program
+            .find_def(self.module, self.program.names.find(text)?)?;
+        (self.program.def(def).kind.kind() == kind).then(|| text.to_string())
     }
 
     /// Reports two types that do not fit, without a subject or a hint.
@@ -60,6 +77,7 @@ impl Checker<'_> {
         );
         let written = self.quoted(expr);
         let label = declaration(program, value);
+        let resource = self.quoted_name(expr, SymbolKind::Resource);
         let mixed_up = |expected: String, found: String| {
             Diagnostic::error(
                 codes::CONFIG_OR_RESOURCE,
@@ -85,6 +103,10 @@ impl Checker<'_> {
                 format!("a declared `{expected_shown}`"),
             )
             .with_help("write the fields here: `{ … }`"),
+            (Ty::Ref(_), _) if resource.is_some() => without_quotes(
+                diagnostics::mismatch(span, subject, &expected_shown, &found_shown),
+                resource,
+            ),
             (_, Ty::Lit(_) | Ty::Union(_))
                 if let Some(allowed) = program.literals(expected)
                     && let Some(found) = program.literals(found) =>
@@ -113,6 +135,15 @@ impl Checker<'_> {
             }
         });
     }
+}
+
+/// Adds the help and the fix for a [`Checker::quoted_name`], if there is one.
+pub(super) fn without_quotes(error: Diagnostic, name: Option<String>) -> Diagnostic {
+    let Some(name) = name else { return error };
+    let span = error.span;
+    error
+        .with_help(format!("remove the quotes: {name}"))
+        .with_fix(span, name, true)
 }
 
 /// Label at the declaration of a named value.

@@ -1,11 +1,11 @@
 //! Lookup of names: variables, definitions of the file, of its component and of other modules.
 
-use kit_lang::{Diagnostic, SyntaxKind, ast};
+use kit_lang::{Diagnostic, Span, SyntaxKind, ast};
 
-use super::{Found, Resolver, TextSpan};
+use super::{Found, Resolver, TextSpan, hints};
 use crate::hir::{Binding, DefRef, Expr, SymbolKind, Target};
 use crate::names::{BUILT_IN_TYPES, Name};
-use crate::report::{listed, suggest};
+use crate::report::{listed, nearest, suggest};
 use crate::{codes, diagnostics};
 
 /// Common constants and types of other languages, and those of Kit.
@@ -205,40 +205,105 @@ impl Resolver<'_> {
         self.built.undefined.insert(name) && !self.built.errors.may_declare(written.text())
     }
 
-    pub(super) fn undefined(&mut self, written: &ast::Name, name: Name) {
-        if !self.is_newly_undefined(written, name) {
-            return;
-        }
-        let (text, span) = (written.text(), written.span(self.built.source));
-        let error = Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{text}`"));
-        let names = &self.program.names;
-        let module = self
-            .module_with(name)
-            .filter(|_| text.starts_with(char::is_uppercase));
-        let parent = written.token().parent_ancestors().nth(1);
-        let help = match parent.map(|node| node.kind()) {
-            Some(SyntaxKind::CALL_EXPR) => "declare it with `fn`",
-            _ => "declare it with `let` or `param`; a string needs quotes",
-        };
+    /// The names that are visible in the current expression.
+    fn visible_names(&self) -> impl Iterator<Item = &str> {
         let file = self.outer.iter().filter(|outer| outer.sees_all);
-        let known = self
-            .scope
+        self.scope
             .iter()
             .map(|(name, _)| name)
             .chain(self.built.by_name.keys())
             .chain(file.flat_map(|outer| outer.by_name.keys()))
-            .map(|name| names.text(*name));
-        self.report.push_with(|| {
-            if let Some(module) = module {
-                use_instead(error, &format!("{}.{text}", names.text(module)), false)
-            } else if let Some(own) = synonym(text, false) {
-                use_instead(error, own, true)
-            } else if let Some(help) = diagnostics::add_use(text) {
-                error.with_help(help)
-            } else {
-                suggest(error, text, known, "").or_help(help)
-            }
-        });
+            .map(|name| self.program.names.text(*name))
+    }
+
+    pub(super) fn undefined(&mut self, written: &ast::Name, name: Name) {
+        let (text, span) = (written.text(), written.span(self.built.source));
+        if self.unquoted.contains(&span.start) || self.built.errors.may_declare(text) {
+            return;
+        }
+        let error = Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{text}`"));
+        let is_new = self.is_newly_undefined(written, name);
+        // Suggestions are slow, and a full report only counts its further errors.
+        if self.report.is_full() {
+            return self.report.extend(is_new.then_some(error));
+        }
+        // One declaration does not correct the first two kinds, so each of them is reported.
+        let error = if let Some(field) = hints::field_after(written)
+            && hints::VALUE_PREFIXES.contains(&text)
+        {
+            self.without_prefix(error, &field)
+        } else if let Some(word) = hints::unquoted_string(written)
+            && !matches!(nearest(text, self.visible_names()), Some((_, true)))
+        {
+            let (whole, quoted) = (
+                Span::new(span.source, word.text_range()),
+                format!("\"{word}\""),
+            );
+            self.unquoted = whole.start..whole.end;
+            error
+                .with_help(format!("a string needs quotes: {quoted}"))
+                .with_fix(whole, quoted, false)
+        } else if is_new {
+            self.with_suggestion(error, written, name)
+        } else {
+            return;
+        };
+        self.report.push(error);
+    }
+
+    /// Adds the help for `var.size` to the error at `var`.
+    fn without_prefix(&self, error: Diagnostic, field: &ast::Name) -> Diagnostic {
+        let name = field.text();
+        if !self.visible_names().any(|known| known == name) {
+            return error.with_help(format!(
+                "use `{name}`, and declare it with `param` or `let`"
+            ));
+        }
+        let whole = Span {
+            end: field.span(self.built.source).end,
+            ..error.span
+        };
+        error
+            .with_help(format!("use `{name}`"))
+            .with_fix(whole, name, true)
+    }
+
+    /// Adds what an undefined name may mean to its error.
+    fn with_suggestion(&self, error: Diagnostic, written: &ast::Name, name: Name) -> Diagnostic {
+        let text = written.text();
+        let module = self
+            .module_with(name)
+            .filter(|_| text.starts_with(char::is_uppercase));
+        let parent = written.token().parent_ancestors().nth(1);
+        let is_called = parent.is_some_and(|node| node.kind() == SyntaxKind::CALL_EXPR);
+        if let Some(module) = module {
+            use_instead(
+                error,
+                &format!("{}.{text}", self.program.names.text(module)),
+                false,
+            )
+        } else if let Some(own) = synonym(text, false) {
+            use_instead(error, own, true)
+        } else if let Some(help) = diagnostics::add_use(text) {
+            error.with_help(help)
+        } else if let Some(help) = hints::instead_of_function(text).filter(|_| is_called) {
+            error.with_help(help)
+        } else if let Some(resource) = hints::field_after(written)
+            && text.contains('_')
+            && nearest(text, self.visible_names()).is_none()
+            && self.visible_names().any(|known| known == resource.text())
+        {
+            // Terraform puts the type first, as in `aws_vpc.net.id`.
+            error.with_help(format!(
+                "a resource has only its name: `{}`",
+                resource.text()
+            ))
+        } else {
+            suggest(error, text, self.visible_names(), "").or_help(match is_called {
+                true => "declare it with `fn`",
+                false => "declare it with `let` or `param`; a string needs quotes",
+            })
+        }
     }
 
     pub(super) fn undefined_type(&mut self, written: &ast::Name, name: Name) {

@@ -13,6 +13,7 @@ mod codes;
 mod components;
 mod examples;
 mod files;
+mod fixes;
 mod frame;
 mod modules;
 mod prose;
