@@ -1,5 +1,6 @@
 //! `kitc check`: finds all errors in a file in one run, without a network.
 
+mod fix;
 mod policies;
 mod shell_check;
 
@@ -25,6 +26,7 @@ use crate::{Console, Exit, Failure, codes, files};
 #[command(after_help = "Examples:
   kitc check cluster.kit
   kitc check clusters                  all .kit files in a directory and its subdirectories
+  kitc check cluster.kit --fix
   kitc check *.kit --deny warnings --format github
   kitc check cluster.kit --format json | jq '.[].message'
   kitc check cluster.kit --shell
@@ -54,6 +56,10 @@ pub(crate) struct Check {
     deny: Vec<String>,
     #[command(flatten)]
     input_args: InputArgs,
+
+    /// Apply safe fixes to the files, except parameter files, and report the remaining errors
+    #[arg(long)]
+    fix: bool,
 
     /// Also check the syntax of shell scripts in the files (sh -n)
     #[arg(long)]
@@ -91,6 +97,15 @@ fn denied(text: &str) -> Result<String, NotAWarning> {
 impl Check {
     /// Checks each file separately.
     pub(crate) fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
+        if self.fix && self.files.iter().any(|path| files::is_stdio(path)) {
+            return Err(Failure::wrong_usage(
+                codes::WRONG_USAGE,
+                "--fix cannot change standard input",
+            )
+            .with_help(
+                "save the text to a file first, or use --format json, which lists the fixes",
+            ));
+        }
         let found = files_of(&self.files, is_kit_or_parameters)?;
         let mut files = match self.policies.is_empty() {
             true => found.warn(console)?,
@@ -105,6 +120,11 @@ impl Check {
                 |path: &PathBuf| identity(path).is_none_or(|path| !parameter_files.contains(&path));
             files.retain(|path| self.files.contains(path) || is_other(path));
         }
+        if self.fix {
+            files
+                .iter()
+                .try_for_each(|path| apply_fixes(path, console))?;
+        }
         self.policies.prepare(&files)?;
         let mut all = Vec::from_iter(files.iter().map(|path| self.one(path)));
         self.policies.require_cluster(&all)?;
@@ -118,10 +138,7 @@ impl Check {
     fn one(&self, path: &Path) -> Findings {
         let mut findings = Findings::default();
         if let Some(file) = kit_loader::tested(path) {
-            if let Some(joined) = load_tests(&file, path, &mut findings) {
-                let found = kit_compiler::check(&mut findings.sources, joined.root);
-                findings.add(joined.of_tests(found));
-            }
+            check_tests(&file, path, None, &mut findings);
         } else if let Some(root) = findings.load(path) {
             self.loaded(path, root, &mut findings);
         }
@@ -251,6 +268,45 @@ impl Check {
         }
         own_diagnostics
     }
+}
+
+/// Checks the test file `tests` with the file that it tests. `text` replaces the text of `tests`.
+fn check_tests(file: &Path, tests: &Path, text: Option<&str>, findings: &mut Findings) {
+    if let Some(joined) = load_tests(file, tests, text, findings) {
+        let found = kit_compiler::check(&mut findings.sources, joined.root);
+        findings.add(joined.of_tests(found));
+    }
+}
+
+/// Applies the safe fixes to a file. The check that follows reports a file that cannot be read.
+fn apply_fixes(path: &Path, console: &mut Console) -> Result<(), Failure> {
+    let mut read = Findings::default();
+    // The list of changes would show the secrets of a parameter file.
+    let Some(source) = read
+        .load(path)
+        .filter(|source| !read.is_parameter_file(path, *source))
+    else {
+        return Ok(());
+    };
+    let check = |text: &str| {
+        let mut findings = Findings::default();
+        if let Some(file) = kit_loader::tested(path) {
+            check_tests(&file, path, Some(text), &mut findings);
+        } else {
+            let root = findings.sources.add(files::display_path(path), text);
+            load_modules(&kit_loader::Project::of(path), path, root, &mut findings);
+            let found = kit_compiler::check(&mut findings.sources, root);
+            findings.add(found);
+        }
+        // A warning's fix removes what seems unused, but the test file may use it.
+        if kit_loader::tests_of(path).is_some_and(|tests| tests.is_file()) {
+            findings
+                .diagnostics
+                .retain(|found| found.severity == Severity::Error);
+        }
+        findings
+    };
+    fix::fix_file(path, read.sources.text(source).to_owned(), check, console)
 }
 
 /// Removes repeated diagnostics: errors in a module are found again with each file that uses it.

@@ -129,7 +129,7 @@ impl Test {
         totals: &mut TestTotals,
     ) -> Option<Vec<(&'u PathBuf, TestOutcome)>> {
         let (root, joined) = match &unit.tests {
-            Some(tests) => load_tests(&unit.file, tests, findings)
+            Some(tests) => load_tests(&unit.file, tests, None, findings)
                 .map(|joined| (joined.root, joined))
                 .unzip(),
             None => (load_program(&unit.file, findings), None),

@@ -116,8 +116,13 @@ pub(crate) fn cluster_file(path: &Path) -> PathBuf {
 }
 
 /// Reads a test file and joins it with the file that it tests and all modules. `None` if errors make
-/// further checks useless.
-pub(crate) fn load_tests(file: &Path, tests: &Path, findings: &mut Findings) -> Option<Joined> {
+/// further checks useless. `text` replaces the text of the test file.
+pub(crate) fn load_tests(
+    file: &Path,
+    tests: &Path,
+    text: Option<&str>,
+    findings: &mut Findings,
+) -> Option<Joined> {
     let (tested, unreadable) = load(file, &mut findings.sources);
     if let Some(unreadable) = unreadable {
         let is_missing = unreadable.code == codes::NOT_FOUND;
@@ -134,7 +139,7 @@ pub(crate) fn load_tests(file: &Path, tests: &Path, findings: &mut Findings) -> 
         return None;
     }
     let alone = findings.load(tests)?;
-    let text = findings.sources.text(alone).to_owned();
+    let text = text.unwrap_or(findings.sources.text(alone)).to_owned();
     let (joined, found) = Joined::new(&mut findings.sources, &display_path(tests), &text, tested);
     let is_whole = !found.has_errors();
     findings.add(found);

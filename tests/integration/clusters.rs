@@ -1818,7 +1818,7 @@ fn change_that_an_older_controller_cannot_read_is_refused() {
 #[test]
 fn every_command_with_json_output_prints_only_json() {
     let cluster = Cluster::applied();
-    let wrong = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/fixes/wrong.kit");
+    let wrong = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/fix.in/wrong.kit");
     std::fs::copy(wrong, cluster.path("wrong.kit")).expect("copied");
     let text = std::fs::read_to_string(FILE).expect("the example");
     std::fs::write(

@@ -32,7 +32,7 @@ fn files() -> Vec<PathBuf> {
         .collect();
     files.sort();
     assert!(files.len() >= 25, "only {} files", files.len());
-    files.push(PathBuf::from("tests/cli/fixes/wrong.kit"));
+    files.push(PathBuf::from("tests/cli/fix.in/wrong.kit"));
     files.push(PathBuf::from("tests/cli/warnings.kit"));
     files.push(PathBuf::from("there is no such file.kit"));
     files
@@ -103,6 +103,22 @@ fn edits_of_safe_fixes_leave_nothing_to_fix() {
 
 #[test]
 fn ambiguous_errors_have_no_safe_fix() {
-    let file = PathBuf::from("tests/cli/fixes/doubtful.kit");
+    let file = PathBuf::from("tests/cli/fix.in/doubtful.kit");
     assert_eq!(with_safe_fix(root(), &[file]), [] as [Value; 0]);
+}
+
+#[test]
+fn one_run_of_fix_applies_all_safe_fixes() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let copy = [directory.path().join("copy.kit")];
+    let listed = with_safe_fix(root(), &files());
+    let mut names = Vec::from_iter(listed.iter().filter_map(|one| one["file"].as_str()));
+    names.dedup();
+    assert!(names.len() >= 6, "only {names:?} have safe fixes");
+    for name in names {
+        fs::copy(root().join(name), &copy[0]).expect("a copy");
+        kitc(directory.path(), &["check", "--fix"], &copy);
+        let left = with_safe_fix(directory.path(), &copy);
+        assert!(left.is_empty(), "{name}: {left:?}");
+    }
 }

@@ -680,7 +680,7 @@ fn no_command_quotes_or_rewrites_a_file_through_a_link() {
             repository.link(link, &target);
             for command in [
                 "check .",
-                &format!("check {link}"),
+                &format!("check {link} --fix"),
                 "fmt --check .",
                 "fmt .",
                 "test",
