@@ -14,6 +14,7 @@ pub(crate) mod plan;
 pub(crate) mod printable;
 pub(crate) mod progress;
 pub(crate) mod render;
+pub(crate) mod sarif;
 pub(crate) mod status;
 pub(crate) mod suggestions;
 pub(crate) mod timeline;

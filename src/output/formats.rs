@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use crate::output::findings::Findings;
-use crate::output::{github, json_diagnostics};
+use crate::output::{github, json_diagnostics, sarif};
 use crate::{Console, Exit, Failure};
 
 /// Output format of a result.
@@ -27,6 +27,8 @@ pub(crate) enum DiagnosticFormat {
     Json,
     /// GitHub workflow commands, on standard output, for annotations
     Github,
+    /// SARIF 2.1.0, on standard output, for code scanning
+    Sarif,
 }
 
 impl DiagnosticFormat {
@@ -38,6 +40,7 @@ impl DiagnosticFormat {
                 .iter()
                 .for_each(|findings| findings.show_as_block(console)),
             Self::Json => write_json(console.out(), &Vec::from_iter(entries))?,
+            Self::Sarif => write_json(console.out(), &sarif::log(&Vec::from_iter(entries)))?,
             Self::Github => {
                 for entry in entries {
                     writeln!(console.out(), "{}", github::command(entry))?;

@@ -16,23 +16,23 @@ pub(super) struct Entry<'a> {
     pub(super) labels: Vec<Label<'a>>,
     pub(super) help: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    fix: Option<Fix<'a>>,
+    pub(super) fix: Option<Fix<'a>>,
 }
 
 /// A suggested fix.
 #[derive(Serialize)]
-struct Fix<'a> {
-    title: &'a str,
+pub(super) struct Fix<'a> {
+    pub(super) title: &'a str,
     /// True if a program can apply it without a review.
     safe: bool,
-    edits: Vec<Edit<'a>>,
+    pub(super) edits: Vec<Edit<'a>>,
 }
 
 #[derive(Serialize)]
-struct Edit<'a> {
+pub(super) struct Edit<'a> {
     #[serde(flatten)]
-    place: Location<'a>,
-    replacement: &'a str,
+    pub(super) place: Location<'a>,
+    pub(super) replacement: &'a str,
 }
 
 #[derive(Serialize)]

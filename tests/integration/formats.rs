@@ -1,4 +1,4 @@
-//! Tests of the diagnostics in GitHub and JSON format, with the invalid files of
+//! Tests of the diagnostics in SARIF, GitHub and JSON format, with the invalid files of
 //! `tests/wrong`.
 
 use std::fs;
@@ -40,6 +40,60 @@ fn files() -> Vec<PathBuf> {
 
 fn json(bytes: &[u8]) -> Value {
     serde_json::from_slice(bytes).expect("JSON")
+}
+
+#[test]
+fn sarif_has_the_diagnostics_of_json_and_the_pages_of_their_codes() {
+    for (command, files) in [("check", files()), ("test", vec!["tests/cli/tests".into()])] {
+        let output = kitc(root(), &[command, "--format", "sarif"], &files);
+        assert_eq!(output.status.code(), Some(1));
+        let run = &json(&output.stdout)["runs"][0];
+        let array = |value: &Value| value.as_array().expect("an array").clone();
+        let (results, rules) = (
+            array(&run["results"]),
+            array(&run["tool"]["driver"]["rules"]),
+        );
+        let listed = array(&json(
+            &kitc(root(), &[command, "--format", "json"], &files).stdout,
+        ));
+        assert_eq!(results.len(), listed.len());
+        for (result, entry) in results.iter().zip(&listed) {
+            assert!(
+                rules.iter().any(|rule| rule["id"] == result["ruleId"]),
+                "{result}"
+            );
+            for (in_sarif, in_json) in [
+                ("/ruleId", "/code"),
+                ("/level", "/severity"),
+                ("/locations/0/physicalLocation/region/startLine", "/line"),
+                (
+                    "/locations/0/physicalLocation/region/endColumn",
+                    "/end_column",
+                ),
+                ("/relatedLocations/0/message/text", "/labels/0/message"),
+                (
+                    "/fixes/0/artifactChanges/0/replacements/0/insertedContent/text",
+                    "/fix/edits/0/replacement",
+                ),
+            ] {
+                assert_eq!(result.pointer(in_sarif), entry.pointer(in_json), "{result}");
+            }
+        }
+    }
+}
+
+#[test]
+fn sarif_of_a_valid_file_has_no_results() {
+    let output = kitc(
+        root(),
+        &["check", "--format", "sarif", "examples/swarm-sim.kit"],
+        &[],
+    );
+    assert_eq!(output.status.code(), Some(0));
+    assert_eq!(
+        json(&output.stdout)["runs"][0]["results"],
+        Value::Array(Vec::new())
+    );
 }
 
 #[test]
