@@ -9,6 +9,7 @@ pub(crate) mod findings;
 pub(crate) mod formats;
 pub(crate) mod github;
 pub(crate) mod json_diagnostics;
+pub(crate) mod junit;
 pub(crate) mod log;
 pub(crate) mod plan;
 pub(crate) mod printable;

@@ -13,6 +13,7 @@ use crate::input::arguments::InputArgs;
 use crate::input::load::{load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::{DiagnosticFormat, counted};
+use crate::output::junit::{self, Case, Errors, Verdict};
 use crate::output::printable::printable;
 use crate::{Console, Exit, Failure, codes, data_sources, files};
 
@@ -25,7 +26,7 @@ use crate::{Console, Exit, Failure, codes, data_sources, files};
   kitc test envs/prod.kit              the same, with the values of an environment
   kitc test cluster.kit --metadata snapshot.json
   kitc test --format github            annotations on standard output
-
+  kitc test --junit report.xml         also a report for a CI system
 
 A test sets parameters and checks the resulting cluster:
   test \"five machines\" with { size = 5 } {
@@ -46,6 +47,10 @@ pub(crate) struct Test {
     #[arg(long, value_name = "TEXT")]
     filter: Option<String>,
 
+    /// Also write the results to this file, as JUnit XML
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+
     /// Output format
     #[arg(long, value_enum, default_value_t)]
     format: DiagnosticFormat,
@@ -59,6 +64,8 @@ struct TestTotals {
     declared: usize,
     /// Number of files with errors that do not depend on a test.
     wrong_files: usize,
+    /// Each test, and each of those files.
+    cases: Vec<Case>,
 }
 
 impl Test {
@@ -82,6 +89,9 @@ impl Test {
         if self.format != DiagnosticFormat::Human {
             self.format.write(&all, console)?;
         }
+        if let Some(path) = &self.junit {
+            files::write_atomically(path, &junit::document(&totals.cases)?)?;
+        }
         Ok(Exit::problem_if(totals.failed + totals.wrong_files > 0))
     }
 
@@ -95,11 +105,19 @@ impl Test {
     ) -> Result<Findings, Failure> {
         let mut findings = Findings::default();
         let outcomes = self.outcomes(unit, &mut findings, totals);
-        totals.wrong_files += usize::from(findings.has_errors());
+        if findings.has_errors() {
+            totals.wrong_files += 1;
+            totals.cases.push(Case {
+                file: files::display_path(&unit.file),
+                name: "the file compiles".to_owned(),
+                verdict: Verdict::NotRun(Errors::of(&findings)),
+            });
+        }
         let of_file = findings.diagnostics.clone();
         self.show(&mut findings, console);
         for (path, mut outcome) in outcomes.unwrap_or_default() {
-            let (verdict, count) = match outcome.passed() {
+            let has_passed = outcome.passed();
+            let (verdict, count) = match has_passed {
                 true => ("ok     ", &mut totals.passed),
                 false => ("FAILED ", &mut totals.failed),
             };
@@ -114,7 +132,18 @@ impl Test {
                 .findings
                 .diagnostics
                 .retain(|found| !of_file.contains(found));
+            // The report of a test has only its own diagnostics.
+            let earlier = std::mem::take(&mut findings.diagnostics);
             findings.add(outcome.findings);
+            totals.cases.push(Case {
+                file: files::display_path(path),
+                name,
+                verdict: match has_passed {
+                    true => Verdict::Passed,
+                    false => Verdict::Failed(Errors::of(&findings)),
+                },
+            });
+            findings.diagnostics.splice(0..0, earlier);
             self.show(&mut findings, console);
         }
         Ok(findings)

@@ -176,3 +176,29 @@ fn one_run_of_fix_applies_all_safe_fixes() {
         assert!(left.is_empty(), "{name}: {left:?}");
     }
 }
+
+#[test]
+fn junit_escapes_names_and_counts_a_file_with_errors() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = |name| directory.path().join(name);
+    let failing = r#"test "<a> & \u{1}" { require 1 > 2 else "first" }
+test "b" { require 1 > 2 else "second" }
+use std/sim
+cluster { name = "demo", provider = sim.Provider {} }"#;
+    fs::write(path("a.kit"), failing).expect("a file");
+    fs::write(path("b.kit"), "let a: int = true\ntest \"c\" {}").expect("a file");
+    let arguments = ["test", "--junit", "report.xml", "--format", "json"];
+    assert_eq!(
+        kitc(directory.path(), &arguments, &[]).status.code(),
+        Some(1)
+    );
+    let report = fs::read_to_string(path("report.xml")).expect("a report");
+    for expected in [
+        r#"tests="3" failures="2" errors="1""#,
+        r#"name="&lt;a&gt; &amp; \u{1}""#,
+        r#"<failure message="second">"#,
+        r#"<error message="`a`: expected int, found bool">"#,
+    ] {
+        assert!(report.contains(expected), "{expected} is not in {report}");
+    }
+}
