@@ -51,6 +51,9 @@ pub(crate) struct ParamInput {
     pub(crate) by: InputSource,
 }
 
+/// The key with which a parameter file names its JSON Schema, for editors.
+pub(crate) const SCHEMA_KEY: &str = "$schema";
+
 /// The source of a parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InputSource {
@@ -239,6 +242,9 @@ impl Inputs {
         };
         let (found, errors) = entries(sources.text(source), source, format, example);
         for entry in found {
+            if entry.key == SCHEMA_KEY && matches!(entry.value, Some(Value::String(_))) {
+                continue;
+            }
             let value = entry.value.map_or(ParamValue::Refused, ParamValue::Data);
             self.param(
                 &entry.key,

@@ -40,6 +40,7 @@ mod policies;
 mod policy_check;
 mod report;
 mod resolve;
+mod schema;
 mod snapshot;
 mod sources;
 pub mod stdlib;
@@ -65,6 +66,7 @@ pub use names::{BUILT_IN_NAMES, BUILT_IN_TYPES};
 pub use parameter_checks::{analyse_parameter_file, check_inputs};
 pub use places::Places;
 pub use policy_check::check_policies;
+pub use schema::parameter_schema;
 pub use snapshot::Snapshot;
 pub use sources::Sources;
 

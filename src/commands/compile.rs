@@ -7,6 +7,8 @@ use kit_compiler::Compiled;
 
 use crate::data_sources::DataSourceResolver;
 use crate::input::Input;
+use crate::input::load::{cluster_file, load_program};
+use crate::output::findings::Findings;
 use crate::{Console, Exit, Failure};
 
 /// Print the resource graph of a file as JSON
@@ -15,6 +17,7 @@ use crate::{Console, Exit, Failure};
   kitc compile cluster.kit --set size=5
   kitc compile cluster.kit --params production.params.toml -o graph.json
   kitc compile cluster.kit --metadata snapshot.json --pretty
+  kitc compile cluster.kit --schema -o parameters.schema.json
 
 The same input gives the same bytes.
 
@@ -31,11 +34,18 @@ pub(crate) struct Compile {
     /// Indent the JSON
     #[arg(long)]
     pretty: bool,
+
+    /// Print a JSON Schema of the file's parameters instead of the graph; needs no values
+    #[arg(long)]
+    schema: bool,
 }
 
 impl Compile {
     /// Compiles the file and writes the graph.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        if self.schema {
+            return self.write_schema(console);
+        }
         let mut resolver = DataSourceResolver::for_file(&self.input.file);
         let Compiled { graph, .. } = self.input.built(&mut resolver, console)?;
         let bytes = match self.pretty {
@@ -45,6 +55,19 @@ impl Compile {
         // The process ends soon; freeing a large graph would only cost time.
         std::mem::forget(graph);
         console.write_output(self.output.as_deref(), &bytes)?;
+        Ok(Exit::Success)
+    }
+
+    fn write_schema(&self, console: &mut Console) -> Result<Exit, Failure> {
+        let mut findings = Findings::default();
+        let schema =
+            load_program(&cluster_file(&self.input.file), &mut findings).and_then(|root| {
+                let schema = kit_compiler::parameter_schema(&mut findings.sources, root);
+                schema.map_err(|found| findings.add(found)).ok()
+            });
+        findings.fail_on_errors(console)?;
+        let text = format!("{:#}\n", schema.ok_or(Failure::Reported)?);
+        console.write_output(self.output.as_deref(), text.as_bytes())?;
         Ok(Exit::Success)
     }
 }

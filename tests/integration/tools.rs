@@ -1,8 +1,11 @@
-//! Tests of the interfaces for other tools: GitHub Action, pre-commit hooks.
+//! Tests of the interfaces for other tools: JSON schema of parameters, GitHub Action, pre-commit
+//! hooks.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
+
+use serde_json::{Value, json};
 
 use crate::root;
 
@@ -12,6 +15,148 @@ fn kitc(arguments: &[&str]) -> Output {
         .current_dir(root())
         .output()
         .expect("kitc runs")
+}
+
+fn schema(file: &str) -> Value {
+    let output = kitc(&["compile", "--schema", file]);
+    assert!(
+        output.status.success(),
+        "{file}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+#[test]
+fn schemas_of_examples_are_valid() {
+    let mut count = 0;
+    for entry in fs::read_dir(root().join("examples"))
+        .expect("examples")
+        .flatten()
+    {
+        let path = entry.path();
+        if path.extension().is_some_and(|end| end == "kit") {
+            let schema = schema(path.to_str().expect("UTF-8"));
+            if let Err(error) = jsonschema::meta::validate(&schema) {
+                panic!("{}: {error}", path.display());
+            }
+            count += 1;
+        }
+    }
+    assert!(count >= 5, "only {count} examples");
+}
+
+/// The schema and the compiler accept the same parameter files.
+#[test]
+fn schema_agrees_with_the_compiler() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("cluster.kit");
+    let declared = "\
+type Port = int where it in 1..=65535 else \"a port is a number from 1 to 65535\"
+
+## Machines in all.
+param size: int = 4 where it > 3 && it <= 9 else \"four to nine machines\"
+param key: string
+param admins: list<cidr> = [10.0.0.0/8]
+param type: \"small\" | \"large\" = \"small\"
+param listen: { port: Port, host: ip? } = { port = 80 }
+param disk: bytes = 20GiB
+param grace: duration? = 30s
+param away: int | percent = 25%
+param labels: map<string> = {}
+param token: secret<string>? = none
+";
+    let rest = "
+use std/sim
+cluster { name = \"demo\", provider = sim.Provider {} }
+";
+    fs::write(&file, [declared, rest].concat()).expect("a file");
+    let path = file.to_str().expect("UTF-8");
+    let schema = schema(path);
+    jsonschema::meta::validate(&schema).expect("a valid schema");
+    assert_eq!(
+        schema["properties"]["size"]["description"],
+        "Machines in all.\nfour to nine machines"
+    );
+    assert_eq!(schema["properties"]["size"]["default"], 4);
+    assert_eq!(schema["properties"]["disk"]["default"], "20GiB");
+    assert_eq!(
+        schema["properties"]["admins"]["default"],
+        json!(["10.0.0.0/8"])
+    );
+    assert_eq!(schema["required"], json!(["key"]));
+    let validator = jsonschema::validator_for(&schema).expect("a valid schema");
+    let given = directory.path().join("parameters.json");
+    let samples = [
+        (json!({ "key": "ops" }), true),
+        (
+            json!({ "key": "ops", "size": 9, "type": "large", "disk": "1TiB", "grace": null, "away": "5%" }),
+            true,
+        ),
+        (
+            json!({ "key": "ops", "listen": { "port": 443, "host": "fd00::1" }, "labels": { "a": "b" }, "away": 2 }),
+            true,
+        ),
+        (
+            json!({ "$schema": "./parameters.schema.json", "key": "ops" }),
+            true,
+        ),
+        (json!({ "$schema": 3, "key": "ops" }), false),
+        (json!({}), false),
+        (json!({ "key": 3 }), false),
+        (json!({ "key": "ops", "size": 3 }), false),
+        (json!({ "key": "ops", "size": 10 }), false),
+        (json!({ "key": "ops", "size": "4" }), false),
+        (json!({ "key": "ops", "type": "medium" }), false),
+        (json!({ "key": "ops", "disk": 20 }), false),
+        (json!({ "key": "ops", "disk": "20GB" }), false),
+        (json!({ "key": "ops", "admins": ["office"] }), false),
+        (
+            json!({ "key": "ops", "listen": { "host": "10.0.0.1" } }),
+            false,
+        ),
+        (json!({ "key": "ops", "listen": { "port": 70000 } }), false),
+        (
+            json!({ "key": "ops", "listen": { "port": 80, "path": "/" } }),
+            false,
+        ),
+        (json!({ "key": "ops", "sise": 4 }), false),
+    ];
+    for (sample, right) in samples {
+        assert_eq!(validator.is_valid(&sample), right, "the schema: {sample}");
+        fs::write(&given, sample.to_string()).expect("a file");
+        let output = kitc(&["compile", path, "--params", given.to_str().expect("UTF-8")]);
+        assert_eq!(
+            output.status.success(),
+            right,
+            "{sample}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+    }
+}
+
+/// Secrets are required, but not in the parameter file, so that editors do not ask for them there.
+#[test]
+fn schema_does_not_require_secrets() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("cluster.kit");
+    let text = "\
+use std/sim
+param key: string
+param token: secret<string>
+param users: list<{ name: string, password: secret<string> }>
+cluster { name = key, provider = sim.Provider {} }
+";
+    fs::write(&file, text).expect("a file");
+    let schema = schema(file.to_str().expect("UTF-8"));
+    assert_eq!(schema["required"], json!(["key"]));
+    let validator = jsonschema::validator_for(&schema).expect("a valid schema");
+    assert!(validator.is_valid(&json!({ "key": "ops" })));
+    assert!(validator.is_valid(
+        &json!({ "key": "ops", "token": "a", "users": [{ "name": "a", "password": "b" }] })
+    ));
+    // An object with a secret must be complete if it is in the file.
+    assert!(!validator.is_valid(&json!({ "key": "ops", "users": [{ "name": "a" }] })));
 }
 
 /// Runs the script of the GitHub Action as a workflow does.
