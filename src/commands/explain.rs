@@ -1,6 +1,7 @@
 //! `kitc explain`: describes error codes and invariants, and shows where the values at an address
 //! come from.
 
+mod declaration;
 mod guarantees;
 
 use std::io::Write as _;
@@ -10,6 +11,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use kit_graph::{Explained, Graph, OriginKind, Population};
 
+use self::declaration::Declaration;
 use crate::input::Input;
 use crate::input::arguments::InputArgs;
 use crate::output::formats::json_line;
@@ -27,10 +29,11 @@ const MAX_ALIGNED: usize = 60;
   kitc explain I21                        describe an invariant that `kitc simulate` checks
   kitc explain std/aws                    print a standard module, with all types and fields
   kitc explain managers.m1 cluster.kit    show the values of a member, and the lines that set them
+  kitc explain size cluster.kit           show a parameter, its value, and where it is used
   kitc explain managers cluster.kit --set size=5")]
 pub(crate) struct Explain {
-    /// Code, such as KIT5002, an invariant, such as I21, a module, such as std/swarm, or an address
-    /// in FILE; without it, all codes are listed
+    /// Code, such as KIT5002, an invariant, such as I21, a module, such as std/swarm, or an address,
+    /// a parameter or a `let` in FILE; without it, all codes are listed
     subject: Option<String>,
 
     /// File that contains the address
@@ -100,7 +103,14 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
 }
 
 fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Failure> {
-    let graph = input.compile_offline(console)?.graph;
+    let declared = Declaration::find(address, &input.file);
+    let compiled = input.compile_offline(console);
+    if let Some(declared) = &declared {
+        // The declaration also helps if the compilation lacks just this parameter.
+        let parameters = compiled.as_ref().map(|it| it.parameters.as_slice());
+        declared.write(parameters.unwrap_or_default(), console.out())?;
+    }
+    let graph = compiled?.graph;
     let moves = graph.moves();
     let address = &moves.current(&moves.first(address));
     let graph = graph.as_written();
@@ -110,10 +120,19 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
         // Outputs have a short name: `entry` is `outputs.entry`.
         found = graph.explain(&format!("outputs.{address}"));
     }
-    if found.is_empty() {
-        let resources = graph.resources.iter().map(|one| one.address.as_str());
-        let groups = graph.groups.iter().map(|one| one.name.as_str());
-        let known = resources.chain(groups).join(", ");
+    let resources = graph.resources.iter().map(|one| one.address.as_str());
+    let mut roots = resources.chain(graph.groups.iter().map(|one| one.name.as_str()));
+    if let Some(declared) = &declared {
+        let taken = roots
+            .chain(["cluster", "outputs"])
+            .flat_map(|root| graph.explain(root))
+            .filter(|one| one.origin.as_ref().is_some_and(|it| declared.is_origin(it)));
+        found = taken
+            .chain(found)
+            .unique_by(|one| one.address.clone())
+            .collect();
+    } else if found.is_empty() {
+        let known = roots.join(", ");
         let why = format!("the file has no address {}", printable(address));
         return Err(
             Failure::new(codes::NOTHING_TO_EXPLAIN, why).with_help(format!(
