@@ -42,8 +42,8 @@ pub(crate) struct ClusterDiff {
     pub(crate) moves: Vec<Move>,
     /// Declarations that would keep what is deleted and created under another address.
     pub(crate) missing_moves: Vec<Move>,
-    pub(crate) changes: Vec<PlannedChange>,
-    pub(crate) refused: Option<OperatorError>,
+    pub(crate) changes: Vec<Qualified<PlannedChange>>,
+    pub(crate) refused: Option<Qualified<OperatorError>>,
     pub(crate) assumptions: Vec<Assumption>,
 }
 
@@ -61,6 +61,15 @@ pub(crate) enum Verdict {
     Refused,
     /// The files of one side have errors.
     Failed,
+}
+
+/// A change or a refusal, with its certainty.
+#[derive(Debug, Serialize)]
+pub(crate) struct Qualified<T> {
+    #[serde(flatten)]
+    pub(crate) item: T,
+    /// True if it depends on the answer of a data source.
+    pub(crate) uncertain: bool,
 }
 
 /// A fact that the comparison cannot know. Both fields together are a sentence.
@@ -84,10 +93,15 @@ impl ClusterDiff {
 
     /// Returns the result in a few words. They contain no text of the files.
     fn summary(&self) -> String {
+        let changes = || counts(self.changes.iter().map(|change| &change.item));
         match self.verdict {
             Verdict::Unchanged => "no changes".to_owned(),
-            Verdict::Changed => counts(&self.changes),
-            Verdict::New => format!("new cluster; {}", counts(&self.changes)),
+            Verdict::Changed if self.refused.is_some() => format!("may be refused; {}", changes()),
+            Verdict::Changed if self.changes.iter().any(|change| change.uncertain) => {
+                format!("up to {}", changes())
+            }
+            Verdict::Changed => changes(),
+            Verdict::New => format!("new cluster; {}", changes()),
             Verdict::Removed => "its files are removed; it runs until `kitc destroy`".to_owned(),
             Verdict::Refused => "refused".to_owned(),
             Verdict::Failed => "not compared, because it does not compile".to_owned(),
@@ -96,14 +110,26 @@ impl ClusterDiff {
 
     fn write_details(&self, color: bool, out: &mut impl Write) -> Result<(), Failure> {
         write_missing_moves(&self.missing_moves, out)?;
-        if let Some(refused) = &self.refused {
-            write_refusal(refused, out)?;
+        if let Some(Qualified { item, uncertain }) = &self.refused {
+            let title = if *uncertain {
+                "Refused, depending on a data source"
+            } else {
+                "Refused"
+            };
+            write_refusal(title, item, out)?;
         }
         write_changed_values(&self.values, out)?;
         write_moves(&self.moves, out)?;
         if !self.changes.is_empty() {
             writeln!(out, "Changes:")?;
-            write_list(out, &self.changes, |change| change_line(change, color))?;
+            write_list(out, &self.changes, |Qualified { item, uncertain }| {
+                let note = if *uncertain {
+                    " (depends on a data source)"
+                } else {
+                    ""
+                };
+                format!("{}{note}", change_line(item, color))
+            })?;
         }
         if !self.assumptions.is_empty() {
             writeln!(out, "Assumed:")?;

@@ -33,7 +33,7 @@ pub(crate) fn write(
     }
     write_missing_moves(&plan.missing_moves, out)?;
     if let Some(refused) = &plan.refused {
-        return write_refusal(refused, out);
+        return write_refusal("Refused", refused, out);
     }
     if let Some(why @ kit_planner::RESTORE_PAUSE) = plan.paused.as_deref() {
         writeln!(out, "Paused {why}.")?;
@@ -73,10 +73,14 @@ pub(crate) fn write(
 }
 
 /// Prints why a change is refused.
-pub(crate) fn write_refusal(why: &OperatorError, out: &mut impl Write) -> Result<(), Failure> {
+pub(crate) fn write_refusal(
+    title: &str,
+    why: &OperatorError,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     writeln!(
         out,
-        "Refused: {} [{}]",
+        "{title}: {} [{}]",
         printable_line(&why.message),
         why.code
     )?;
@@ -239,7 +243,7 @@ const fn sign_of(change: ChangeKind) -> (&'static str, &'static str, &'static st
 }
 
 /// `1 to create, 9 to replace`.
-pub(crate) fn counts(changes: &[PlannedChange]) -> String {
+pub(crate) fn counts<'c>(changes: impl IntoIterator<Item = &'c PlannedChange> + Clone) -> String {
     let kinds = [
         ChangeKind::Create,
         ChangeKind::Adopt,
@@ -248,7 +252,11 @@ pub(crate) fn counts(changes: &[PlannedChange]) -> String {
         ChangeKind::Delete,
     ];
     let text = |kind: ChangeKind| {
-        let count = changes.iter().filter(|it| it.change == kind).count();
+        let count = changes
+            .clone()
+            .into_iter()
+            .filter(|it| it.change == kind)
+            .count();
         (count > 0).then(|| format!("{count} to {}", sign_of(kind).1))
     };
     let texts: Vec<String> = kinds.into_iter().filter_map(text).collect();

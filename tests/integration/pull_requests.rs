@@ -465,7 +465,7 @@ fn diff_reads_links_and_parameter_files_of_the_revision_from_any_directory() {
 }
 
 #[test]
-fn diff_names_what_it_assumes_about_data_sources() {
+fn diff_marks_what_depends_on_a_data_source() {
     let repository = Repository::new();
     repository.edit("cluster.kit", "base.image", "meta.sim.image(\"debian-13\")");
     repository.commit();
@@ -478,7 +478,8 @@ fn diff_names_what_it_assumes_about_data_sources() {
 
     repository.edit("cluster.kit", "debian-13", "debian-*");
     let other_query = [
-        "5 to replace",
+        "up to 5 to replace",
+        "(depends on a data source)",
         "meta.sim.image(\"debian-*\") has an answer that no other value equals",
     ];
     assert_outcome(repository.kitc("diff main envs/dev.kit"), 0, &other_query);
@@ -494,11 +495,18 @@ fn diff_names_what_it_assumes_about_data_sources() {
     );
     assert_outcome(
         repository.kitc("diff main envs/dev.kit"),
-        1,
+        0,
         &[
-            "Refused: ",
+            "may be refused",
+            "Refused, depending on a data source: ",
             "meta.sim.region has an answer that no other value equals",
         ],
+    );
+    repository.edit("cluster.kit", "10 + n", "20 + n");
+    assert_outcome(
+        repository.kitc("diff main envs/dev.kit"),
+        1,
+        &["Refused: managers.m1"],
     );
 }
 

@@ -5,15 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
+use std::sync::Arc;
 
 use kit_compiler::{Answer, Inputs, Lookup, ParamValue, ParameterValue};
-use kit_graph::{Graph, Population, Value};
+use kit_graph::{Graph, Population, Properties, Value};
 use kit_lang::SourceId;
 use kit_loader::Files;
 
 use crate::Failure;
 use crate::data_sources::without_line_break;
-use crate::output::diff::{Assumption, ClusterDiff, Verdict};
+use crate::output::diff::{Assumption, ClusterDiff, Qualified, Verdict};
 use crate::output::findings::Findings;
 use crate::output::plan::json;
 use crate::providers::PROVIDERS;
@@ -124,27 +125,109 @@ fn is_unknown(value: &Value) -> bool {
         .is_some_and(|text| text.contains(PLACEHOLDER_START))
 }
 
-/// Writes the changes from `old` to `new` into `diff`.
+/// Writes the changes from `old` to `new` into `diff`. A change is uncertain if it vanishes when
+/// each unknown text equals its counterpart.
 pub(super) fn compare(
     old: Option<&Preview>,
     new: &Preview,
     diff: &mut ClusterDiff,
 ) -> Result<(), Failure> {
     let before = old.map(|old| &old.graph);
-    let compared = kit_operator::compare(before, &new.graph, &PROVIDERS)?;
+    let most = kit_operator::compare(before, &new.graph, &PROVIDERS)?;
+    let least = match before {
+        Some(before) => {
+            let after = with_equal_unknowns(before, new.graph.clone());
+            kit_operator::compare(Some(before), &after, &PROVIDERS)?
+        }
+        None => most.clone(),
+    };
     diff.verdict = match before {
         None => Verdict::New,
-        Some(_) if compared.refused.is_some() => Verdict::Refused,
+        Some(_) if least.refused.is_some() => Verdict::Refused,
         Some(before) if before.hash == new.graph.hash => Verdict::Unchanged,
         Some(_) => Verdict::Changed,
     };
-    diff.changes = compared.changes;
-    diff.refused = compared.refused;
-    diff.values = compared.values;
-    diff.moves = compared.moves;
-    diff.missing_moves = compared.missing_moves;
+    let certain = BTreeMap::from_iter(least.changes.iter().map(|it| (&it.address, it.change)));
+    // A refused comparison lists no changes.
+    let changes = if most.refused.is_some() {
+        &least.changes
+    } else {
+        &most.changes
+    };
+    diff.changes = Vec::from_iter(changes.iter().map(|change| Qualified {
+        uncertain: certain.get(&change.address) != Some(&change.change),
+        item: change.clone(),
+    }));
+    let uncertain = least.refused.is_none();
+    diff.refused = least
+        .refused
+        .or(most.refused)
+        .map(|item| Qualified { item, uncertain });
+    diff.values = most.values;
+    (diff.moves, diff.missing_moves) = (most.moves, most.missing_moves);
     diff.assumptions = assumptions(old, new);
     Ok(())
+}
+
+/// Returns `new` with the values of `old` in all places where one of them is unknown.
+fn with_equal_unknowns(old: &Graph, mut new: Graph) -> Graph {
+    equalize(
+        &old.cluster.provider.properties,
+        &mut new.cluster.provider.properties,
+    );
+    for resource in &mut new.resources {
+        if let Some(before) = old
+            .resources
+            .iter()
+            .find(|it| it.address == resource.address)
+        {
+            equalize(&before.properties, &mut resource.properties);
+        }
+    }
+    for group in &mut new.groups {
+        let Some(before) = old.groups.iter().find(|it| it.name == group.name) else {
+            continue;
+        };
+        equalize(&before.role.properties, &mut group.role.properties);
+        equalize(&before.machine.properties, &mut group.machine.properties);
+        let Population::Members(members) = &mut group.population else {
+            continue;
+        };
+        let former =
+            BTreeMap::from_iter(before.members().iter().map(|member| (&member.id, member)));
+        for member in members {
+            let Some(before) = former.get(&member.id) else {
+                continue;
+            };
+            equalize(&before.machine, &mut member.machine);
+            if let (Some(before), Some(volume)) = (&before.volume, &mut member.volume) {
+                equalize(before, Arc::make_mut(volume));
+            }
+        }
+    }
+    new.sealed()
+}
+
+fn equalize(old: &Properties, new: &mut Properties) {
+    for (name, before) in old {
+        if let Some(after) = new.get_mut(name) {
+            equalize_value(before, after);
+        }
+    }
+}
+
+fn equalize_value(old: &Value, new: &mut Value) {
+    match (old, new) {
+        (Value::Map(old), Value::Map(new)) => equalize(old, new),
+        (Value::Script(old), Value::Script(new)) => equalize(&old.variables, &mut new.variables),
+        (Value::List(old), Value::List(new)) | (Value::Concat(old), Value::Concat(new)) => {
+            old.iter()
+                .zip(new)
+                .for_each(|(old, new)| equalize_value(old, new));
+        }
+        (old, new) if is_unknown(old) || is_unknown(new) => *new = old.clone(),
+        _ => {}
+    }
 }
 
 /// Lists all that a comparison cannot know.
