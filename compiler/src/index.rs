@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use kit_lang::{SourceId, Span};
 
-pub use describe::{Known, Named, Seen};
+pub use describe::{Known, Named, Seen, Signature};
 pub use names::Completed;
 
 use crate::check::{Checked, RecordedTypes};

@@ -57,7 +57,7 @@ pub use compile::{
 };
 pub use files::{FilePath, file_paths, normalized_text};
 pub use hir::{SymbolId, SymbolKind, Use};
-pub use index::{Completed, Index, Known, Named, Seen};
+pub use index::{Completed, Index, Known, Named, Seen, Signature};
 pub use inputs::{Answer, InputSource, Inputs, MAX_LOOKUP_ROUNDS, ParamValue};
 pub use kit_graph::address_below;
 pub use lookups::Lookup;

@@ -4,8 +4,9 @@ use kit_lang::Span;
 
 use super::{Index, SymbolId, Use};
 use crate::Sources;
+use crate::check::method_of;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, FnParam, SymbolKind, Target, TextSpan, Ty};
-use crate::types::general;
+use crate::types::{base, general};
 use crate::value::{Data, RuntimeValue, Unknown, Value, show_value};
 
 /// A symbol.
@@ -20,6 +21,16 @@ pub struct Named {
     pub declared: Option<Span>,
     /// True for names of the standard library and built-in names.
     pub is_std: bool,
+}
+
+/// The signature of a function, a method or a data source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Signature {
+    pub name: String,
+    /// Each parameter as it is declared, such as `step: int = 2`. For a method, only its type.
+    pub params: Vec<String>,
+    /// The type of the result, if it is known.
+    pub result: Option<String>,
 }
 
 /// The value of an expression before the cluster is created.
@@ -124,14 +135,12 @@ impl Index {
         }
     }
 
-    /// The parameters of a function or a data source, such as `(a: int, b: int = 1)`. Empty for
-    /// other symbols. `sources` has the text of default values.
+    /// The signature of a function or a data source. None for other symbols. `sources` has the text
+    /// of default values.
     #[must_use]
-    pub fn parameter_list(&self, symbol: &SymbolId, sources: &Sources) -> String {
+    pub fn signature(&self, symbol: &SymbolId, sources: &Sources) -> Option<Signature> {
         let program = &self.program;
-        let Some((module, params)) = self.params(symbol) else {
-            return String::new();
-        };
+        let (module, params) = self.params(symbol)?;
         let show = |param: &FnParam| {
             let declaration = format!(
                 "{}: {}",
@@ -146,7 +155,24 @@ impl Index {
                 None => declaration,
             }
         };
-        format!("({})", Vec::from_iter(params.iter().map(show)).join(", "))
+        let named = self.named(symbol);
+        Some(Signature {
+            name: named.path,
+            params: params.iter().map(show).collect(),
+            result: named.ty,
+        })
+    }
+
+    /// The signature of a method of the expression at the place `receiver`.
+    #[must_use]
+    pub fn method_signature(&self, receiver: Span, name: &str) -> Option<Signature> {
+        let program = &self.program;
+        let method = method_of(program, &base(program.strip(self.type_at(receiver)?)), name)?;
+        Some(Signature {
+            name: name.to_owned(),
+            params: method.params.iter().map(|ty| program.show(ty)).collect(),
+            result: Some(program.show(&method.result)),
+        })
     }
 
     /// The module and the parameters of a function or a data source.

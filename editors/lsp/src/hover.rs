@@ -31,7 +31,9 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
         _ => named.ty.or(seen_type),
     };
     let word = labels::kind(named.kind);
-    let parameters = index.parameter_list(&name.symbol, &view.program.sources);
+    let parameters = index
+        .signature(&name.symbol, &view.program.sources)
+        .map_or_else(String::new, |it| format!("({})", it.params.join(", ")));
     let head = match (named.kind, ty) {
         (SymbolKind::Variable, Some(ty)) if path == "it" => format!("it: {ty}"),
         (SymbolKind::Type, Some(ty)) => format!("{word} {path} = {ty}"),

@@ -30,6 +30,7 @@ mod read;
 mod rename;
 mod requests;
 mod server;
+mod signature;
 mod state;
 mod symbols;
 mod text;

@@ -3,7 +3,7 @@
 use lsp_server::{ErrorCode, Request};
 use lsp_types::request::{
     CodeActionRequest, Completion, DocumentSymbolRequest, Formatting, GotoDefinition, HoverRequest,
-    References, Rename, Request as _,
+    References, Rename, Request as _, SignatureHelpRequest,
 };
 use lsp_types::{
     CodeActionKind, TextDocumentIdentifier, TextDocumentPositionParams, TextDocumentSyncKind,
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::server::RequestError;
 use crate::state::State;
 use crate::view::View;
-use crate::{actions, completion, formatting, hover, navigation, rename, symbols};
+use crate::{actions, completion, formatting, hover, navigation, rename, signature, symbols};
 
 /// The capabilities in the response to `initialize`.
 pub(crate) fn capabilities() -> Value {
@@ -31,6 +31,7 @@ pub(crate) fn capabilities() -> Value {
         "documentSymbolProvider": true,
         "documentFormattingProvider": true,
         "completionProvider": { "triggerCharacters": [".", "\"", "/"] },
+        "signatureHelpProvider": { "triggerCharacters": ["(", ","] },
         "codeActionProvider": { "codeActionKinds": [CodeActionKind::QUICKFIX] },
     })
 }
@@ -67,6 +68,7 @@ pub(crate) fn answer(state: &mut State, request: Request) -> Result<Value, Reque
         DocumentSymbolRequest => symbols::of_document(&view(params.text_document)?),
         Formatting => formatting::format(&view(params.text_document)?),
         Completion => completion::complete(state, params)?,
+        SignatureHelpRequest => signature::help(state, params)?,
         CodeActionRequest => actions::actions(state, params)?,
     })
 }

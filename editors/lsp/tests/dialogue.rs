@@ -174,6 +174,7 @@ const METHODS: &[(&str, &str)] = &[
     ("symbols", "textDocument/documentSymbol"),
     ("format", "textDocument/formatting"),
     ("complete", "textDocument/completion"),
+    ("signature", "textDocument/signatureHelp"),
     ("actions", "textDocument/codeAction"),
     ("apply", "textDocument/codeAction"),
 ];
@@ -238,6 +239,17 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
         "references" => places(&answer, root),
         "rename" => changes(&answer, script, root),
         "symbols" => symbols(&answer, 0, &lines),
+        "signature" => each(&answer["signatures"], |one| {
+            let label = one["label"].as_str().unwrap();
+            let active = usize::try_from(one["activeParameter"].as_u64().unwrap_or(0)).unwrap();
+            let offsets = &one["parameters"][active]["label"];
+            let number = |index: usize| {
+                offsets[index]
+                    .as_u64()
+                    .map_or(0, |number| usize::try_from(number).unwrap())
+            };
+            format!("{label} active: {:?}", &label[number(0)..number(1)])
+        }),
         "format" => edits(&answer, &lines),
         "complete" => {
             let mut items: Vec<&Value> = answer.as_array().into_iter().flatten().collect();

@@ -67,6 +67,7 @@ const REQUESTS: &[&str] = &[
     "textDocument/documentSymbol",
     "textDocument/formatting",
     "textDocument/completion",
+    "textDocument/signatureHelp",
     "textDocument/codeAction",
 ];
 
