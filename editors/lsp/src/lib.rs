@@ -17,6 +17,7 @@ mod completion;
 mod diagnostics;
 mod documents;
 mod files;
+mod folding;
 mod formatting;
 mod hover;
 mod labels;

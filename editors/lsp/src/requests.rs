@@ -2,8 +2,8 @@
 
 use lsp_server::{ErrorCode, Request};
 use lsp_types::request::{
-    CodeActionRequest, Completion, DocumentSymbolRequest, Formatting, GotoDefinition, HoverRequest,
-    References, Rename, Request as _, SignatureHelpRequest,
+    CodeActionRequest, Completion, DocumentSymbolRequest, FoldingRangeRequest, Formatting,
+    GotoDefinition, HoverRequest, References, Rename, Request as _, SignatureHelpRequest,
 };
 use lsp_types::{
     CodeActionKind, TextDocumentIdentifier, TextDocumentPositionParams, TextDocumentSyncKind,
@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 use crate::server::RequestError;
 use crate::state::State;
 use crate::view::View;
-use crate::{actions, completion, formatting, hover, navigation, rename, signature, symbols};
+use crate::{
+    actions, completion, folding, formatting, hover, navigation, rename, signature, symbols,
+};
 
 /// The capabilities in the response to `initialize`.
 pub(crate) fn capabilities() -> Value {
@@ -32,6 +34,7 @@ pub(crate) fn capabilities() -> Value {
         "documentFormattingProvider": true,
         "completionProvider": { "triggerCharacters": [".", "\"", "/"] },
         "signatureHelpProvider": { "triggerCharacters": ["(", ","] },
+        "foldingRangeProvider": true,
         "codeActionProvider": { "codeActionKinds": [CodeActionKind::QUICKFIX] },
     })
 }
@@ -69,6 +72,7 @@ pub(crate) fn answer(state: &mut State, request: Request) -> Result<Value, Reque
         Formatting => formatting::format(&view(params.text_document)?),
         Completion => completion::complete(state, params)?,
         SignatureHelpRequest => signature::help(state, params)?,
+        FoldingRangeRequest => Some(folding::ranges(&view(params.text_document)?)),
         CodeActionRequest => actions::actions(state, params)?,
     })
 }

@@ -175,6 +175,7 @@ const METHODS: &[(&str, &str)] = &[
     ("format", "textDocument/formatting"),
     ("complete", "textDocument/completion"),
     ("signature", "textDocument/signatureHelp"),
+    ("folding", "textDocument/foldingRange"),
     ("actions", "textDocument/codeAction"),
     ("apply", "textDocument/codeAction"),
 ];
@@ -249,6 +250,15 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
                     .map_or(0, |number| usize::try_from(number).unwrap())
             };
             format!("{label} active: {:?}", &label[number(0)..number(1)])
+        }),
+        "folding" => each(&answer, |one| {
+            let number = |field: &str| one[field].as_u64().unwrap() + 1;
+            format!(
+                "{}-{} {}",
+                number("startLine"),
+                number("endLine"),
+                one["kind"].as_str().unwrap_or("code")
+            )
         }),
         "format" => edits(&answer, &lines),
         "complete" => {

@@ -68,6 +68,7 @@ const REQUESTS: &[&str] = &[
     "textDocument/formatting",
     "textDocument/completion",
     "textDocument/signatureHelp",
+    "textDocument/foldingRange",
     "textDocument/codeAction",
 ];
 
