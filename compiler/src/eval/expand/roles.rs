@@ -428,14 +428,15 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// The record of the first machine of a group, for the rules of roles.
+    /// The record of the first machine of a group, for the rules of roles. It is unknown for a group
+    /// without members, so that the rules that use it are skipped.
     fn first_machine(&mut self, def: DefRef) -> Value {
         let machines = self.machine_records(def);
         match &machines.data {
-            Data::List(records) => records
-                .first()
-                .cloned()
-                .unwrap_or(Value::error(machines.origin)),
+            Data::List(records) => records.first().cloned().unwrap_or(Value::new(
+                Data::Unknown(Unknown::Param(def)),
+                machines.origin,
+            )),
             _ => machines,
         }
     }
@@ -495,6 +496,7 @@ impl<'a> Evaluator<'a> {
             let addresses = match first.map(|ip| (ip.data, ip.origin)) {
                 Some((Data::Ip(ip), origin)) => Value::new(Data::Cidr(ip.into()), origin),
                 Some((unknown @ Data::Unknown(_), origin)) => Value::new(unknown, origin),
+                None => return Value::new(Data::list([]), origin),
                 _ => return error(),
             };
             let text = |text: &str| Value::new(Data::Str(text.into()), origin);
