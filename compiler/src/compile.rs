@@ -210,6 +210,10 @@ pub(crate) fn evaluate_and_lower(
     evaluator.answers = None;
     let mut expanded = evaluator.expand_with(test);
     if !evaluator.report.has_errors() && !evaluator.lookups.is_empty() {
+        // The second evaluation finds these again, and would count them as repetitions.
+        evaluator
+            .report
+            .retain_warnings(|found| found.code != codes::ADVICE);
         evaluator = Evaluator::new(program, checked, evaluator.report, Mode::Compile, inputs);
         expanded = evaluator.expand_with(test);
     }
