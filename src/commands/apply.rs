@@ -7,7 +7,7 @@ mod watch;
 
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
 use itertools::Itertools as _;
@@ -129,6 +129,10 @@ pub(crate) struct Apply {
     /// True for an edit that `--watch` has noticed. It never creates a cluster.
     #[arg(skip)]
     is_edit: bool,
+
+    /// Time just before the command first read its files.
+    #[arg(skip)]
+    read_at: Option<SystemTime>,
 }
 
 impl Apply {
@@ -182,6 +186,7 @@ impl Apply {
                 .map(|()| Exit::Success);
         }
         let listener = listener?;
+        self.read_at = Some(SystemTime::now());
         let mut compiled = self.compile(console).await?;
         if self.open_firewalls(&compiled, console).await? {
             // The committed revision has the values of parameters and data sources.

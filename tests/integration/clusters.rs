@@ -161,6 +161,23 @@ impl Cluster {
         }
     }
 
+    /// Starts `kitc apply FILE --watch`, and waits for its controllers. The cluster has converged
+    /// before that, so a fault or an order of the test could otherwise change the command's plan.
+    fn start_watch(&mut self, file: &str) {
+        let mut watch = self.command(&["apply", file, "--watch", "--yes"]);
+        let watch = watch
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("kitc starts");
+        let process = watch.id();
+        self.controllers.push(("all".to_owned(), watch));
+        self.until("controller of the watch", |status| {
+            let mut controllers = status["replicas"].as_array().into_iter().flatten();
+            controllers.any(|controller| controller["process"] == process)
+        });
+    }
+
     fn converged(&self) -> Value {
         self.until("convergence", |status| status["converged"] == true)
     }
@@ -1381,14 +1398,7 @@ fn lost_volume_needs_confirmation() {
                  for n in 1..=3 { member \"s${n}\" { ip = net.subnet.host(200 + n), volume = { size = 20GiB } } }\n}\n";
     std::fs::write(cluster.path("store.kit"), text + store).expect("a file");
     cluster.ok(&["apply", "store.kit", "--yes", "--pace", "20"]);
-    let watch = cluster
-        .command(&["apply", "store.kit", "--watch", "--yes"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    cluster
-        .controllers
-        .push(("all".to_owned(), watch.expect("kitc starts")));
+    cluster.start_watch("store.kit");
     let before = cluster.converged();
     let volume = |status: &Value, address: &str| member(status, address)["volume"]["id"].clone();
 
@@ -1430,14 +1440,7 @@ fn volume_is_restored_from_a_snapshot_or_a_retired_volume() {
     let database = "\ngroup db: swarm.Worker {\n  machine = node\n  member a { ip = 172.31.16.50, volume = { size = 20GiB, snapshots = { every = 2s } } }\n}\n";
     std::fs::write(cluster.path("db.kit"), text + database).expect("a file");
     cluster.ok(&["apply", "db.kit", "--yes", "--pace", "20"]);
-    let watch = cluster
-        .command(&["apply", "db.kit", "--watch", "--yes"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    cluster
-        .controllers
-        .push(("all".to_owned(), watch.expect("kitc starts")));
+    cluster.start_watch("db.kit");
     let before = cluster.converged();
     let volume = |status: &Value| member(status, "db.a")["volume"]["id"].clone();
     let begun = Instant::now();

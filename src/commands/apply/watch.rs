@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use itertools::Itertools as _;
 use kit_model::{RevisionId, Spec};
@@ -24,6 +24,9 @@ const FILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval between checks that the cluster exists. It is long, because each queries the provider.
 const PROVIDER_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Longest tick of the kernel's clock for files. A write can seem this much older than it is.
+const FILE_CLOCK_TICK: Duration = Duration::from_millis(10);
 
 impl Apply {
     /// Runs until the cluster is destroyed.
@@ -105,6 +108,11 @@ impl Apply {
         let mut paths = input.source_names();
         let mut handled = stamps(&paths);
         let mut seen = handled.clone();
+        // The prompt and the creation of a cluster take minutes, and an edit in that time counts.
+        // Stamps cannot be taken earlier: the search for the paths would empty a pipe of `--secret`.
+        if self.read_at.is_some_and(|at| changed_since(&paths, at)) {
+            handled.clear();
+        }
         loop {
             sleep(FILE_INTERVAL).await;
             if std::mem::replace(&mut seen, stamps(&paths)) != seen || seen == handled {
@@ -183,6 +191,16 @@ struct FileHistory {
     applied: Option<RevisionId>,
     /// The one of the last text without errors. Another command may commit it.
     last: RevisionId,
+}
+
+/// True if one of the regular files may have been written or replaced after `time`.
+fn changed_since(paths: &[PathBuf], time: SystemTime) -> bool {
+    let files = paths.iter().filter_map(|path| path.metadata().ok());
+    files.filter(std::fs::Metadata::is_file).any(|file| {
+        let seconds = file.ctime().try_into().unwrap_or(0);
+        let changed = Duration::new(seconds, file.ctime_nsec().try_into().unwrap_or(0));
+        SystemTime::UNIX_EPOCH + changed + FILE_CLOCK_TICK >= time
+    })
 }
 
 /// Returns values that change with each write to one of the files.

@@ -1,5 +1,6 @@
 //! `kitc apply FILE --watch` and edits of the file.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -7,27 +8,44 @@ use std::time::{Duration, Instant};
 use super::{Cluster, FILE, TIMEOUT, members};
 
 /// A cluster whose file `shop.kit` is watched.
-struct Watched(Cluster);
+struct Watched {
+    cluster: Cluster,
+    /// Length of the log at the last edit, in bytes. Earlier output says nothing about that edit.
+    edited_at: Cell<usize>,
+}
 
 impl Watched {
-    fn new() -> Self {
-        let watched = Self(Cluster::applied());
+    fn of(cluster: Cluster) -> Self {
+        let watched = Self {
+            cluster,
+            edited_at: Cell::new(0),
+        };
         watched.write("shop.kit", 1);
-        watched.0.ok(&["apply", "shop.kit", "--yes"]);
         watched
     }
 
-    /// Starts the watch, or starts it again.
+    fn new() -> Self {
+        let watched = Self::of(Cluster::applied());
+        watched.cluster.ok(&["apply", "shop.kit", "--yes"]);
+        watched
+    }
+
+    /// Starts the watch, or starts it again, and waits for its first summary.
     fn start(&mut self, options: &[&str]) {
-        self.0.kill_controllers();
-        let log = File::create(self.0.path("log")).expect("a file");
-        let mut command = self.0.command(&["apply", "shop.kit", "--watch"]);
+        self.spawn(options);
+        self.wait_for("is up to date (revision");
+    }
+
+    fn spawn(&mut self, options: &[&str]) {
+        self.edited_at.set(0);
+        self.cluster.kill_controllers();
+        let log = File::create(self.cluster.path("log")).expect("a file");
+        let mut command = self.cluster.command(&["apply", "shop.kit", "--watch"]);
         command
             .args(options)
             .stdout(log.try_clone().expect("a file"));
         let child = command.stderr(log).spawn().expect("kitc starts");
-        self.0.controllers.push(("all".to_owned(), child));
-        self.wait_for("is up to date");
+        self.cluster.controllers.push(("all".to_owned(), child));
     }
 
     /// Writes the example with this count of workers.
@@ -35,13 +53,21 @@ impl Watched {
         let text = fs::read_to_string(FILE).expect("the example");
         let count = format!("size - size + {}", count.to_string());
         let text = text.replace("size - managers.count", &count);
-        fs::write(self.0.path(name), text).expect("written");
+        self.edited_at.set(self.log().len());
+        // The watch must never read half of the file.
+        fs::write(self.cluster.path("new"), text).expect("written");
+        fs::rename(self.cluster.path("new"), self.cluster.path(name)).expect("renamed");
     }
 
+    fn log(&self) -> Vec<u8> {
+        fs::read(self.cluster.path("log")).unwrap_or_default()
+    }
+
+    /// Waits until the watch has printed `text` after the last edit.
     #[track_caller]
     fn wait_for(&self, text: &str) {
         let (begun, log) = (Instant::now(), || {
-            fs::read_to_string(self.0.path("log")).expect("the log")
+            String::from_utf8_lossy(&self.log()[self.edited_at.get()..]).into_owned()
         });
         while !log().contains(text) {
             assert!(begun.elapsed() < TIMEOUT, "no `{text}` in:\n{}", log());
@@ -50,7 +76,7 @@ impl Watched {
     }
 
     fn committed_workers(&self) -> usize {
-        members(&self.0.status(), "workers").count()
+        members(&self.cluster.status(), "workers").count()
     }
 }
 
@@ -58,12 +84,17 @@ impl Watched {
 fn edit_is_only_planned_without_yes() {
     let mut watched = Watched::new();
     watched.start(&[]);
-    assert!(!watched.0.ok(&["status", "shop.kit"]).contains("differs"));
+    assert!(
+        !watched
+            .cluster
+            .ok(&["status", "shop.kit"])
+            .contains("differs")
+    );
     watched.write("shop.kit", 2);
     watched.wait_for("+ workers.2");
     watched.wait_for("`kitc apply shop.kit` commits this plan");
     assert_eq!(watched.committed_workers(), 1);
-    let status = watched.0.run(&["status", "shop.kit"]);
+    let status = watched.cluster.run(&["status", "shop.kit"]);
     assert!(format!("{status:?}").contains("differs"), "{status:?}");
 }
 
@@ -83,7 +114,9 @@ fn stale_copy_never_undoes_a_commit() {
     let mut watched = Watched::new();
     watched.start(&["--yes"]);
     watched.write("other.kit", 3);
-    watched.0.ok(&["apply", "other.kit", "--yes", "--no-wait"]);
+    watched
+        .cluster
+        .ok(&["apply", "other.kit", "--yes", "--no-wait"]);
     watched.write("shop.kit", 2);
     watched.wait_for("--watch does not commit it");
     assert_eq!(watched.committed_workers(), 3);
@@ -93,7 +126,8 @@ fn stale_copy_never_undoes_a_commit() {
 
     // Once the copy has caught up, its edits count again.
     watched.write("shop.kit", 3);
-    watched.wait_for("has changed");
+    // Only the plan shows that the watch has read this text. It prints "has changed" before that.
+    watched.wait_for("Plan: no changes");
     watched.write("shop.kit", 4);
     watched.wait_for("Healthy: 7 nodes");
 }
@@ -102,25 +136,39 @@ fn stale_copy_never_undoes_a_commit() {
 fn restart_never_undoes_a_later_parameter() {
     let mut watched = Watched::new();
     for set in ["machine_type=medium", "machine_type=small"] {
-        watched.0.ok(&["apply", "shop.kit", "--set", set, "--yes"]);
+        watched
+            .cluster
+            .ok(&["apply", "shop.kit", "--set", set, "--yes"]);
     }
-    let history = watched.0.ok(&["history"]);
+    let history = watched.cluster.ok(&["history"]);
     watched.start(&["--yes", "--set", "machine_type=medium"]);
     watched.wait_for("--watch does not commit it");
-    assert_eq!(watched.0.ok(&["history"]), history);
+    assert_eq!(watched.cluster.ok(&["history"]), history);
 }
 
 #[test]
 fn edit_never_starts_a_destroyed_cluster() {
     let mut watched = Watched::new();
     watched.start(&["--yes"]);
-    watched.0.ok(&["destroy", "--yes", "demo"]);
+    watched.cluster.ok(&["destroy", "--yes", "demo"]);
     watched.write("shop.kit", 2);
-    let (_, watch) = watched.0.controllers.last_mut().expect("the watch");
+    let (_, watch) = watched.cluster.controllers.last_mut().expect("the watch");
     let begun = Instant::now();
     while watch.try_wait().expect("its state").is_none() {
         assert!(begun.elapsed() < TIMEOUT, "the watch does not end");
         sleep(Duration::from_millis(100));
     }
-    assert_eq!(watched.0.status()["health"], "destroyed");
+    assert_eq!(watched.cluster.status()["health"], "destroyed");
+}
+
+#[test]
+fn edit_during_the_creation_is_committed() {
+    let mut watched = Watched::of(Cluster {
+        directory: tempfile::tempdir().expect("a directory"),
+        controllers: Vec::new(),
+    });
+    watched.spawn(&["--yes", "--pace", "20"]);
+    watched.wait_for("Plan: ");
+    watched.write("shop.kit", 2);
+    watched.wait_for("Healthy: 5 nodes");
 }
