@@ -1,8 +1,10 @@
 //! `kitc simulate`: simulates a cluster and its faults in virtual time, with the production
 //! reconciler.
 
+mod search;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -19,6 +21,7 @@ use kit_simulator::{
 };
 use parking_lot::Mutex;
 
+use self::search::Coverage;
 use super::sim::Verb;
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, shell_word};
@@ -90,12 +93,21 @@ struct Simulate {
     #[arg(long)]
     dense: bool,
 
+    /// Try each kind of fault at each commit and request of creation, update, growth, shrinking and
+    /// repair, or of the given events
+    #[arg(long, conflicts_with_all = ["runs", "from", "dense", "seed", "duration"])]
+    search: bool,
+
+    /// Number of pairs of faults that --search tries after all single ones
+    #[arg(long, value_name = "N", default_value_t = 5000, requires = "search", conflicts_with_all = ["runs", "seed"])]
+    pairs: usize,
+
     /// First seed of --runs
     #[arg(long, value_name = "N", default_value_t = 1, requires = "runs")]
     from: u64,
 
-    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs and
-    /// --dense, otherwise none]
+    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs, --dense
+    /// and --search, otherwise none]
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = kinds_named)]
     faults: Vec<BTreeSet<FaultKind>>,
 
@@ -122,6 +134,7 @@ Examples:
   kitc simulate cluster.kit --stack app.yml --update 10s          outages of services in an update
   kitc simulate cluster.kit --runs 10000                          10,000 random fault schedules
   kitc simulate cluster.kit --seed 42 --faults all                one of them, as a timeline
+  kitc simulate cluster.kit --search                              each fault at each step
   kitc simulate kill leader                                       in a running simulated cluster
 
 Times count from the moment when the cluster is ready; `boot+20s` counts from the start of its
@@ -265,14 +278,15 @@ impl Simulate {
                 check_placement(&cluster)?;
                 let shows_progress = console.is_interactive() && self.format == Format::Human;
                 let results = self.run_on_all_cores(&source, runs, shows_progress);
-                self.report(&source, &cluster, &results, console)
+                self.report(&source, &cluster, &results, &[], console)
             }
+            None if self.search => self.search(&source, &cluster, console),
             None => self.show_one(&source, &cluster, console),
         }
     }
 
     fn kinds(&self) -> BTreeSet<FaultKind> {
-        if self.faults.is_empty() && (self.runs.is_some() || self.dense) {
+        if self.faults.is_empty() && (self.runs.is_some() || self.search || self.dense) {
             return all_kinds();
         }
         self.faults.iter().flatten().copied().collect()
@@ -455,6 +469,7 @@ impl Simulate {
         source: &Source,
         cluster: &SimulatedCluster,
         results: &Results,
+        coverage: &[&Coverage],
         console: &mut Console,
     ) -> Result<Exit, Failure> {
         let at_least = self.duration.unwrap_or_default();
@@ -479,7 +494,8 @@ impl Simulate {
             Format::Human => print_findings(&findings, results, console)?,
             Format::Json => {
                 let all = serde_json::json!({
-                    "runs": results.runs, "broken": results.broken.len(), "findings": findings,
+                    "runs": results.runs, "broken": results.broken.len(),
+                    "coverage": coverage, "findings": findings,
                 });
                 writeln!(console.out(), "{all:#}")?;
             }
@@ -489,31 +505,40 @@ impl Simulate {
 
     fn run_on_all_cores(&self, source: &Source, runs: u64, shows_progress: bool) -> Results {
         let (kinds, results) = (self.kinds(), Mutex::new(Results::new()));
-        let next = AtomicU64::new(0);
-        let work = || {
-            // Threads that share a cluster wait for each other's reference counts, so each one gets
-            // its own. The caller has reported the errors.
-            let Ok(cluster) = source.cluster() else {
-                return;
-            };
-            let simulator = Simulator::new(cluster, Policy::default());
-            while let index = next.fetch_add(1, Ordering::Relaxed)
-                && index < runs
-            {
-                let run = self.run_seed(&simulator, self.from.saturating_add(index), &kinds, false);
-                results.lock().add(run, shows_progress.then_some(runs));
-            }
-        };
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        std::thread::scope(|scope| {
-            for _ in (0..runs).take(cores) {
-                scope.spawn(work);
+        // Threads that share a cluster wait for each other's reference counts, so each one gets its
+        // own. The caller has reported the errors.
+        let simulator = || Some(Simulator::new(source.cluster().ok()?, Policy::default()));
+        on_all_cores(runs, simulator, |simulator, index| {
+            let seed = self.from.saturating_add(index);
+            if let Some(simulator) = simulator {
+                let run = self.run_seed(simulator, seed, &kinds, false);
+                results
+                    .lock()
+                    .add(seed, run, shows_progress.then_some(runs));
             }
         });
-        if shows_progress {
-            let _ = write!(std::io::stderr(), "\x1b[2K");
-        }
         results.into_inner()
+    }
+}
+
+/// Calls `work` for each number below `count`. Each thread has its own `state`.
+fn on_all_cores<T>(count: u64, state: impl Fn() -> T + Sync, work: impl Fn(&T, u64) + Sync) {
+    let next = AtomicU64::new(0);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        for _ in (0..count).take(cores) {
+            scope.spawn(|| {
+                let state = state();
+                while let index = next.fetch_add(1, Ordering::Relaxed)
+                    && index < count
+                {
+                    work(&state, index);
+                }
+            });
+        }
+    });
+    if std::io::stderr().is_terminal() {
+        let _ = write!(std::io::stderr(), "\x1b[2K");
     }
 }
 
@@ -568,7 +593,7 @@ struct Results {
     runs: u64,
     virtual_time: Duration,
     faults: usize,
-    /// Runs that violated an invariant, by their seed.
+    /// Runs that violated an invariant, by their number.
     broken: BTreeMap<u64, Run>,
 }
 
@@ -585,7 +610,7 @@ impl Results {
 
     /// With the `expected` number of runs, it also shows the progress. An error on standard error
     /// has nowhere to be reported.
-    fn add(&mut self, run: Run, expected: Option<u64>) {
+    fn add(&mut self, number: u64, run: Run, expected: Option<u64>) {
         self.runs += 1;
         if let Some(expected) = expected.filter(|_| self.runs.is_multiple_of(PROGRESS_STEP)) {
             let (runs, failed) = (self.runs, self.broken.len());
@@ -597,7 +622,7 @@ impl Results {
         self.virtual_time += run.ended_at.since_epoch();
         self.faults += run.faults.len();
         if run.violation.is_some() {
-            self.broken.insert(run.seed, run);
+            self.broken.insert(number, run);
         }
     }
 }

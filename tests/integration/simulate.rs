@@ -181,6 +181,35 @@ fn simulate_as_json(file: &Path, options: &str) -> serde_json::Value {
 }
 
 #[test]
+fn search_counts_one_crash_for_each_step_and_limits_the_pairs() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/swarm-sim.kit");
+    let result = simulate_as_json(&file, "--search --faults crash --pairs 3 --kill leader@1s");
+    let coverage = &result["coverage"][0];
+    assert!(coverage["steps"].as_u64() > Some(3), "{result}");
+    assert_eq!(coverage["single_faults"], coverage["steps"]);
+    assert_eq!(coverage["pairs"], 3);
+}
+
+#[test]
+fn search_without_any_case_fails() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/swarm-sim.kit");
+    let output = Command::new(env!("CARGO_BIN_EXE_kitc"))
+        .arg("simulate")
+        .arg(file)
+        .args(["--search", "--faults", "reboot"])
+        .output()
+        .expect("kitc runs");
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("nothing to search"));
+}
+
+#[test]
+fn search_prints_a_command_that_repeats_its_violation() {
+    let search = format!("kitc simulate examples/swarm-sim.kit --search {FATAL_FAULTS}");
+    reproduce(Path::new(env!("CARGO_MANIFEST_DIR")), &search);
+}
+
+#[test]
 fn update_waits_for_its_maintenance_window_without_a_violation() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("window.kit");

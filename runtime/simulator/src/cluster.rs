@@ -168,8 +168,7 @@ impl SimulatedCluster {
     }
 
     /// False for faults of a cloud's API and of its resources, if the cluster has hosts.
-    #[must_use]
-    pub const fn can_have(&self, kind: FaultKind) -> bool {
+    pub(crate) const fn can_have(&self, kind: FaultKind) -> bool {
         use FaultKind::{
             Capacity, Lag, LoseVolume, PartialListing, Pin, Restore, Scale, Throttle,
             UnmanagedResource,
@@ -210,8 +209,7 @@ impl SimulatedCluster {
     }
 
     /// Managers, in the order of the file.
-    #[must_use]
-    pub fn managers(&self) -> &[Address] {
+    pub(crate) fn managers(&self) -> &[Address] {
         self.spec.managers()
     }
 
@@ -228,8 +226,7 @@ impl SimulatedCluster {
     }
 
     /// Members and slots of all other groups.
-    #[must_use]
-    pub fn others(&self) -> Vec<Address> {
+    pub(crate) fn others(&self) -> Vec<Address> {
         let leader = self.spec.leader.as_deref();
         self.spec
             .groups

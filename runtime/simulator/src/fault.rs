@@ -25,8 +25,7 @@ pub enum Shape {
 }
 
 impl Shape {
-    #[must_use]
-    pub const fn has_target(self) -> bool {
+    pub(crate) const fn has_target(self) -> bool {
         matches!(self, Self::At | Self::For)
     }
 
@@ -175,8 +174,7 @@ impl FaultKind {
     }
 
     /// True if a manager with this fault loses its Swarm state or its vote.
-    #[must_use]
-    pub const fn loses_state(self) -> bool {
+    pub(crate) const fn loses_state(self) -> bool {
         matches!(
             self,
             Self::LoseVolume
@@ -225,8 +223,7 @@ impl FaultKind {
     }
 
     /// True if it concerns only the `kitc` process on a manager.
-    #[must_use]
-    pub const fn hits_controller(self) -> bool {
+    pub(crate) const fn hits_controller(self) -> bool {
         matches!(
             self,
             Self::Freeze

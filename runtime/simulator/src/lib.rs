@@ -27,6 +27,7 @@ mod invariants;
 mod random;
 mod run;
 mod schedule;
+mod search;
 mod simulation;
 mod stack;
 
@@ -36,5 +37,6 @@ pub use fault::{
     FAULTS, Fault, FaultError, FaultInfo, FaultKind, Origin, Shape, Target, parse_time,
 };
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
-pub use run::{Line, Moment, Recovery, Run, Simulator, TimelineActor, Totals};
+pub use run::{Line, Recovery, Run, Simulator, TimelineActor, Totals};
+pub use search::SearchNode;
 pub use stack::{DataOutcome, ServiceOutage, StackService};

@@ -50,21 +50,11 @@ pub struct Run {
     pub recoveries: Vec<Recovery>,
     /// Timeline, if requested. It names all invariants that the same event broke.
     pub lines: Vec<Line>,
-    /// All commits and requests of the controllers.
-    pub moments: Vec<Moment>,
+    pub(crate) moments: Vec<crate::search::Moment>,
     /// Final numbers.
     pub totals: Totals,
     /// Availability of each service of the Swarm.
     pub outages: Vec<ServiceOutage>,
-}
-
-/// A commit or a request of a controller.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Moment {
-    pub at: Timestamp,
-    pub actor: Address,
-    /// Address of the request. `None` for a commit.
-    pub subject: Option<Address>,
 }
 
 /// Numbers at the end of a run.
