@@ -93,7 +93,10 @@ impl<'a> Disk<'a> {
 
     /// Mounts the disk, or checks the one that is mounted. Its file system grows with the volume.
     pub(super) async fn mount(&self, steps: &mut Steps<'_>) -> Result<(), OperatorError> {
-        let at = self.wait_for_disk().await?;
+        let mut unresponsive = BTreeSet::new();
+        let at = self.wait_for_disk(&mut unresponsive).await?;
+        self.warn_of_other_disks(&at, &mut unresponsive, steps)
+            .await;
         let device = at.device.display().to_string();
         let label = format!("disk {} ({device})", self.disk.serial);
         let mut is_new = false;
@@ -181,13 +184,39 @@ impl<'a> Disk<'a> {
         Ok(is_blank)
     }
 
-    async fn wait_for_disk(&self) -> Result<AttachedDisk, OperatorError> {
+    /// Warns of copies of the disk `at`, and of disks that do not answer. Kit uses neither, but a
+    /// mount by label could choose the copy, and a defective disk blocks tools such as `blkid`.
+    async fn warn_of_other_disks(
+        &self,
+        at: &AttachedDisk,
+        unresponsive: &mut BTreeSet<u64>,
+        steps: &mut Steps<'_>,
+    ) {
+        let mut others = find::disks(self.root, self.disk);
+        others.retain(|disk| disk.number != at.number);
+        for copy in find::with_uuid(others.iter().collect(), &self.name.uuid, unresponsive).await {
+            let (copy, serial) = (copy.display_name(), &self.disk.serial);
+            let warning = format!("{copy} is a copy of disk {serial}, and is ignored; detach it");
+            steps.warn(KIND, warning);
+        }
+        others.retain(|disk| unresponsive.contains(&disk.number));
+        for disk in others {
+            let (disk, seconds) = (disk.display_name(), superblock::READ_TIMEOUT.as_secs());
+            let warning = format!(
+                "{disk} did not answer within {seconds} s, and is ignored; it may be defective"
+            );
+            steps.warn(KIND, warning);
+        }
+    }
+
+    async fn wait_for_disk(
+        &self,
+        unresponsive: &mut BTreeSet<u64>,
+    ) -> Result<AttachedDisk, OperatorError> {
         let (serial, begun) = (&self.disk.serial, Instant::now());
-        let mut unresponsive = BTreeSet::new();
         loop {
             let disks = find::disks(self.root, self.disk);
-            let (by, found) =
-                find::matches(&disks, self.disk, &self.name.uuid, &mut unresponsive).await;
+            let (by, found) = find::matches(&disks, self.disk, &self.name.uuid, unresponsive).await;
             match found[..] {
                 [disk] => return Ok(disk.clone()),
                 [] if begun.elapsed() < self.time_limit => sleep(SEARCH_INTERVAL).await,

@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use futures_util::future::join_all;
 use itertools::Itertools as _;
 use kit_model::BootDisk;
 
@@ -79,22 +80,37 @@ pub(super) async fn matches<'a>(
     }
     // A disk with another serial number is another disk, even if its UUID matches.
     let mut anonymous = Vec::from_iter(disks.iter().filter(|disk| disk.is_anonymous()));
-    let mut by_label = Vec::new();
-    for &disk in &anonymous {
-        if unresponsive.contains(&disk.number) {
-            continue;
-        }
-        match superblock::uuid_of(&disk.device, superblock::READ_TIMEOUT).await {
-            Ok(found) => by_label.extend((found.as_deref() == Some(uuid)).then_some(disk)),
-            Err(superblock::NoAnswer) => drop(unresponsive.insert(disk.number)),
-        }
-    }
+    let by_label = with_uuid(anonymous.clone(), uuid, unresponsive).await;
     if !by_label.is_empty() {
         return ("its label", by_label);
     }
     let names = names_of(wanted);
     anonymous.retain(|disk| names.iter().any(|name| disk.device.ends_with(name)));
     ("its device name", anonymous)
+}
+
+/// Returns those of `disks` whose file system has this UUID. `unresponsive` is as for [`matches()`].
+/// Reads all disks at once, so that several defective ones delay the boot by only one timeout.
+pub(super) async fn with_uuid<'a>(
+    mut disks: Vec<&'a AttachedDisk>,
+    uuid: &str,
+    unresponsive: &mut BTreeSet<u64>,
+) -> Vec<&'a AttachedDisk> {
+    disks.retain(|disk| !unresponsive.contains(&disk.number));
+    let reads = Vec::from_iter(
+        disks
+            .iter()
+            .map(|disk| superblock::uuid_of(&disk.device, superblock::READ_TIMEOUT)),
+    );
+    let answers = join_all(reads).await;
+    let mut matching = Vec::new();
+    for (disk, answer) in disks.into_iter().zip(answers) {
+        match answer {
+            Ok(found) => matching.extend((found.as_deref() == Some(uuid)).then_some(disk)),
+            Err(superblock::NoAnswer) => drop(unresponsive.insert(disk.number)),
+        }
+    }
+    matching
 }
 
 /// Returns all disks, but no partitions, sorted by device path. Includes devices with a name under

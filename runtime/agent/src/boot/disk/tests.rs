@@ -570,6 +570,10 @@ async fn copied_disk_is_ignored_or_refused() {
     let before = copy.bytes();
     let mounted = machine.mount(&told(false)).await.unwrap();
     assert!(mounted.device.ends_with("nvme1n1"), "{mounted:?}");
+    assert!(
+        matches!(&mounted.warnings[..], [it] if it.contains("vol2) is a copy of disk vol1")),
+        "{mounted:?}"
+    );
     assert!(copy.bytes() == before);
     machine.unmount();
     let wrong = codes::WRONG_VOLUME;
@@ -595,6 +599,28 @@ async fn copied_disk_is_ignored_or_refused() {
     machine
         .refuses(&told(false), &[&copy], codes::NO_VOLUME, "not attached")
         .await;
+}
+
+#[tokio::test]
+#[ignore = "needs root and loop devices"]
+async fn silent_disk_is_reported_and_ignored() {
+    if !in_child_process("silent_disk_is_reported_and_ignored") {
+        return;
+    }
+    let (machine, _disk) = with_a_file().await;
+    let other = machine.disk();
+    machine.attach(&other, "xvdg", None);
+    // A loop device always answers, so the program that reads it hangs instead.
+    let (head, hanging) = (run("sh", &["-c", "command -v head"]), "/mnt/hanging");
+    fs::write(hanging, "#!/bin/sh\nexec sleep 60\n").unwrap();
+    run("chmod", &["+x", hanging]);
+    run("mount", &["--bind", hanging, &head]);
+    let mounted = machine.mount(&told(false)).await.unwrap();
+    assert_eq!(mounted.how, Outcome::Mounted);
+    assert!(
+        matches!(&mounted.warnings[..], [it] if it.contains("xvdg (no serial) did not answer")),
+        "{mounted:?}"
+    );
 }
 
 #[tokio::test]
