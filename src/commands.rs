@@ -108,6 +108,11 @@ pub(crate) fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit,
         Command::Boot(command) => Box::pin(command.0.run(console)),
         Command::Host(command) => Box::pin(command.0.run()),
     };
+    block_on(work)
+}
+
+/// Runs `work` in a new event loop on this thread.
+fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = kit_system::event_loop()?;
     let result = runtime.block_on(work);
     // Do not wait for calls that hang.

@@ -1,5 +1,6 @@
-//! `kitc test`: runs the tests in files, without a network.
+//! `kitc test`: runs the tests in files, without a network, or the conformance tests of a plugin.
 
+mod conformance;
 mod test_files;
 
 use std::io::Write as _;
@@ -9,6 +10,7 @@ use clap::Args;
 use kit_compiler::TestOutcome;
 
 use crate::commands::test::test_files::Unit;
+use crate::input::Input;
 use crate::input::arguments::InputArgs;
 use crate::input::load::{load_program, load_tests};
 use crate::output::findings::Findings;
@@ -24,6 +26,7 @@ use crate::{Console, Exit, Failure, codes, data_sources, files};
   kitc test cluster.kit                the tests in cluster.kit and in cluster.test.kit
   kitc test clusters --filter workers
   kitc test envs/prod.kit              the same, with the values of an environment
+  kitc test --conformance cluster.kit  test the file's provider plugin on its real platform
   kitc test cluster.kit --metadata snapshot.json
   kitc test --format github            annotations on standard output
   kitc test --junit report.xml         also a report for a CI system
@@ -42,6 +45,10 @@ pub(crate) struct Test {
 
     #[command(flatten)]
     input_args: InputArgs,
+
+    /// Test the provider plugin of the cluster file instead; creates and deletes real machines
+    #[arg(long, conflicts_with_all = ["format", "junit"])]
+    conformance: bool,
 
     /// Run only the tests whose names contain this text
     #[arg(long, value_name = "TEXT")]
@@ -71,6 +78,9 @@ struct TestTotals {
 impl Test {
     /// Runs the tests of all files and prints the results.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        if self.conformance {
+            return self.test_plugin(console);
+        }
         let (units, skipped) = test_files::units(&self.files)?;
         skipped.warn(console)?;
         let (mut totals, mut all) = (TestTotals::default(), Vec::new());
@@ -93,6 +103,21 @@ impl Test {
             files::write_atomically(path, &junit::document(&totals.cases)?)?;
         }
         Ok(Exit::problem_if(totals.failed + totals.wrong_files > 0))
+    }
+
+    fn test_plugin(self, console: &mut Console) -> Result<Exit, Failure> {
+        if cfg!(not(feature = "full")) {
+            return Err(super::not_in_this_build());
+        }
+        let input = match &self.files[..] {
+            [file] if !file.is_dir() => Input::new(file.clone(), self.input_args),
+            _ => {
+                let why = "--conformance needs exactly one cluster file";
+                return Err(Failure::wrong_usage(codes::WRONG_USAGE, why));
+            }
+        };
+        let filter = self.filter.unwrap_or_default();
+        super::block_on(conformance::run(&input, &filter, console))
     }
 
     /// Prints the errors of a file, and a line for each test, followed by the errors of that test.

@@ -47,7 +47,13 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     (
         "kit-plugin",
-        &["kit-graph", "kit-model", "kit-system", "kit-provider"],
+        &[
+            "kit-graph",
+            "kit-model",
+            "kit-conformance",
+            "kit-system",
+            "kit-provider",
+        ],
     ),
     (
         "kit-controller",
@@ -134,7 +140,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-agent",
             "kit-operator",
             "kit-plugin",
-            "kit-conformance",
             CLOUD,
             "kit-ssh",
         ],
@@ -389,9 +394,9 @@ fn runtime_does_not_use_the_language() {
 }
 
 #[test]
-fn kitc_contains_no_conformance_tests() {
+fn kitc_contains_no_conformance_tests_of_swarms() {
     let reached = &packages()["kitc"].reached;
-    assert_eq!(reached.iter().find(|it| it.contains("conformance")), None);
+    assert!(!reached.contains("kit-swarm-conformance"));
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! Tests of provider plugins, with the one in `runtime/plugin/tests/files` and broken variants of
 //! it. Its machines run nothing.
 
-mod conformance;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -15,7 +13,6 @@ use kit_provider::{Cloud as _, CloudError, Credentials};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use self::conformance::Suite;
 use crate::root;
 
 /// First line of the plugin. It avoids wrappers of Python, because the tests start it a thousand
@@ -123,10 +120,14 @@ impl Project {
     }
 
     /// Runs the conformance tests with `filter` in their names, and returns the broken promises.
-    async fn broken_promises(&self, filter: &str) -> Vec<String> {
-        let mut compile = self.command(env!("CARGO_BIN_EXE_kitc"));
-        compile.args(["compile", "cluster.kit"]);
-        Suite::new(compile, &self.path("home")).run(filter).await
+    fn broken_promises(&self, filter: &str) -> Vec<String> {
+        let filter = filter.replace(' ', "_");
+        let (code, text) = self.kitc(&format!("test --conformance cluster.kit --filter={filter}"));
+        let broken = text.lines().filter_map(|line| line.strip_prefix("BROKEN "));
+        let broken = Vec::from_iter(broken.map(str::to_owned));
+        assert_has(&text, &format!(" kept, {} broken", broken.len()));
+        assert_eq!(code, i32::from(!broken.is_empty()), "{text}");
+        broken
     }
 
     /// Returns the client of the plugin.
@@ -459,8 +460,8 @@ try:
     if os.path"#,
 );
 
-#[tokio::test]
-async fn conformance_names_the_promise_that_a_plugin_breaks() {
+#[test]
+fn conformance_names_the_promise_that_a_plugin_breaks() {
     let project = Project::new();
     for (edit, promise) in [
         (
@@ -502,7 +503,7 @@ async fn conformance_names_the_promise_that_a_plugin_breaks() {
         (WRONG_IP, "new machine runs with its tags"),
     ] {
         project.set_plugin(&[edit]);
-        let broken = project.broken_promises(promise).await;
+        let broken = project.broken_promises(promise);
         assert!(broken.iter().any(|it| it == promise), "{promise}");
         assert!(
             !project.objects().contains("labels"),
@@ -510,6 +511,22 @@ async fn conformance_names_the_promise_that_a_plugin_breaks() {
             project.objects()
         );
     }
+}
+
+#[test]
+fn conformance_needs_consent_one_file_and_a_test() {
+    let project = Project::new();
+    let (code, text) = project.kitc_allowing("", "test --conformance cluster.kit");
+    assert_eq!(code, 1);
+    assert_has(&text, "KIT_ALLOW_PLUGIN=");
+    assert_eq!(project.kitc("test --conformance").0, 2);
+    assert_has(
+        &project
+            .kitc("test --conformance cluster.kit --filter=xyz")
+            .1,
+        "no test has",
+    );
+    assert_eq!(project.objects(), "");
 }
 
 fn schema() -> Value {
@@ -534,13 +551,13 @@ fn keys(object: &Value) -> Vec<&String> {
 }
 
 /// Also compares the JSON Schema with each request of the run, and so with the types in Rust.
-#[tokio::test]
-async fn correct_plugin_keeps_all_promises_next_to_a_cluster() {
+#[test]
+fn correct_plugin_keeps_all_promises_next_to_a_cluster() {
     let project = Project::with_manager();
     let before: Value = serde_json::from_str(&project.objects()).unwrap();
     let log = "print(json.dumps([request, answer]), file=open(\"log\", \"a\"), flush=True)";
     project.set_plugin(&[(BEFORE_ANSWER, &format!("{log}\n{BEFORE_ANSWER}"))]);
-    assert_eq!(project.broken_promises("").await, [""; 0]);
+    assert_eq!(project.broken_promises(""), [""; 0]);
     let after: Value = serde_json::from_str(&project.objects()).unwrap();
     for kind in ["machines", "volumes", "resources"] {
         assert_eq!(after[kind], before[kind]);

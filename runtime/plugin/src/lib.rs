@@ -14,6 +14,7 @@
 
 mod client;
 mod cloud;
+pub mod conformance;
 mod exec;
 mod listing;
 mod program;

@@ -4,11 +4,11 @@
 fn every_test_is_in_a_list() {
     let lists = concat!(
         include_str!("../src/lists.rs"),
-        include_str!("../../conformance/src/lists.rs")
+        include_str!("../../../runtime/conformance/src/lists.rs")
     );
     let sources = [
         include_str!("../src/store.rs"),
-        include_str!("../../conformance/src/provider.rs"),
+        include_str!("../../../runtime/conformance/src/provider.rs"),
         include_str!("../src/swarm.rs"),
     ];
     let mut count = 0;

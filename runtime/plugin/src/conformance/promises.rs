@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use kit_conformance::{CloudWorld as _, Promise};
-use kit_plugin::UNSUPPORTED;
-use kit_plugin::protocol::{Launch, Listing, Machine, State, Target, Verb, Volume};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{CloudError, CloudResult};
 use serde_json::json;
 
 use super::{Suite, TIMEOUT, target};
+use crate::UNSUPPORTED;
+use crate::protocol::{Launch, Listing, Machine, State, Target, Verb, Volume};
 
 /// Number of listings while a machine starts or stops.
 const ATTEMPTS: u32 = 40;

@@ -6,21 +6,20 @@ mod promises;
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_conformance::{CloudWorld, Promise};
-use kit_graph::{Graph, Instance, Properties, SecretText, Value};
+use kit_graph::{Instance, Properties, Value};
 use kit_model::{Address, ClusterUid, ContentHash, MachineId, Provider, ResourceSpec, Spec};
-use kit_plugin::protocol::{Machine, Resource, State, Target, Verb};
-use kit_plugin::{Caller, Plugin, claim_name};
 use kit_provider::labels::{self, Labels};
-use kit_provider::{Cloud as _, CloudError, CloudProvider, CloudResult, Credentials, Exec as _};
+use kit_provider::{Cloud as _, CloudError, CloudProvider, CloudResult, Exec as _};
 use parking_lot::Mutex;
+
+use crate::protocol::{Machine, Resource, State, Target, Verb};
+use crate::{Plugin, claim_name};
 
 /// Maximum time for which a machine may be `starting` or `stopping`.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,21 +33,24 @@ const IP_COUNT: usize = 3;
 /// Maximum length of the description of a broken promise, in characters.
 const MAX_FINDING_LENGTH: usize = 600;
 
-/// The entry for authors of plugins. `docs/contributing/plugin-protocol.md` has its command.
-#[tokio::test]
-#[ignore = "needs a cluster's file in KIT_PLUGIN_CLUSTER, and its platform"]
-async fn own_plugin() {
-    let file = std::env::var_os("KIT_PLUGIN_CLUSTER").expect("a file in KIT_PLUGIN_CLUSTER");
-    let filter = std::env::var("KIT_PLUGIN_FILTER").unwrap_or_default();
-    let directory = tempfile::tempdir().unwrap();
-    let mut compile = Command::new(env!("CARGO_BIN_EXE_kitc"));
-    compile.arg("compile").arg(file);
-    let broken = Suite::new(compile, directory.path()).run(&filter).await;
-    assert!(broken.is_empty(), "broken promises: {broken:?}");
+/// Reason why a cluster's file does not describe the objects that the tests create.
+#[derive(Debug, thiserror::Error)]
+pub enum UnsuitableCluster {
+    #[error("the conformance tests need a manager in the file")]
+    NoManager,
+    #[error("the conformance tests need a declared resource in the field `network` of {0}")]
+    UndeclaredNetwork(Address),
+    #[error("the conformance tests need a volume in {0}")]
+    NoVolume(Address),
 }
 
+/// Finding of a failed test, in one line.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct BrokenPromise(String);
+
 /// The tests of one plugin.
-pub(super) struct Suite {
+pub struct Suite {
     plugin: Plugin,
     provider: Arc<dyn Provider>,
     /// The name of the tests' cluster, and its ID. It is the same in each run, so that a run deletes
@@ -64,78 +66,60 @@ pub(super) struct Suite {
 }
 
 impl Suite {
-    /// Returns the tests with the machine and the volume of the first manager, in the graph that
-    /// `compile` prints. The plugin gets the secrets that are in variables `KIT_PARAM_NAME`, and
-    /// runs below `directory`.
-    pub(super) fn new(mut compile: Command, directory: &Path) -> Self {
-        let output = compile.output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{errors}");
-        let graph = Graph::from_bytes(&output.stdout).unwrap();
-        let spec = Spec::from_graph(&graph).unwrap();
-        let manager = spec.seed().expect("the file has no manager");
+    /// Returns the name of the tests' cluster, which differs from that of `spec`.
+    #[must_use]
+    pub fn cluster_name(spec: &Spec) -> String {
+        let digest = ContentHash::of(&[spec.cluster.as_bytes()]);
+        format!("conformance-{}", &digest.as_str()[..10])
+    }
+
+    /// Returns the tests with the machine and the volume of the first manager. `plugin` must be one
+    /// for [`Self::cluster_name`].
+    ///
+    /// # Errors
+    /// If that manager, its volume or its network is missing.
+    pub fn new(plugin: Plugin, spec: &Spec) -> Result<Self, UnsuitableCluster> {
+        let manager = spec.seed().ok_or(UnsuitableCluster::NoManager)?;
         let network = match manager.machine.properties.get("network") {
             Some(Value::Ref(address)) => spec.resource(&address.as_str().into()),
             _ => None,
         };
-        let network = network.expect("the manager's `network` is no declared resource");
-
-        let secret = |name: &str| {
-            let text = std::env::var(format!("KIT_PARAM_{}", name.to_uppercase())).ok()?;
-            Some((name.to_owned(), SecretText::new(text)))
+        let Some(network) = network else {
+            return Err(UnsuitableCluster::UndeclaredNetwork(
+                manager.address.clone(),
+            ));
         };
-        let credentials = Credentials::default();
-        credentials.set(graph.secrets().into_iter().filter_map(secret).collect());
-        let digest = ContentHash::of(&[spec.cluster.as_bytes()]);
-        let name = format!("conformance-{}", &digest.as_str()[..10]);
-        let (provider, directory) = (&graph.cluster.provider, directory.to_owned());
-        let plugin = Plugin::new(&name, provider, Caller::Operator, credentials, directory);
-        let plugin = plugin.expect("the provider is no plugin");
-        Self {
+        let Some(volume) = manager.volume.clone() else {
+            return Err(UnsuitableCluster::NoVolume(manager.address.clone()));
+        };
+        let name = Self::cluster_name(spec);
+        Ok(Self {
             provider: CloudProvider::for_operator(&name, plugin.clone()).provider,
             plugin,
             name,
             resources: in_order(&spec.resources),
             network: network.clone(),
             machine: Arc::clone(&manager.machine),
-            volume: manager.volume.clone().expect("the manager has no volume"),
+            volume,
             pinned_ips: spec.pinned_ips().iter().copied().collect(),
             free_ips: Mutex::default(),
-        }
+        })
     }
 
-    /// Runs the tests with `filter` in their names one at a time, and prints a line for each.
-    /// Returns the names of those that have failed.
-    #[expect(
-        clippy::print_stdout,
-        reason = "a run on a real platform takes minutes"
-    )]
-    pub(super) async fn run(&self, filter: &str) -> Vec<String> {
-        // Those of the protocol come first, because their failures cause others.
+    /// Returns all tests. Those of the protocol come first, because their failures cause others.
+    #[must_use]
+    pub fn promises() -> Vec<Promise<Self>> {
         let mut promises = [promises::ALL.to_vec(), kit_conformance::cloud_promises()].concat();
         // The protocol has no snapshots.
         promises.retain(|(name, _)| !name.starts_with("snapshot"));
-        promises.retain(|(name, _)| name.contains(&filter.replace(' ', "_")));
-        assert!(!promises.is_empty(), "no test has {filter:?} in its name");
-        let not_deleted = "cannot list and delete the objects of the tests";
-        self.clean().await.expect(not_deleted);
-        let mut broken = Vec::new();
-        for promise in promises {
-            let name = promise.0.replace('_', " ");
-            match self.check(promise).await {
-                Ok(()) => println!("ok     {name}"),
-                Err(finding) => {
-                    println!("BROKEN {name}\n       {finding}");
-                    broken.push(name);
-                }
-            }
-            self.clean().await.expect(not_deleted);
-        }
-        broken
+        promises
     }
 
-    /// Runs one test. The error describes the broken promise.
-    async fn check(&self, (_, test): Promise<Self>) -> Result<(), String> {
+    /// Runs one test. Call [`Self::clean`] before and after it. The panic hook sees each failure.
+    ///
+    /// # Errors
+    /// If the plugin breaks the promise.
+    pub async fn run(&self, (_, test): Promise<Self>) -> Result<(), BrokenPromise> {
         let mut run = Box::pin(async {
             self.set_up().await;
             test(self).await;
@@ -154,12 +138,15 @@ impl Suite {
             let text = text.replace(" left: ", " found: ");
             let text = text.replace(" right: ", " expected: ");
             let words = Vec::from_iter(text.split_whitespace());
-            words.join(" ").chars().take(MAX_FINDING_LENGTH).collect()
+            BrokenPromise(words.join(" ").chars().take(MAX_FINDING_LENGTH).collect())
         })
     }
 
     /// Deletes the objects of the tests, and no others.
-    async fn clean(&self) -> CloudResult {
+    ///
+    /// # Errors
+    /// If the plugin cannot list or delete them.
+    pub async fn clean(&self) -> CloudResult {
         let is_own = |labels: &Labels| labels.get(labels::UID) == Some(&self.name);
         let mut previous_count = usize::MAX;
         // One object may have kept another one in use, or out of a partial listing.
