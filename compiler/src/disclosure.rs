@@ -13,9 +13,10 @@ pub(crate) fn is_local(path: &str) -> bool {
     matches!(path.split('.').next(), Some("env" | "file" | "terraform"))
 }
 
-/// True if a lookup sends its arguments to a host that they name.
+/// True if a lookup sends its arguments to a host that they name: a web server or an image
+/// registry.
 pub(crate) fn is_sent(path: &str) -> bool {
-    path.starts_with("http.")
+    path.starts_with("http.") || path == "docker.image"
 }
 
 /// Returns the fields of a type of machine that `kitc plan` and `kitc status` send to a host that

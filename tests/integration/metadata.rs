@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixListener;
 use std::process::{Command, Output, Stdio};
 use std::{fs, thread};
 
@@ -582,5 +583,63 @@ fn terraform_outputs_are_checked() {
         );
         let printed = project.refused(&["metadata", "snapshot", "a.kit"]);
         assert!(printed.contains(error), "{printed}");
+    }
+}
+
+/// Answers as a Docker Engine whose registry has only `debian:12`.
+fn serve_as_engine(listener: &UnixListener) {
+    for mut stream in listener.incoming().flatten() {
+        let mut request = [0; 4096];
+        let _ = stream.read(&mut request);
+        let request = String::from_utf8_lossy(&request);
+        let replies = [
+            ("/version", r#"{"Version": "29.1.0", "ApiVersion": "1.52"}"#),
+            (
+                "/distribution/debian:12/",
+                r#"{"Descriptor": {"digest": "sha256:00ff"}, "Platforms": []}"#,
+            ),
+            (
+                "/images/own:1/",
+                r#"{"RepoDigests": ["other@sha256:0b0b", "own@sha256:0a0a"]}"#,
+            ),
+            ("/images/built:1/", r#"{"RepoDigests": []}"#),
+        ];
+        let reply = replies.iter().find(|(path, _)| request.contains(path));
+        let (status, body) = reply.map_or((404, r#"{"message": "unknown"}"#), |it| (200, it.1));
+        let length = body.len();
+        let _ = write!(
+            stream,
+            "HTTP/1.1 {status} \r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+        );
+    }
+}
+
+#[test]
+fn docker_gives_the_digest_of_the_registry_or_of_the_local_image() {
+    let project = Project::new();
+    let socket = project.0.path().join("docker.sock");
+    let ask = |query: &str, code, expected: &str| {
+        project.write(
+            "a.kit",
+            &format!("use std/docker{CLUSTER}output answer = meta.docker.{query}\n"),
+        );
+        let mut command = project.command(&["metadata", "snapshot", "a.kit"]);
+        command.env("DOCKER_HOST", format!("unix://{}", socket.display()));
+        let text = printed(command.output().expect("kitc starts"), Some(code));
+        assert!(text.contains(expected), "{query}: {text}");
+    };
+    ask("version", 1, "cannot connect");
+    let listener = UnixListener::bind(&socket).expect("a socket");
+    thread::spawn(move || serve_as_engine(&listener));
+    ask("version", 0, "29.1.0");
+    for (image, code, expected) in [
+        ("debian:12", 0, "debian:12@sha256:00ff"),
+        ("own:1", 0, "own:1@sha256:0a0a"),
+        ("built:1", 1, "docker push built:1"),
+        ("nowhere:1", 1, "docker pull nowhere:1"),
+        ("../containers", 1, "not a valid image name"),
+        ("a?b", 1, "not a valid image name"),
+    ] {
+        ask(&format!("image({image:?})"), code, expected);
     }
 }

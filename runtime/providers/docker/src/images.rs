@@ -82,7 +82,7 @@ impl Engine {
 }
 
 /// Splits an image into name and tag. Without a tag, Docker would pull all of them.
-fn parts_of(image: &str) -> (&str, &str) {
+pub(crate) fn parts_of(image: &str) -> (&str, &str) {
     let after_host = image.rfind('/').map_or(0, |slash| slash + 1);
     let last = image.get(after_host..).unwrap_or_default();
     if last.contains('@') {

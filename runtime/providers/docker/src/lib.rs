@@ -19,6 +19,7 @@ mod commands;
 mod engine;
 mod images;
 mod machines;
+mod metadata;
 mod names;
 mod networks;
 mod privileges;

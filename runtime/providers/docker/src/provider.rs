@@ -1,6 +1,7 @@
 //! A Docker Engine as a [`Cloud`].
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_graph::{Instance, Value};
@@ -13,9 +14,10 @@ use kit_provider::{
 use kit_system::OperatorError;
 
 use crate::engine::Engine;
+use crate::metadata::DockerSource;
 
 /// The provider type of this crate.
-const PROVIDER: &str = "docker.Provider";
+pub(crate) const PROVIDER: &str = "docker.Provider";
 
 /// Path in a manager's machine of the socket of the Docker Engine on which the machine runs.
 pub const MACHINE_SOCKET: &str = "/run/kit-engine.sock";
@@ -44,7 +46,7 @@ pub const DEFINITION: ProviderDefinition = ProviderDefinition {
         ))
     },
     hosts: None,
-    data_source: None,
+    data_source: Some(|| Arc::new(DockerSource)),
     rebalance_recommendation: None,
 };
 
@@ -145,7 +147,7 @@ impl Cloud for DockerCloud {
 }
 
 /// Returns the socket in the provider's `host`. None for the default.
-fn socket_of(provider: &Instance) -> Result<Option<PathBuf>, OperatorError> {
+pub(crate) fn socket_of(provider: &Instance) -> Result<Option<PathBuf>, OperatorError> {
     let Some(host) = provider.properties.get("host").and_then(Value::as_str) else {
         return Ok(None);
     };
