@@ -323,6 +323,11 @@ impl ClusterArgs {
         }
     }
 
+    /// True if an option selects a cluster.
+    pub(crate) const fn is_given(&self) -> bool {
+        self.cluster.is_some() || self.state_dir.is_some() || self.via.is_some()
+    }
+
     /// Returns the value of `--via`.
     pub(crate) fn via(&self) -> Option<&str> {
         self.via.as_deref()

@@ -24,6 +24,8 @@ codes! {
     NO_ANSWER = "KIT0008", "data source has no value";
     WRONG_CLUSTER = "KIT0009", "file belongs to another cluster";
     NOT_SIMULATED = "KIT0011", "cluster cannot be simulated";
+    NO_METADATA = "KIT0013", "data source not found";
+    SECRET_NOT_SHOWN = "KIT0014", "secret cannot be shown";
     SECRET_UNREADABLE = "KIT0015", "secret cannot be read";
     SECRET_NOT_KEPT = "KIT0017", "secret must be given again";
     NO_LOGIN = "KIT0019", "cannot run ssh or docker";

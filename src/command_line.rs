@@ -72,7 +72,7 @@ pub(crate) enum Command {
     /// Print the resource graph of a file as JSON
     Compile(Deferred<commands::compile::Compile>),
 
-    /// Write a snapshot of the data sources
+    /// Browse the data sources, or write a snapshot of them
     Metadata(Deferred<commands::metadata::Metadata>),
 
     /// Print the IAM policies of a cluster on EC2

@@ -502,6 +502,7 @@ pub(crate) struct MetaEntry {
     pub(crate) name: Name,
     /// The place of the name.
     pub(crate) span: TextSpan,
+    pub(crate) doc: Option<String>,
     pub(crate) kind: MetaKind,
 }
 

@@ -44,6 +44,8 @@ pub(crate) struct DataSourceResolver {
     fixed: (String, BTreeMap<String, Value>),
     /// Queries that got a placeholder, such as `meta.aws.region`.
     pub(crate) placeholders: BTreeSet<String>,
+    /// Help for a failed query whose source has none. By default, it suggests a snapshot.
+    pub(crate) default_help: Option<&'static str>,
 }
 
 impl DataSourceResolver {
@@ -74,6 +76,7 @@ impl DataSourceResolver {
             directory: directory.to_owned(),
             fixed: (String::new(), BTreeMap::new()),
             placeholders: BTreeSet::new(),
+            default_help: None,
         }
     }
 
@@ -118,7 +121,7 @@ impl DataSourceResolver {
                         Unknown::OfATest => "tests can query only `meta.sim`",
                         _ => "this kitc does not support that provider",
                     };
-                    unanswered.push(no_answer(lookup, why, None));
+                    unanswered.push(no_answer(lookup, why, self.default_help.map(str::to_owned)));
                 }
             }
         }
@@ -127,7 +130,7 @@ impl DataSourceResolver {
             .map(|(lookup, source)| (Arc::clone(source), question(lookup)))
             .collect();
         for ((lookup, _), result) in open.iter().zip(query(questions, QUERY_TIMEOUT)) {
-            match read(lookup, result) {
+            match read(lookup, result, self.default_help) {
                 Ok(answer) => answers.push((lookup.key.clone(), answer)),
                 Err(found) => unanswered.push(*found),
             }
@@ -183,8 +186,12 @@ fn question(lookup: &Lookup) -> MetadataQuery {
 fn read(
     lookup: &Lookup,
     result: Result<MetadataAnswer, MetadataError>,
+    default_help: Option<&str>,
 ) -> Result<Answer, Box<Diagnostic>> {
-    let failed = |why: &str, help| Box::new(no_answer(lookup, why, help));
+    let failed = |why: &str, help: Option<String>| {
+        let help = help.or(default_help.map(str::to_owned));
+        Box::new(no_answer(lookup, why, help))
+    };
     let MetadataAnswer { value, by } = result.map_err(|error| failed(&error.why, error.help))?;
     match value {
         MetadataValue::Text(text) => Ok(Answer {
@@ -193,9 +200,11 @@ fn read(
             places: None,
         }),
         MetadataValue::Data(value) => Ok(data(value, by)),
-        MetadataValue::Secret(text) if lookup.secret => {
-            read(lookup, Ok(MetadataAnswer::text(text.expose(), by)))
-        }
+        MetadataValue::Secret(text) if lookup.secret => read(
+            lookup,
+            Ok(MetadataAnswer::text(text.expose(), by)),
+            default_help,
+        ),
         MetadataValue::Secret(_) => Err(failed(
             "the value is sensitive",
             Some("declare its type as `secret<string>`".to_owned()),

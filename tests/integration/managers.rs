@@ -460,6 +460,10 @@ fn on_the_machine_itself(manager: &Manager, first: &str) {
             .on_it(&["kitc", "resume"])
             .contains("nothing to resume")
     );
+    assert_eq!(
+        manager.on_it(&["kitc", "metadata", "ls", "docker"]).trim(),
+        "image\nversion"
+    );
     // Paused, so that the controller does not create the missing machines.
     assert!(manager.on_it(&["kitc", "pause"]).contains("paused"));
     let then = || {

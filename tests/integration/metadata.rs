@@ -643,3 +643,38 @@ fn docker_gives_the_digest_of_the_registry_or_of_the_local_image() {
         ask(&format!("image({image:?})"), code, expected);
     }
 }
+
+#[test]
+fn cluster_is_browsed_with_its_committed_answers() {
+    let project = Project::new();
+    let declarations = "metadata file { size(path: string = \"size\"): int }";
+    project.write("a.kit", &asking_for(declarations, "meta.file.size()"));
+    project.write("size", "1");
+    project.ok(&["apply", "a.kit", "--yes", "--pace", "20"]);
+    project.write("size", "2");
+    let browse = |verb, path| project.ok(&["metadata", verb, path, "--cluster", "asking"]);
+    assert_eq!(browse("ls", "file"), "size()\n");
+    assert_eq!(browse("tree", "file"), "size() = 1\n");
+    assert_eq!(browse("cat", "file/size"), "1\n");
+    assert_eq!(
+        project.ok(&["metadata", "cat", "file/size", "-f", "a.kit"]),
+        "2\n"
+    );
+}
+
+#[test]
+fn cat_first_resolves_the_settings_of_the_provider() {
+    let project = Project::new();
+    let cat = ["metadata", "cat", "sim/image(\"debian-13\")", "-f", "a.kit"];
+    project.write(
+        "a.kit",
+        &CLUSTER.replace("pending = 0s", "region = meta.sim.region"),
+    );
+    assert!(project.ok(&cat).contains("debian-13"));
+    project.write(
+        "a.kit",
+        &(CLUSTER.replace("pending = 0s", "region = place") + "param place: string\n"),
+    );
+    assert!(project.refused(&cat).contains("--set"));
+    project.ok(&[&cat[..], &["--set", "place=sim-2"]].concat());
+}

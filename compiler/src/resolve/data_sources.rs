@@ -1,5 +1,6 @@
 //! Data sources: their declarations, and paths such as `meta.aws.region`.
 
+use kit_lang::ast::AstNode as _;
 use kit_lang::{Diagnostic, Span, ast, to_u32};
 
 use super::Resolver;
@@ -43,7 +44,12 @@ impl Resolver<'_> {
                 self.conflict(name, span, first, diagnostics::declared_twice);
                 continue;
             }
-            let entry = MetaEntry { name, span, kind };
+            let entry = MetaEntry {
+                name,
+                span,
+                doc: ast::doc_above(metadata.syntax()),
+                kind,
+            };
             self.program.modules[self.module as usize]
                 .metadata
                 .push(entry);
@@ -81,7 +87,12 @@ impl Resolver<'_> {
                 self.conflict(name, span, first.span, diagnostics::declared_twice);
                 continue;
             }
-            all.push(MetaEntry { name, span, kind });
+            all.push(MetaEntry {
+                name,
+                span,
+                doc: ast::doc_above(entry.syntax()),
+                kind,
+            });
         }
         all
     }
