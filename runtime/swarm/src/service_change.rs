@@ -7,15 +7,13 @@
 use bollard::query_parameters::ListTasksOptions;
 use kit_model::{Admission, NodeId, Outcome, Pin, START_FIRST, ServiceChange};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::control::{out_of_sequence, write};
 use crate::engine::{CALL_TIMEOUT, Engine};
 use crate::workload::is_pending;
 
-/// Label of a service while it has temporary settings. Its value is JSON: `nodes` are the excluded
-/// nodes, `own` is the service's `UpdateConfig`, and `set` has the fields of it that Kit has
-/// replaced.
+/// Label of a service while it has temporary settings. Its value is a [`RestoreRecord`] as JSON.
 pub(crate) const RESTORE_LABEL: &str = "kit.restore";
 
 /// Label of a service while it has a [`Pin`]. Its value is a [`PinRecord`] as JSON.
@@ -36,16 +34,28 @@ impl PinRecord {
     }
 }
 
+/// Kit's changes of a service for a drain.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct RestoreRecord {
+    /// The nodes that Kit has excluded.
+    nodes: Vec<NodeId>,
+    /// The service's own `UpdateConfig`, with the fields that Kit does not know. Null without one.
+    own: Value,
+    /// The fields of `UpdateConfig` that Kit has replaced, with Kit's values.
+    set: Map<String, Value>,
+}
+
+impl RestoreRecord {
+    /// Reads a label. The service's owner can edit it, and an unreadable one restores nothing.
+    fn from_label(label: &str) -> Self {
+        serde_json::from_str(label).unwrap_or_default()
+    }
+}
+
 /// Returns the nodes that the value of [`RESTORE_LABEL`] excludes.
 pub(crate) fn excluded_nodes(label: &str) -> Vec<NodeId> {
-    let record: Value = serde_json::from_str(label).unwrap_or_default();
-    record["nodes"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .map(NodeId::from)
-        .collect()
+    RestoreRecord::from_label(label).nodes
 }
 
 /// Returns the constraint that excludes a node.
@@ -209,7 +219,10 @@ fn apply(spec: &mut Value, change: &ServiceChange, node_label: &str) {
     let mut nodes = restore(spec);
     // The old task runs on if the new one fails. A paused update would look like one of the service's
     // owner.
-    let set = json!({ "Order": START_FIRST, "FailureAction": "continue" });
+    let set = Map::from_iter([
+        ("Order".to_owned(), START_FIRST.into()),
+        ("FailureAction".to_owned(), "continue".into()),
+    ]);
     match change {
         ServiceChange::Restore => return,
         ServiceChange::Pin(pin) => return add_pin(spec, pin, node_label, former),
@@ -225,15 +238,15 @@ fn apply(spec: &mut Value, change: &ServiceChange, node_label: &str) {
             .collect();
     }
     let own = spec["UpdateConfig"].clone();
-    spec["Labels"][RESTORE_LABEL] =
-        json!(json!({ "nodes": nodes, "own": own, "set": set }).to_string());
-    if own.is_null() {
+    let record = RestoreRecord { nodes, own, set };
+    spec["Labels"][RESTORE_LABEL] = json!(record).to_string().into();
+    if record.own.is_null() {
         // Docker's default. In a given `UpdateConfig`, a missing parallelism means all tasks at
         // once.
         spec["UpdateConfig"] = json!({ "Parallelism": 1 });
     }
-    for (field, value) in set.as_object().into_iter().flatten() {
-        spec["UpdateConfig"][field] = value.clone();
+    for (field, value) in record.set {
+        spec["UpdateConfig"][field] = value;
     }
 }
 
@@ -247,25 +260,23 @@ fn restore(spec: &mut Value) -> Vec<NodeId> {
     let Some(Value::String(label)) = label else {
         return Vec::new();
     };
-    let nodes = excluded_nodes(&label);
+    let RestoreRecord { nodes, own, set } = RestoreRecord::from_label(&label);
     if let Some(constraints) = spec
         .pointer_mut("/TaskTemplate/Placement/Constraints")
         .and_then(Value::as_array_mut)
     {
         constraints.retain(|constraint| !nodes.iter().any(|node| *constraint == exclusion(node)));
     }
-    let record: Value = serde_json::from_str(&label).unwrap_or_default();
-    let set = record["set"].as_object().cloned().unwrap_or_default();
     let unchanged: Vec<&String> = set
         .keys()
         .filter(|field| spec["UpdateConfig"][field] == set[*field])
         .collect();
-    if record["own"].is_null() && !set.is_empty() && unchanged.len() == set.len() {
+    if own.is_null() && !set.is_empty() && unchanged.len() == set.len() {
         spec["UpdateConfig"] = Value::Null;
     } else {
         unchanged
             .into_iter()
-            .for_each(|field| spec["UpdateConfig"][field] = record["own"][field].clone());
+            .for_each(|field| spec["UpdateConfig"][field] = own[field].clone());
     }
     nodes
 }
@@ -273,6 +284,16 @@ fn restore(spec: &mut Value) -> Vec<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restore_record_keeps_its_stored_format() {
+        let mut spec = json!({});
+        apply(&mut spec, &ServiceChange::LeaveNode("n1".into()), "");
+        assert_eq!(
+            spec["Labels"][RESTORE_LABEL],
+            r#"{"nodes":["n1"],"own":null,"set":{"Order":"start-first","FailureAction":"continue"}}"#
+        );
+    }
     use crate::engine::tests::{FakeEngine, reply};
 
     fn own_spec() -> Value {

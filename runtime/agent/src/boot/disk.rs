@@ -23,7 +23,7 @@ use kit_planner::{DiskName, DiskStep, disk as decide};
 use kit_system::mounts::is_mounted;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use rustix::fs::{Dev, major, minor};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tools::Check;
 pub(super) use tools::wait_for_mkfs;
@@ -52,6 +52,15 @@ const LOW_SPACE_PERCENT: u64 = 5;
 
 /// Size of a block group of ext4 with blocks of 4 KiB. A file system may omit an incomplete one.
 const BLOCK_GROUP_BYTES: u64 = 128 << 20;
+
+/// Contents of the file [`MOUNTED`].
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct MountRecord {
+    /// Serial number of the disk.
+    serial: String,
+    /// UUID of its file system.
+    uuid: String,
+}
 
 /// A disk and its mount point.
 pub(super) struct Disk<'a> {
@@ -284,7 +293,7 @@ impl<'a> Disk<'a> {
         let bytes =
             atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES).at_path(&self.memory)?;
         // An unreadable record was never completed, so the disk was not mounted.
-        let record = bytes.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
+        let record = bytes.and_then(|bytes| serde_json::from_slice::<MountRecord>(&bytes).ok());
         Ok(record == Some(self.mounted()))
     }
 
@@ -292,13 +301,16 @@ impl<'a> Disk<'a> {
         if self.was_mounted()? {
             return Ok(());
         }
-        atomic_file::replace(&self.memory, self.mounted().to_string().as_bytes())
-            .at_path(&self.memory)
+        let bytes = serde_json::to_vec(&self.mounted()).expect("two strings are valid JSON");
+        atomic_file::replace(&self.memory, &bytes).at_path(&self.memory)
     }
 
     /// Returns the record of a mounted disk, which is never formatted again.
-    fn mounted(&self) -> Value {
-        json!({ "serial": self.disk.serial, "uuid": self.name.uuid })
+    fn mounted(&self) -> MountRecord {
+        MountRecord {
+            serial: self.disk.serial.clone(),
+            uuid: self.name.uuid.clone(),
+        }
     }
 }
 

@@ -702,3 +702,10 @@ async fn killed_test_leaves_no_loop_device() {
         sleep(Duration::from_millis(20)).await;
     }
 }
+
+#[test]
+fn mount_record_keeps_its_stored_format() {
+    let stored = r#"{"serial":"vol1","uuid":"u"}"#;
+    let record: MountRecord = serde_json::from_str(stored).unwrap();
+    assert_eq!(serde_json::to_string(&record).unwrap(), stored);
+}
