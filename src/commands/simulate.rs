@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use self::search::Coverage;
 use super::sim::Verb;
 use crate::input::Input;
-use crate::input::arguments::{InputArgs, shell_word};
+use crate::input::arguments::{Expected, InputArgs, shell_word};
 use crate::output::formats::{Format, counted};
 use crate::output::printable::printable_line;
 use crate::output::timeline::{Page, flags, json_of, placement_problems, span};
@@ -164,7 +164,7 @@ fn kinds_named(word: &str) -> Result<BTreeSet<FaultKind>, kit_simulator::FaultEr
     })
 }
 
-fn node_size(text: &str) -> Result<Resources, &'static str> {
+fn node_size(text: &str) -> Result<Resources, Expected> {
     let size = text.split_once('/').and_then(|(cpus, memory)| {
         Some(Resources::new(
             cpus.parse().ok()?,
@@ -172,7 +172,7 @@ fn node_size(text: &str) -> Result<Resources, &'static str> {
         ))
     });
     size.filter(|size| size.memory > 0 && size.nano_cpus > 0)
-        .ok_or("expected CPUs and memory, such as 2/4GiB")
+        .ok_or(Expected("CPUs and memory, such as 2/4GiB"))
 }
 
 /// Options for faults: one for each kind in the simulator's table.

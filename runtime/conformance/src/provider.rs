@@ -419,7 +419,7 @@ pub async fn refused_lease_check_sends_nothing(world: &impl CloudWorld) {
     let create = call(&"contract.a".into(), create(&request(world, "a", 1, 1)));
     let outcome = world
         .provider()
-        .send(&world.uid(), &create, &|| Err("no lease".to_owned()))
+        .send(&world.uid(), &create, &|| Err(kit_model::Refusal::NoLease))
         .await;
     assert_eq!(outcome, Outcome::NotSent("no lease".to_owned()));
     world.pass(world.timeout()).await;
@@ -493,7 +493,7 @@ async fn send_first_request(world: &impl CloudWorld, action: Action) {
     let requests = AtomicU64::new(0);
     let lease = || match requests.fetch_add(1, Ordering::Relaxed) {
         0 => Ok(()),
-        _ => Err("no lease".to_owned()),
+        _ => Err(kit_model::Refusal::NoLease),
     };
     let call = call(&"contract.a".into(), action);
     world.provider().send(&world.uid(), &call, &lease).await;

@@ -748,7 +748,7 @@ impl Executor {
             if admitted.is_ok() {
                 fail_point(Point::CallAdmitted, call.action.verb());
             }
-            admitted.map_err(|refusal| refusal.to_string())
+            admitted
         };
         let send = async {
             let sent = async {

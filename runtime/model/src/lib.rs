@@ -129,8 +129,8 @@ pub use traffic::{
     TrafficOrder, TrafficPlan, TrafficReport,
 };
 pub use traits::{
-    Admission, AuditEntry, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore,
-    SwarmControl, TRACE_TARGET,
+    Admission, AuditEntry, Host, HostState, LeaderDetector, Provider, ProviderError, Refusal,
+    StateStore, SwarmControl, TRACE_TARGET,
 };
 pub use wording::Wording;
 pub use workload::{

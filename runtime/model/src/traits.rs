@@ -3,20 +3,45 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use ipnet::IpNet;
 
 use crate::{
     Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid,
-    CommitResult, Console, EffectError, Hosts, Inventory, JoinCredentials, Leadership,
+    CommitResult, Console, EffectError, Epoch, Hosts, Inventory, JoinCredentials, Leadership,
     MachineRequest, NodeContents, NodeId, Outcome, Permissions, RevisionId, SecretStore, Snapshots,
     Spec, StateVersion, StoreError, SwarmView, Versioned,
 };
 
 /// Final check of a provider before it sends a signed request. An error has the reason why the
 /// request must not be sent.
-pub type Admission<'a> = &'a (dyn Fn() -> Result<(), String> + Send + Sync);
+pub type Admission<'a> = &'a (dyn Fn() -> Result<(), Refusal> + Send + Sync);
+
+/// Reason why a request must not be sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// This process has no lease.
+    #[error("no lease")]
+    NoLease,
+    /// The request belongs to another lease.
+    #[error("the lease of epoch {call} was replaced by epoch {open}")]
+    OtherEpoch {
+        /// Epoch of the request.
+        call: Epoch,
+        /// Epoch of the current lease.
+        open: Epoch,
+    },
+    #[error("the lease has expired")]
+    Expired,
+    /// The lease is about to expire.
+    #[error("the lease expires in {} ms; {} ms are needed", .left.as_millis(), .needed.as_millis())]
+    TooLate { left: Duration, needed: Duration },
+    /// Quorum recovery may not send this request.
+    #[error("automatic quorum recovery may not send this request")]
+    NotForRecovery,
+}
 
 /// Target of the `tracing` events with which a provider records each request. `KIT_TRACE` writes
 /// them to a file for bug reports, so they have no secrets, user data or account IDs.

@@ -170,9 +170,7 @@ impl<'a> Driver<'a> {
         let call = operator.call(&step.address, step.action.clone());
         let lease_guard = LeaseGuard::Operator;
         let admission = || {
-            lease_guard
-                .admit(&call, &policy, operator.now())
-                .map_err(|refusal| refusal.to_string())?;
+            lease_guard.admit(&call, &policy, operator.now())?;
             fail_point(Point::OperatorCallAdmitted, call.action.verb());
             Ok(())
         };

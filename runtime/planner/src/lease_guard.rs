@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kit_model::{Action, Authority, BootInstant, Call, Epoch, Lease, Now, Policy};
+use kit_model::{Action, Authority, BootInstant, Call, Lease, Now, Policy, Refusal};
 
 /// The requests that a process may send now. The driver copies it after each event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -16,30 +16,6 @@ pub enum LeaseGuard {
     Recovery { not_after: BootInstant },
     /// Those of an operator.
     Operator,
-}
-
-/// Reason why a request must not be sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// This process has no lease.
-    #[error("no lease")]
-    NoLease,
-    /// The request belongs to another lease.
-    #[error("the lease of epoch {call} was replaced by epoch {open}")]
-    OtherEpoch {
-        /// Epoch of the request.
-        call: Epoch,
-        /// Epoch of the current lease.
-        open: Epoch,
-    },
-    #[error("the lease has expired")]
-    Expired,
-    /// The lease is about to expire.
-    #[error("the lease expires in {} ms; {} ms are needed", .left.as_millis(), .needed.as_millis())]
-    TooLate { left: Duration, needed: Duration },
-    /// Quorum recovery may not send this request.
-    #[error("automatic quorum recovery may not send this request")]
-    NotForRecovery,
 }
 
 impl LeaseGuard {
@@ -85,7 +61,7 @@ impl LeaseGuard {
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{Address, CallId, MachineId, Timestamp};
+    use kit_model::{Address, CallId, Epoch, MachineId, Timestamp};
 
     use super::*;
 

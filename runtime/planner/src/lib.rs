@@ -60,7 +60,7 @@ pub use join::{
     JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,
     tokens_rotated, tokens_to_rotate,
 };
-pub use lease_guard::{LeaseGuard, Refusal};
+pub use lease_guard::LeaseGuard;
 pub use moves::{Move, addresses_in_plan, missing_moves, moves_between};
 pub use observed::{ObservedMember, Specs, observe_members};
 pub use operator::{

@@ -75,9 +75,29 @@ struct Healthcheck {
     start_period: Option<String>,
 }
 
-/// Returns the message for a wrong value.
-fn wrong(field: &str, value: &str, expected: impl Display) -> String {
-    format!("{field} is {value:?}: expected {expected}")
+/// Reason why a service of a Compose file is invalid.
+#[derive(Debug, thiserror::Error)]
+enum ServiceError {
+    #[error(transparent)]
+    WrongType(#[from] serde_json::Error),
+    #[error("{field} is {value:?}: expected {expected}")]
+    WrongValue {
+        field: String,
+        value: String,
+        expected: String,
+    },
+    #[error(
+        "{name} has no effect as a label of containers: move it from `labels` to `deploy.labels`"
+    )]
+    ContainerLabel { name: &'static str },
+}
+
+fn wrong(field: &str, value: &str, expected: impl Display) -> ServiceError {
+    ServiceError::WrongValue {
+        field: field.to_owned(),
+        value: value.to_owned(),
+        expected: expected.to_string(),
+    }
 }
 
 /// Services of all files, without their jobs.
@@ -123,7 +143,7 @@ pub fn parse_stacks(
             _ => (String::new(), argument.as_str()),
         };
         let file = read(path)
-            .map_err(|error| error.to_string())
+            .map_err(document::FileError::from)
             .and_then(|text| document::parse(&text, &mut variables))
             .map_err(|error| failure(format!("cannot read {path}: {error}")))?;
         if !file["services"].is_object() && !documents.contains_key(&prefix) {
@@ -186,8 +206,8 @@ fn convert(
     service: &Value,
     prefix: &str,
     volumes: &Value,
-) -> Result<StackService, String> {
-    let service = Option::<Service>::deserialize(service).map_err(|error| error.to_string())?;
+) -> Result<StackService, ServiceError> {
+    let service = Option::<Service>::deserialize(service)?;
     let service = service.unwrap_or_default();
     let deploy = service.deploy.unwrap_or_default();
     let label = |name: &str| deploy.labels[name].as_str().map(str::to_owned);
@@ -196,9 +216,7 @@ fn convert(
         .into_iter()
         .find(is_misplaced)
     {
-        return Err(format!(
-            "{name} has no effect as a label of containers: move it from `labels` to `deploy.labels`"
-        ));
+        return Err(ServiceError::ContainerLabel { name });
     }
     let mode = deploy.service_mode()?;
     let labelled = SwarmService {
@@ -288,7 +306,7 @@ fn host_ports(ports: &[Value]) -> Vec<String> {
 }
 
 impl Deploy {
-    fn service_mode(&self) -> Result<ServiceMode, String> {
+    fn service_mode(&self) -> Result<ServiceMode, ServiceError> {
         Ok(match self.mode.as_deref() {
             None | Some("" | "replicated") => {
                 ServiceMode::Replicated(number("replicas", self.replicas.as_ref())?.unwrap_or(1))
@@ -301,7 +319,7 @@ impl Deploy {
 }
 
 impl RestartPolicy {
-    fn drain_hazard(&self) -> Result<Option<DrainHazard>, String> {
+    fn drain_hazard(&self) -> Result<Option<DrainHazard>, ServiceError> {
         let has_limit = number("max_attempts", self.max_attempts.as_ref())?
             .is_some_and(|attempts| attempts > 0);
         Ok(match self.condition.as_deref() {
@@ -316,7 +334,7 @@ impl RestartPolicy {
 
 impl Healthcheck {
     /// Returns the time until a new task is healthy, and the source of that time.
-    fn start_time(&self) -> Result<(Duration, &'static str), String> {
+    fn start_time(&self) -> Result<(Duration, &'static str), ServiceError> {
         let read = |field, text: &Option<String>| {
             text.as_ref()
                 .map_or(Ok(Duration::ZERO), |text| duration(field, text))
@@ -341,7 +359,7 @@ fn is_true(value: &Value) -> bool {
     matches!(text.as_str(), "true" | "yes" | "y" | "on")
 }
 
-fn number(field: &str, text: Option<&String>) -> Result<Option<u32>, String> {
+fn number(field: &str, text: Option<&String>) -> Result<Option<u32>, ServiceError> {
     let Some(text) = text else {
         return Ok(None);
     };
@@ -352,7 +370,7 @@ fn number(field: &str, text: Option<&String>) -> Result<Option<u32>, String> {
 }
 
 /// Reads `cpus` and `memory`. As in Docker, `512m`, `512MB` and `512MiB` are the same size.
-fn reservations(fields: &Value) -> Result<Resources, String> {
+fn reservations(fields: &Value) -> Result<Resources, ServiceError> {
     let amount = |number: &str, unit: u64| {
         let number = number.trim().parse::<f64>().ok()?;
         (number.is_finite() && number >= 0.0).then(|| (number * unit as f64).round() as u64)
@@ -374,7 +392,7 @@ fn reservations(fields: &Value) -> Result<Resources, String> {
 }
 
 /// Parses a duration such as `1m30s`.
-fn duration(field: &str, text: &str) -> Result<Duration, String> {
+fn duration(field: &str, text: &str) -> Result<Duration, ServiceError> {
     let duration = text
         .parse::<jiff::SignedDuration>()
         .ok()

@@ -279,7 +279,7 @@ impl Fault {
         let has_target = info.shape.has_target();
         let (target, when) = match text.rsplit_once('@') {
             Some((target, when)) if has_target => (
-                Some(Target::parse(target).map_err(|why| error(&why))?),
+                Some(Target::parse(target).map_err(|why| error(&why.to_string()))?),
                 when,
             ),
             Some(_) => return Err(error("it affects the whole cluster and has no member")),
@@ -296,7 +296,7 @@ impl Fault {
             Some((at, duration)) => (at, Some(duration)),
             None => (when, None),
         };
-        let time = |text| parse_time(text).map_err(|why| error(&why));
+        let time = |text| parse_time(text).map_err(|why| error(&why.to_string()));
         Ok(Self {
             kind,
             target,
@@ -341,29 +341,44 @@ impl FaultInfo {
     }
 }
 
+/// Text that is no [`Target`].
+#[derive(Debug, thiserror::Error)]
+enum TargetError {
+    #[error("a member is required")]
+    Missing,
+    #[error("\"{0}\" is not a member; expected leader, follower or an address such as managers.m1")]
+    Invalid(String),
+}
+
 impl Target {
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, TargetError> {
         match text {
-            "" => Err("a member is required".to_owned()),
+            "" => Err(TargetError::Missing),
             "leader" => Ok(Self::Leader),
             "follower" => Ok(Self::Follower),
             address if address.contains('.') => Ok(Self::Address(Address::from(address))),
-            other => Err(format!(
-                "\"{other}\" is not a member; expected leader, follower or an address such as managers.m1"
-            )),
+            other => Err(TargetError::Invalid(other.to_owned())),
         }
     }
+}
+
+/// Text that [`parse_time`] refuses.
+#[derive(Debug, thiserror::Error)]
+pub enum TimeError {
+    #[error("\"{0}\" is not a time, such as 500ms, 60s or 2min")]
+    Invalid(String),
+    #[error("\"{0}\" is longer than a day")]
+    TooLong(String),
 }
 
 /// Parses a time.
 ///
 /// # Errors
 /// When it is not a duration, or longer than a day.
-pub fn parse_time(text: &str) -> Result<Duration, String> {
-    let time = parse_duration(text)
-        .map_err(|_| format!("\"{text}\" is not a time, such as 500ms, 60s or 2min"))?;
+pub fn parse_time(text: &str) -> Result<Duration, TimeError> {
+    let time = parse_duration(text).map_err(|_| TimeError::Invalid(text.to_owned()))?;
     if time > MAX_FAULT_TIME {
-        return Err(format!("\"{text}\" is longer than a day"));
+        return Err(TimeError::TooLong(text.to_owned()));
     }
     Ok(time)
 }

@@ -34,7 +34,7 @@ mod stack;
 pub use cluster::{SimulatedCluster, SimulatedClusterError};
 pub use compose::{StackError, Stacks, parse_stacks};
 pub use fault::{
-    FAULTS, Fault, FaultError, FaultInfo, FaultKind, Origin, Shape, Target, parse_time,
+    FAULTS, Fault, FaultError, FaultInfo, FaultKind, Origin, Shape, Target, TimeError, parse_time,
 };
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
 pub use run::{Line, Recovery, Run, Simulator, TimelineActor, Totals};

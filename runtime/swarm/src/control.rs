@@ -106,13 +106,13 @@ pub(crate) async fn write(
 ) -> Outcome {
     match admission() {
         Ok(()) => outcome_of(engine.update(collection, object).await),
-        Err(why) => Outcome::NotSent(why),
+        Err(why) => Outcome::NotSent(why.to_string()),
     }
 }
 
 async fn remove(engine: &Engine, node: &NodeId, force: bool, admission: Admission<'_>) -> Outcome {
     if let Err(why) = admission() {
-        return Outcome::NotSent(why);
+        return Outcome::NotSent(why.to_string());
     }
     // The Swarm always refuses to remove a node that votes, and without force one that is ready.
     let options = Some(DeleteNodeOptions { force });
@@ -264,10 +264,13 @@ mod tests {
         let asked = fake.asked.clone();
         let admission = move || {
             assert_eq!(asked.lock().len(), 1, "the node is read first");
-            Err("the lease has ended".to_owned())
+            Err(kit_model::Refusal::Expired)
         };
         let outcome = send(&fake.engine, &drain(), &admission).await;
-        assert_eq!(outcome, Outcome::NotSent("the lease has ended".to_owned()));
+        assert_eq!(
+            outcome,
+            Outcome::NotSent("the lease has expired".to_owned())
+        );
         assert_eq!(fake.asked().len(), 1);
     }
 

@@ -93,7 +93,7 @@ impl Provider for World {
         tokio::time::sleep(self.prepares).await;
         self.under_way.fetch_sub(1, Ordering::SeqCst);
         if let Err(why) = admission() {
-            return Outcome::NotSent(why);
+            return Outcome::NotSent(why.to_string());
         }
         self.sent.fetch_add(1, Ordering::SeqCst);
         if let Action::CreateMachine(request) = &call.action {

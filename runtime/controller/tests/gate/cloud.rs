@@ -121,7 +121,7 @@ impl Provider for Cloud {
             call.action.verb()
         );
         match admitted {
-            Err(why) => Outcome::NotSent(why),
+            Err(why) => Outcome::NotSent(why.to_string()),
             Ok(()) => Outcome::Refused(CallError {
                 class: ErrorClass::NotYet,
                 code: "Busy".to_owned(),

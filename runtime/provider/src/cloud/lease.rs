@@ -21,7 +21,10 @@ pub(super) async fn with_lease<T>(admission: Admission<'_>, call: impl Future<Ou
         tokio::select! {
             biased;
             // The request may have been cancelled.
-            Some(check) = checks.recv() => drop(check.send(admission().map_err(CloudError::NotSent))),
+            Some(check) = checks.recv() => {
+                let verdict = admission().map_err(|why| CloudError::NotSent(why.to_string()));
+                drop(check.send(verdict));
+            }
             result = &mut call => return result,
         }
     }

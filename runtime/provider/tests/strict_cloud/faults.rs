@@ -166,7 +166,7 @@ impl World {
             action,
         };
         let lease = || match cloud.network.draw(16) {
-            1 => Err("the lease has ended".to_owned()),
+            1 => Err(kit_model::Refusal::Expired),
             _ => Ok(()),
         };
         self.0.send(&self.uid(), &call, &lease).await

@@ -320,7 +320,11 @@ async fn power_is_cut_only_after_the_timeout_and_within_a_lease() {
         },
     };
     let send = async || provider.send(&uid, &call, &|| Ok(())).await;
-    let send_late = async || provider.send(&uid, &call, &|| Err("late".to_owned())).await;
+    let send_late = async || {
+        provider
+            .send(&uid, &call, &|| Err(kit_model::Refusal::Expired))
+            .await
+    };
 
     provider.set_shutdown_timeout(Duration::from_mins(1));
     assert!(matches!(send_late().await, Outcome::NotSent(_)));

@@ -190,7 +190,7 @@ async fn incomplete_kitc_is_copied_again() {
     let asked = std::sync::atomic::AtomicU32::new(0);
     let not_to_start = || match asked.fetch_add(1, std::sync::atomic::Ordering::SeqCst) {
         0 | 1 => Ok(()),
-        _ => Err("it is late".to_owned()),
+        _ => Err(kit_model::Refusal::Expired),
     };
     let cut = provider.send(&world.uid, &call, &not_to_start).await;
     assert!(matches!(cut, Outcome::NotSent(_)), "{cut:?}");

@@ -20,11 +20,11 @@ mod records;
 mod settings;
 mod swarm;
 
-pub use cloud::{CallStep, CloudFault, ServiceDisk, SimCloud, SimNode, Violation};
+pub use cloud::{CallStep, CloudFault, InjectError, ServiceDisk, SimCloud, SimNode, Violation};
 pub use metadata::SimSource;
 pub use random::Random;
 pub use records::{Disk, Engine, Sender, SimMachine, SimVolume, SimVolumeState};
-pub use settings::{SimSettings, Span};
+pub use settings::{SettingsError, SimSettings, Span};
 
 #[cfg(feature = "file")]
 pub use file::{SimClock, SimFile, SimFileError, SimMember, SimProvider};

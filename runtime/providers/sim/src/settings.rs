@@ -154,12 +154,23 @@ impl Default for SimSettings {
 /// together prove absence.
 const MAX_LISTING_LAG: Duration = Duration::from_secs(30);
 
+/// Invalid field of a `sim.Provider`.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    #[error("{0}: {1}")]
+    Duration(&'static str, kit_graph::QuantityError),
+    #[error("listing_lag: the maximum is {} s", MAX_LISTING_LAG.as_secs())]
+    ListingLag,
+    #[error("capacity {0} is out of range")]
+    Capacity(i64),
+}
+
 impl SimSettings {
     /// Returns the settings of a `sim.Provider`. Missing fields have their default.
     ///
     /// # Errors
     /// When a field has an invalid value, which the standard library prevents.
-    pub fn from_provider(provider: &Instance) -> Result<Self, String> {
+    pub fn from_provider(provider: &Instance) -> Result<Self, SettingsError> {
         let mut settings = Self::default();
         let fields = &provider.properties;
         for (name, time) in [
@@ -169,14 +180,12 @@ impl SimSettings {
         ] {
             if let Some(value) = fields.get(name).filter(|value| **value != Value::Null) {
                 let text = value.as_str().unwrap_or_default();
-                *time = parse_duration(text).map_err(|error| format!("{name}: {error}"))?;
+                *time =
+                    parse_duration(text).map_err(|error| SettingsError::Duration(name, error))?;
             }
         }
         if settings.listing_lag > MAX_LISTING_LAG {
-            return Err(format!(
-                "listing_lag: the maximum is {} s",
-                MAX_LISTING_LAG.as_secs()
-            ));
+            return Err(SettingsError::ListingLag);
         }
         settings.strong_listings = settings.listing_lag.is_zero();
         if let Some(region) = fields.get("region").and_then(|value| value.as_str()) {
@@ -184,7 +193,7 @@ impl SimSettings {
         }
         if let Some(capacity) = fields.get("capacity").and_then(|value| value.as_int()) {
             settings.capacity =
-                u32::try_from(capacity).map_err(|_| "capacity is out of range".to_owned())?;
+                u32::try_from(capacity).map_err(|_| SettingsError::Capacity(capacity))?;
         }
         Ok(settings)
     }

@@ -32,7 +32,7 @@ use super::protocol::{
     Change, Enrollment, HostRecord, MachineTags, NewMachine, PREFIX, READY, Report, Request,
     VolumeTags,
 };
-use super::provider::{Reports, SshProvider};
+use super::provider::{NoReport, Reports, SshProvider};
 use super::shared_reports::{recent_reports, share_reports};
 
 /// File with the [`HostList`], in the directory of the boot document.
@@ -162,7 +162,7 @@ impl Agent<'_> {
     }
 
     /// Returns the errors of this manager's logins to the other hosts.
-    async fn check_logins(&self) -> Result<BTreeMap<IpAddr, String>, HostError> {
+    async fn check_logins(&self) -> Result<BTreeMap<IpAddr, NoReport>, HostError> {
         let provider = SshProvider::on_manager(&self.host.paths.document)?;
         let observed = provider.observe().await?;
         let reports = observed.into_iter().flat_map(|(_, reports)| reports);

@@ -52,8 +52,13 @@ pub(super) struct HostEntry {
 #[serde(try_from = "String")]
 pub(super) struct PublicKey(String);
 
+/// Text that is no [`PublicKey`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a public SSH key")]
+pub(super) struct InvalidKey;
+
 impl TryFrom<String> for PublicKey {
-    type Error = &'static str;
+    type Error = InvalidKey;
 
     fn try_from(line: String) -> Result<Self, Self::Error> {
         let mut words = line.split_ascii_whitespace();
@@ -64,7 +69,7 @@ impl TryFrom<String> for PublicKey {
             (Some(kind), Some(key)) if is_type(kind) && is_plain(key, "+/=") => {
                 Ok(Self(format!("{kind} {key}")))
             }
-            _ => Err("expected a public SSH key"),
+            _ => Err(InvalidKey),
         }
     }
 }

@@ -32,7 +32,26 @@ use super::shared_reports::share_reports;
 const REFUSED_LOGIN: [&str; 2] = ["Host key verification failed", "Permission denied ("];
 
 /// Answers of hosts by IP address. `None` for a host that is not enrolled.
-pub(super) type Reports = BTreeMap<IpAddr, Result<Option<Report>, String>>;
+pub(super) type Reports = BTreeMap<IpAddr, Result<Option<Report>, NoReport>>;
+
+/// Reason why a host has not reported. Managers of all versions exchange it as a JSON string.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
+#[error("{0}")]
+#[serde(transparent)]
+pub(super) struct NoReport(pub(super) String);
+
+impl NoReport {
+    /// True if the host runs, but the login has failed.
+    fn is_refused_login(&self) -> bool {
+        REFUSED_LOGIN.iter().any(|text| self.0.contains(text))
+    }
+}
+
+impl From<HostError> for NoReport {
+    fn from(error: HostError) -> Self {
+        Self(error.to_string())
+    }
+}
 
 /// Host in a cluster's file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,7 +230,7 @@ impl SshProvider {
     /// Asks hosts for their state, all at once.
     pub(super) async fn reports(&self, ips: impl IntoIterator<Item = IpAddr>) -> Reports {
         let report = async |ip| Ok::<_, HostError>(self.connection(ip)?.report().await?);
-        let ask = async |ip| (ip, report(ip).await.map_err(|error| error.to_string()));
+        let ask = async |ip| (ip, report(ip).await.map_err(NoReport::from));
         join_all(ips.into_iter().map(ask))
             .await
             .into_iter()
@@ -351,7 +370,7 @@ impl SshProvider {
             .map_err(not_yet)?
             .ok_or_else(|| not_yet("Kit is not installed; run `kitc apply`"))?;
         if let Err(why) = admission() {
-            return Ok(Outcome::NotSent(why));
+            return Ok(Outcome::NotSent(why.to_string()));
         }
         match session.send_request(&request).await {
             Ok(answer) => answer.map(|()| Outcome::Done),
@@ -503,14 +522,14 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
         }
         // A restart does not help a host that refuses the login, and would interrupt its setup.
         let (why, is_silent) = match reports.get(ip) {
-            Some(Err(why)) if REFUSED_LOGIN.iter().any(|it| why.contains(it)) => (
+            Some(Err(why)) if why.is_refused_login() => (
                 format!(
                     "{}; after a new installation, run `kitc apply`",
-                    why.trim_end_matches('.')
+                    why.0.trim_end_matches('.')
                 ),
                 false,
             ),
-            Some(Err(why)) => (why.clone(), true),
+            Some(Err(why)) => (why.to_string(), true),
             _ => (
                 "Kit is not installed on it; run `kitc apply`".to_owned(),
                 false,

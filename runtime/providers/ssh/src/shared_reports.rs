@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn own_answers_count_and_the_manager_adds_the_others() {
-        let silent = |why: &str| Err(why.to_owned());
+        let silent = |why: &str| Err(crate::provider::NoReport(why.to_owned()));
         let own = Reports::from([(ip(1), Ok(None)), (ip(2), silent("no login"))]);
         let shared = Reports::from([
             (ip(1), silent("old")),

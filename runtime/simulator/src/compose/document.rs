@@ -2,14 +2,27 @@
 
 use serde_json::{Map, Value};
 
-use super::variables::Variables;
+use super::variables::{VariableError, Variables};
+
+/// Reason why a Compose file cannot be read. A `path` has the keys of YAML, with dots.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FileError {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("{}", .0.to_string().lines().next().unwrap_or_default())]
+    Yaml(Box<serde_saphyr::Error>),
+    #[error("{path}: {error}")]
+    Variable { path: String, error: VariableError },
+    #[error("`docker stack deploy` does not know the key {path}")]
+    UnknownKey { path: String },
+    #[error("`docker stack deploy` does not know the key {path}: did you mean `{nearest}`?")]
+    MisspelledKey { path: String, nearest: &'static str },
+}
 
 /// Parses a file. In the result, all scalars are strings without variables, and labels are maps.
-pub(super) fn parse(text: &str, variables: &mut Variables) -> Result<Value, String> {
-    let file: Map<String, Value> = serde_saphyr::from_str(text).map_err(|error| {
-        let message = error.to_string();
-        message.lines().next().unwrap_or_default().to_owned()
-    })?;
+pub(super) fn parse(text: &str, variables: &mut Variables) -> Result<Value, FileError> {
+    let file: Map<String, Value> =
+        serde_saphyr::from_str(text).map_err(|error| FileError::Yaml(Box::new(error)))?;
     let mut file = Value::Object(file);
     normalize(&mut file, &[], variables)?;
     Ok(file)
@@ -37,14 +50,17 @@ fn merge(base: &mut Value, other: Value) {
     }
 }
 
-fn normalize(value: &mut Value, path: &[&str], variables: &mut Variables) -> Result<(), String> {
+fn normalize(value: &mut Value, path: &[&str], variables: &mut Variables) -> Result<(), FileError> {
     match value {
         Value::Null => {}
         Value::Bool(_) | Value::Number(_) => *value = value.to_string().into(),
         Value::String(text) => {
             *text = variables
                 .interpolate(text)
-                .map_err(|error| format!("{}: {error}", path.join(".")))?;
+                .map_err(|error| FileError::Variable {
+                    path: path.join("."),
+                    error,
+                })?;
         }
         Value::Array(items) => {
             for item in items.iter_mut() {
@@ -65,7 +81,7 @@ fn normalize(value: &mut Value, path: &[&str], variables: &mut Variables) -> Res
     Ok(())
 }
 
-fn check_key(path: &[&str], key: &str) -> Result<(), String> {
+fn check_key(path: &[&str], key: &str) -> Result<(), FileError> {
     let Some(known) = known_keys(path) else {
         return Ok(());
     };
@@ -75,10 +91,9 @@ fn check_key(path: &[&str], key: &str) -> Result<(), String> {
     }
     let path = [path, &[key]].concat().join(".");
     let distance = |known| (strsim::damerau_levenshtein(key, known), known);
-    let message = format!("`docker stack deploy` does not know the key {path}");
     Err(match known.split(' ').map(distance).min() {
-        Some((..=2, nearest)) => format!("{message}: did you mean `{nearest}`?"),
-        _ => message,
+        Some((..=2, nearest)) => FileError::MisspelledKey { path, nearest },
+        _ => FileError::UnknownKey { path },
     })
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kit_model::{Mount, MountKind};
 use serde_json::Value;
 
-use super::{is_true, wrong};
+use super::{ServiceError, is_true, wrong};
 
 /// Returns the mounts in order of their target. A later entry for a target replaces an earlier one.
 /// `volumes` are those of the stack, whose names start with `prefix`. Relative paths stay relative.
@@ -13,7 +13,7 @@ pub(super) fn mounts_of(
     entries: &[Value],
     prefix: &str,
     volumes: &Value,
-) -> Result<Vec<Mount>, String> {
+) -> Result<Vec<Mount>, ServiceError> {
     let parse =
         |entry| Value::as_str(entry).map_or_else(|| from_long_syntax(entry), from_short_syntax);
     let by_target: BTreeMap<&str, Mount> = entries.iter().map(parse).collect::<Result<_, _>>()?;
@@ -27,7 +27,7 @@ pub(super) fn mounts_of(
     Ok(by_target.into_values().map(complete).collect())
 }
 
-fn from_short_syntax(entry: &str) -> Result<(&str, Mount), String> {
+fn from_short_syntax(entry: &str) -> Result<(&str, Mount), ServiceError> {
     let (source, target, options) = match Vec::from_iter(entry.split(':'))[..] {
         [target] => ("", target, ""),
         [source, target] if !source.is_empty() => (source, target, ""),
@@ -48,7 +48,7 @@ fn from_short_syntax(entry: &str) -> Result<(&str, Mount), String> {
     Ok((target, mount))
 }
 
-fn from_long_syntax(entry: &Value) -> Result<(&str, Mount), String> {
+fn from_long_syntax(entry: &Value) -> Result<(&str, Mount), ServiceError> {
     let text = |key: &str| entry[key].as_str().unwrap_or_default();
     let kind = match text("type") {
         "volume" => MountKind::Volume,

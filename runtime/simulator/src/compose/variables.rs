@@ -14,16 +14,23 @@ pub(super) struct Variables {
     pub(super) unset: BTreeSet<String>,
 }
 
-const MALFORMED: &str = "expected a variable such as ${NAME:-default}; write $$ for a dollar sign";
+/// Reason why the variables in a text cannot be replaced.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum VariableError {
+    #[error("expected a variable such as ${{NAME:-default}}; write $$ for a dollar sign")]
+    Malformed,
+    #[error("the variable {name} needs a value: {why}")]
+    Required { name: String, why: String },
+}
 
 impl Variables {
     /// Replaces the variables in `text`.
-    pub(super) fn interpolate(&mut self, mut text: &str) -> Result<String, String> {
+    pub(super) fn interpolate(&mut self, mut text: &str) -> Result<String, VariableError> {
         let mut result = String::new();
         while let Some((before, after)) = text.split_once('$') {
             let (value, rest) = match split_name(after) {
                 _ if after.starts_with('{') => {
-                    let end = closing_brace(after).ok_or(MALFORMED)?;
+                    let end = closing_brace(after).ok_or(VariableError::Malformed)?;
                     (self.evaluate(&after[1..end])?, &after[end + 1..])
                 }
                 ("", rest) => ("$".to_owned(), rest.strip_prefix('$').unwrap_or(rest)),
@@ -36,10 +43,10 @@ impl Variables {
     }
 
     /// Returns the value of the text between `${` and `}`.
-    fn evaluate(&mut self, expression: &str) -> Result<String, String> {
+    fn evaluate(&mut self, expression: &str) -> Result<String, VariableError> {
         let (name, rest) = split_name(expression);
         if name.is_empty() {
-            return Err(MALFORMED.to_owned());
+            return Err(VariableError::Malformed);
         }
         let value = self.values.get(name).cloned();
         if rest.is_empty() {
@@ -54,8 +61,11 @@ impl Variables {
             (Some(("-" | "?", _)), Some(value)) => Ok(value),
             (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => self.interpolate(text),
             (Some(("+", _)), None) => Ok(String::new()),
-            (Some(("?", why)), None) => Err(format!("the variable {name} needs a value: {why}")),
-            _ => Err(MALFORMED.to_owned()),
+            (Some(("?", why)), None) => Err(VariableError::Required {
+                name: name.to_owned(),
+                why: why.to_owned(),
+            }),
+            _ => Err(VariableError::Malformed),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use kit_model::{Action, Approval, ClusterState};
 
-use super::{CheckInput, CheckResult};
+use super::{CheckInput, CheckResult, breach};
 use crate::history::Event;
 
 pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
@@ -20,7 +20,7 @@ pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
             if state.is_some_and(|state| state.approvals.contains(&order)) {
                 return Ok(());
             }
-            Err(format!(
+            Err(breach!(
                 "the new machine of {} erases its Swarm state, and no order is committed",
                 request.address
             ))
@@ -52,7 +52,7 @@ fn check_new_orders(input: &CheckInput<'_>, old: &ClusterState, new: &ClusterSta
             && !input.history.may_rejoin.contains(member)
             && !old.approvals.iter().any(is_restored)
         {
-            return Err(format!(
+            return Err(breach!(
                 "a controller ordered by itself that {member} erases its Swarm state"
             ));
         }

@@ -8,7 +8,7 @@ use kit_model::{
 };
 
 use super::quorum::disruption;
-use super::{CheckInput, CheckResult};
+use super::{Breach, CheckInput, CheckResult, breach};
 use crate::history::{Actor, Event, Purpose, SentCall, Span};
 
 /// Tolerance for clocks with different speeds during one lease.
@@ -34,17 +34,16 @@ pub(super) fn i8(input: &CheckInput<'_>) -> CheckResult {
             format!("{member} for a quorum recovery"),
             in_recovery(input, sent),
         ),
-        (Actor::Controller { member, .. }, Authority::Operator) => (
-            member.to_string(),
-            Err("which is not an operator".to_owned()),
-        ),
+        (Actor::Controller { member, .. }, Authority::Operator) => {
+            (member.to_string(), Err(breach!("which is not an operator")))
+        }
         (Actor::Operator(purpose), authority) => (
             "an operator".to_owned(),
             by_operator(input, sent, *purpose, authority),
         ),
     };
     let (verb, address) = (sent.call.action.verb(), &sent.call.address);
-    result.map_err(|why| format!("\"{verb}\" for {address} was sent by {sender}, {why}"))
+    result.map_err(|why| breach!("\"{verb}\" for {address} was sent by {sender}, {why}"))
 }
 
 fn in_lease(
@@ -63,28 +62,28 @@ fn in_lease(
         .as_ref()
         .is_none_or(|holder| holder.member != *member)
     {
-        return Err("with the lease of another controller".to_owned());
+        return Err(breach!("with the lease of another controller"));
     }
     if state.lease != LeaseState::Open {
-        return Err("with a closed lease".to_owned());
+        return Err(breach!("with a closed lease"));
     }
     if state.paused.is_some() || state.destroying {
-        return Err("in which the cluster is paused or being destroyed".to_owned());
+        return Err(breach!("in which the cluster is paused or being destroyed"));
     }
     if let Some((other, at)) = committed.replaced {
         let late = input.at - at;
-        return Err(format!(
+        return Err(breach!(
             "{} ms after another controller committed epoch {other}",
             late.as_millis()
         ));
     }
     let Some(write) = input.history.write(member, epoch) else {
-        return Err("which it never wrote".to_owned());
+        return Err(breach!("which it never wrote"));
     };
     let policy = &input.history.policy;
     let lease_duration = policy.lease_duration - policy.lease_margin;
     if sent.at > write.started_at + lease_duration + CLOCK_TOLERANCE {
-        return Err(format!(
+        return Err(breach!(
             "{} ms after the start of the write; the limit is {} ms",
             (sent.at - write.started_at).as_millis(),
             lease_duration.as_millis()
@@ -106,10 +105,10 @@ const fn is_for_recovery(action: &Action) -> bool {
 }
 
 /// Checks that a condition holds, or ended so recently that the sender may not know it.
-fn check_span(input: &CheckInput<'_>, span: Option<Span>) -> Result<Timestamp, String> {
+fn check_span(input: &CheckInput<'_>, span: Option<Span>) -> Result<Timestamp, Breach> {
     match span {
-        None => Err("although there always was a quorum".to_owned()),
-        Some((_, Some(until))) if input.at > until + MAX_UNNOTICED_QUORUM => Err(format!(
+        None => Err(breach!("although there always was a quorum")),
+        Some((_, Some(until))) if input.at > until + MAX_UNNOTICED_QUORUM => Err(breach!(
             "{} s after the quorum returned",
             (input.at - until).as_secs()
         )),
@@ -119,7 +118,7 @@ fn check_span(input: &CheckInput<'_>, span: Option<Span>) -> Result<Timestamp, S
 
 fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
     if !is_for_recovery(&sent.call.action) {
-        return Err("which may not send it".to_owned());
+        return Err(breach!("which may not send it"));
     }
     // Nothing tells a host that is off from one that is cut off.
     let history = input.history;
@@ -140,7 +139,7 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
     let needed = input.history.policy.recovery_after;
     if input.at + CLOCK_TOLERANCE * 5 < since + needed {
         let lost_for = input.at - since;
-        return Err(format!(
+        return Err(breach!(
             "{} ms after the loss of the quorum; {} ms are required",
             lost_for.as_millis(),
             needed.as_millis()
@@ -160,7 +159,7 @@ fn check_no_lease(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
         && let Some(write) = history.write(holder, state.epoch)
         && sent.at < write.started_at + history.policy.lease_duration
     {
-        return Err(format!("while the lease of {holder} is open"));
+        return Err(breach!("while the lease of {holder} is open"));
     }
     Ok(())
 }
@@ -172,11 +171,11 @@ fn by_operator(
     authority: Authority,
 ) -> CheckResult {
     if authority != Authority::Operator {
-        return Err("as a controller".to_owned());
+        return Err(breach!("as a controller"));
     }
     match (purpose, &sent.call.action) {
         (Purpose::Bootstrap, _) => match input.history.formed_since {
-            Some(since) if input.at > since + MAX_UNNOTICED_FORMED => Err(format!(
+            Some(since) if input.at > since + MAX_UNNOTICED_FORMED => Err(breach!(
                 "{} s after the cluster was formed",
                 (input.at - since).as_secs()
             )),
@@ -189,7 +188,7 @@ fn by_operator(
         (_, action) if is_for_recovery(action) => {
             check_span(input, input.history.no_answers).map(drop)
         }
-        _ => Err("which may not send it for a recovery".to_owned()),
+        _ => Err(breach!("which may not send it for a recovery")),
     }
 }
 
@@ -199,17 +198,17 @@ fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> 
     if group.is_none_or(|group| group.members.as_slice() != [address.clone()])
         || input.cloud.voters().len() > 1
     {
-        return Err("although it is not the only manager".to_owned());
+        return Err(breach!("although it is not the only manager"));
     }
     if !input
         .history
         .is_approved(&Approval::Outage(address.clone()))
     {
-        return Err("although the outage was not approved".to_owned());
+        return Err(breach!("although the outage was not approved"));
     }
     let operation = input.history.operation(address);
     if !operation.is_some_and(|operation| operation.pending_termination.contains(machine)) {
-        return Err(format!("although {machine} is not pending termination"));
+        return Err(breach!("although {machine} is not pending termination"));
     }
     Ok(())
 }
@@ -223,10 +222,10 @@ pub(super) fn i11(input: &CheckInput<'_>) -> CheckResult {
     };
     let result = match input.history.epochs.get(&epoch) {
         Some(committed) => is_recorded(input, sent, &committed.state),
-        None => Err("is not committed".to_owned()),
+        None => Err(breach!("is not committed")),
     };
     let (verb, address) = (sent.call.action.verb(), &sent.call.address);
-    result.map_err(|why| format!("\"{verb}\" for {address} was sent in epoch {epoch}, which {why}"))
+    result.map_err(|why| breach!("\"{verb}\" for {address} was sent in epoch {epoch}, which {why}"))
 }
 
 fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -> CheckResult {
@@ -237,14 +236,14 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
         Action::CreateMachine(request) | Action::ReserveMachine(request) => {
             let generation = intent.map(|intent| intent.generation);
             if generation != Some(request.generation) {
-                return Err(format!(
+                return Err(breach!(
                     "has generation {generation:?}, not {}",
                     request.generation
                 ));
             }
             let hash = operation.and_then(|operation| operation.request_hash.as_ref());
             if hash.is_some_and(|hash| *hash != request.hash) {
-                Err("has another request".to_owned())
+                Err(breach!("has another request"))
             } else {
                 Ok(())
             }
@@ -252,22 +251,22 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
         Action::CreateVolume { .. } | Action::RetireVolume { .. } | Action::ForceDetach { .. }
             if intent.is_none() =>
         {
-            Err("has no operation for it".to_owned())
+            Err(breach!("has no operation for it"))
         }
         Action::TerminateMachine { machine }
             if !input.is_pending_termination(state, address, machine) =>
         {
-            Err(format!("does not have {machine} as pending termination"))
+            Err(breach!("does not have {machine} as pending termination"))
         }
         Action::RebootMachine { .. } if operation.is_none_or(|operation| !operation.reboots()) => {
-            Err("does not have the reboot".to_owned())
+            Err(breach!("does not have the reboot"))
         }
         Action::SetRole {
             node,
             role: NodeRole::Worker,
             ..
         } if operation.is_none() && disruption(input).is_some() => {
-            Err(format!("does not have the demotion of {node}"))
+            Err(breach!("does not have the demotion of {node}"))
         }
         _ => Ok(()),
     }
@@ -286,7 +285,7 @@ pub(super) fn i12(input: &CheckInput<'_>) -> CheckResult {
         .get(token)
         .filter(|former| **former != request)
     {
-        return Err(format!(
+        return Err(breach!(
             "token {token} of {} has two requests: {former}, then {request}",
             sent.call.address
         ));
@@ -300,9 +299,10 @@ pub(super) fn i12(input: &CheckInput<'_>) -> CheckResult {
             .get(&(request.address.clone(), request.generation))
         && former != token
     {
-        return Err(format!(
+        return Err(breach!(
             "generation {} of {} has two tokens: {former}, then {token}",
-            request.generation, request.address
+            request.generation,
+            request.address
         ));
     }
     Ok(())
@@ -359,7 +359,7 @@ pub(super) fn i13(input: &CheckInput<'_>) -> CheckResult {
         // A recovery knows only the cluster state before the loss of the quorum.
         || (sent.call.authority == Authority::Recovery && state.history.contains(revision));
     if !is_named {
-        return Err(format!(
+        return Err(breach!(
             "{address} is created from {revision}, which the cluster state does not name"
         ));
     }
@@ -376,6 +376,6 @@ pub(super) fn i13(input: &CheckInput<'_>) -> CheckResult {
     if content == Some(&request.content) {
         Ok(())
     } else {
-        Err(format!("{address} does not match revision {revision}"))
+        Err(breach!("{address} does not match revision {revision}"))
     }
 }

@@ -10,7 +10,7 @@ use kit_model::{
 use kit_sim::SimMachine;
 
 use super::observations::view_of;
-use super::{CheckInput, CheckResult};
+use super::{CheckInput, CheckResult, breach};
 use crate::history::{Event, SentCall};
 
 /// Time until the leader must know that a worker is down.
@@ -85,7 +85,7 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> CheckResul
         .machines_at(address)
         .any(|machine| machine.ownership.token == *token);
     if live >= wanted as usize && !is_repeated {
-        return Err(format!(
+        return Err(breach!(
             "a machine is created for {address} although its group has {live} of {wanted}"
         ));
     }
@@ -116,7 +116,7 @@ fn check_surge(
         let additional = wave.addresses().count() + group.addresses().filter(has_two).count();
         let allowed = group.max_surge.of(group.count) as usize;
         if additional > allowed {
-            return Err(format!(
+            return Err(breach!(
                 "an update gives {} {additional} additional machines; the maximum is {allowed}",
                 group.name
             ));
@@ -154,7 +154,7 @@ fn check_lost_successors(
             .count();
         let allowed = group.max_unavailable.of(group.count).max(1) as usize;
         if lost > allowed {
-            return Err(format!(
+            return Err(breach!(
                 "an update gives up {lost} of {} without successors; the maximum is {allowed}",
                 group.name
             ));
@@ -222,14 +222,14 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     let drained_for = input.at - node.availability_since;
     let tasks = node.tasks;
     if drained_for + DRAIN_TOLERANCE < drain_timeout {
-        return Err(format!(
+        return Err(breach!(
             "{machine} of {address} is terminated with {tasks} tasks after {} of {} ms",
             drained_for.as_millis(),
             drain_timeout.as_millis()
         ));
     }
     if node.availability != Availability::Drain {
-        return Err(format!(
+        return Err(breach!(
             "{machine} of {address} is terminated with {tasks} tasks and without a drain"
         ));
     }
@@ -292,7 +292,7 @@ fn check_budget(
             .len();
         let allowed = group.max_unavailable.of(group.count) as usize;
         if unavailable > allowed {
-            return Err(format!(
+            return Err(breach!(
                 "an update makes {unavailable} of {} unavailable; the maximum is {allowed}",
                 group.name
             ));
@@ -381,7 +381,7 @@ fn check_successors(
             && !swarm.nodes_of(address).any(is_needed)
     };
     match removed.find(serves) {
-        Some(address) => Err(format!(
+        Some(address) => Err(breach!(
             "{address} is removed before {successor} has a node"
         )),
         None => Ok(()),
@@ -404,7 +404,7 @@ pub(super) fn i16(input: &CheckInput<'_>) -> CheckResult {
     if sent.call.authority != Authority::Operator
         && failed >= input.history.policy.max_failures as usize
     {
-        return Err(format!(
+        return Err(breach!(
             "{} is created again after {failed} failures in a row",
             request.address
         ));
@@ -417,7 +417,7 @@ pub(super) fn i21(input: &CheckInput<'_>) -> CheckResult {
         return Ok(());
     };
     match input.history.repeats.get(&sent.call.address) {
-        Some(repeat) if repeat.count > MAX_REPEATS => Err(format!(
+        Some(repeat) if repeat.count > MAX_REPEATS => Err(breach!(
             "\"{}\" succeeded for {} {} times without an effect",
             sent.call.action.verb(),
             sent.call.address,

@@ -19,8 +19,20 @@ use crate::history::{Event, History, SentCall};
 pub(crate) use lease::token_of;
 pub(crate) use quorum::{disruption, may_depend_on_workers};
 
-/// Result of a check. The error describes the event, for [`InvariantViolation::what`].
-type CheckResult = Result<(), String>;
+/// Description of the event that has broken an invariant, for [`InvariantViolation::what`]. It has
+/// no variants, because only the invariant's name decides what follows.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Breach(pub(crate) String);
+
+/// Returns a [`Breach`], with the arguments of `format!`.
+macro_rules! breach {
+    ($($argument:tt)*) => { $crate::invariants::Breach(format!($($argument)*)) };
+}
+pub(crate) use breach;
+
+/// Result of a check.
+pub(crate) type CheckResult = Result<(), Breach>;
 
 /// Condition that must always hold.
 #[derive(Debug, Clone, Copy)]
@@ -112,7 +124,7 @@ impl InvariantViolation {
 pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
     let mut broken = Vec::new();
     for Invariant { name, check, .. } in INVARIANTS {
-        if let Err(what) = check(input) {
+        if let Err(Breach(what)) = check(input) {
             broken.push(InvariantViolation::new(name, input.at, what));
         }
     }

@@ -9,7 +9,7 @@ use kit_model::{
 };
 use kit_sim::SimMachine;
 
-use super::{CheckInput, CheckResult};
+use super::{CheckInput, CheckResult, breach};
 use crate::history::{Event, SentCall, View, Write};
 
 /// Delay from which a request is late: longer than a lease.
@@ -67,7 +67,7 @@ pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
             && !listed.any(|machine| machine.state.is_terminal())
             && input.cloud.machines_at(address).next().is_some()
         {
-            return Err(format!(
+            return Err(breach!(
                 "{address} is created again after an incomplete listing without a terminated machine"
             ));
         }
@@ -84,7 +84,7 @@ pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
                 .unwrap_or(inventory.at.boot);
             let absent_for = inventory.at.boot - since;
             if absent_for < input.history.policy.absence_interval {
-                return Err(format!(
+                return Err(breach!(
                     "{address} is created again after listings lacked its machine for {} ms",
                     absent_for.as_millis()
                 ));
@@ -97,16 +97,18 @@ pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
             .volumes_at(address)
             .any(|volume| volume.ownership.token != *token)
     {
-        return Err(format!(
+        return Err(breach!(
             "a second volume is created for {address}, because no listing showed the first one"
         ));
     }
     let is_incomplete =
         view.listing_failed || inventory.is_some_and(|inventory| !inventory.complete);
     match other_live_machine(input, sent) {
-        Some(machine) if is_incomplete && view.state_of(&machine.id).is_none() => Err(format!(
+        Some(machine) if is_incomplete && view.state_of(&machine.id).is_none() => Err(breach!(
             "{} is created again after an incomplete listing without {}, which is {:?}",
-            sent.call.address, machine.id, machine.state
+            sent.call.address,
+            machine.id,
+            machine.state
         )),
         _ => Ok(()),
     }
@@ -136,9 +138,11 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> CheckResult {
         }
         // The same holds for a late request of a leader, if a recovery sends this one.
         None if !matches!(sent.call.authority, Authority::Lease(_)) => Ok(()),
-        _ => Err(format!(
+        _ => Err(breach!(
             "a machine is created for {}, which has {} ({:?})",
-            sent.call.address, machine.id, machine.state
+            sent.call.address,
+            machine.id,
+            machine.state
         )),
     }
 }
@@ -151,7 +155,7 @@ pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
         return Ok(());
     };
     if found.votes {
-        return Err(format!(
+        return Err(breach!(
             "{node} of {} is removed while it still votes",
             found.address
         ));
@@ -202,9 +206,10 @@ pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
             .node_on(&machine.id)
             .is_none_or(|own| own.id == *node)
     }) {
-        Some(machine) => Err(format!(
+        Some(machine) => Err(breach!(
             "{node} is removed while {}, which is {:?}, may return as it",
-            machine.id, machine.state
+            machine.id,
+            machine.state
         )),
         None => Ok(()),
     }
@@ -259,7 +264,7 @@ pub(super) fn i19(input: &CheckInput<'_>) -> CheckResult {
     };
     let verb = sent.call.action.verb();
     harm.map_or(Ok(()), |harm| {
-        Err(format!(
+        Err(breach!(
             "\"{verb}\" arrived {} s late: {harm}",
             late.as_secs()
         ))
@@ -273,9 +278,10 @@ pub(super) fn i22(input: &CheckInput<'_>) -> CheckResult {
                 return Ok(());
             };
             match view_of(input, sent).state_of(&machine.id) {
-                Some(MachineState::Unknown) => Err(format!(
+                Some(MachineState::Unknown) => Err(breach!(
                     "{} is created again while the state of {} is unknown",
-                    sent.call.address, machine.id
+                    sent.call.address,
+                    machine.id
                 )),
                 _ => Ok(()),
             }
@@ -336,7 +342,7 @@ impl Decision<'_> {
         let is_unknown =
             |machine: &&MachineId| self.write.view.state_of(machine) == Some(MachineState::Unknown);
         match self.terminated().find(is_unknown) {
-            Some(machine) => Err(format!(
+            Some(machine) => Err(breach!(
                 "{machine} of {} is terminated in an unknown state",
                 self.address
             )),
@@ -390,7 +396,7 @@ impl Decision<'_> {
                 .rebooted
                 .contains(&((*address).clone(), machine.ownership.generation))
         {
-            return Err(format!(
+            return Err(breach!(
                 "{} of {address} is terminated after a reboot that was never sent",
                 machine.id
             ));
@@ -401,7 +407,7 @@ impl Decision<'_> {
             "terminated"
         };
         if self.has_only_nodes(address, Node::is_unknown) {
-            return Err(format!(
+            return Err(breach!(
                 "{address} is {what} while the state of its node is unknown"
             ));
         }
@@ -410,7 +416,7 @@ impl Decision<'_> {
             && history.elected_at > Timestamp::ZERO
             && since + CLOCK_TOLERANCE < history.policy.after_election
         {
-            return Err(format!(
+            return Err(breach!(
                 "{address} is {what} {} s after an election",
                 since.as_secs()
             ));
@@ -483,7 +489,7 @@ impl Decision<'_> {
             && down > 1
             && down * 100 > total * u64::from(history.policy.mass_failure_percent)
         {
-            return Err(format!(
+            return Err(breach!(
                 "{address} is {what} while {down} of {total} members of its group are down"
             ));
         }

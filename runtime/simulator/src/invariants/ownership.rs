@@ -2,7 +2,7 @@
 
 use kit_model::{Action, Approval, MachineId};
 
-use super::{CheckInput, CheckResult, is_unmanaged, observations};
+use super::{CheckInput, CheckResult, breach, is_unmanaged, observations};
 use crate::history::Event;
 
 pub(super) fn i3(input: &CheckInput<'_>) -> CheckResult {
@@ -14,9 +14,10 @@ pub(super) fn i3(input: &CheckInput<'_>) -> CheckResult {
         .machine(machine)
         .filter(|holder| !holder.state.is_terminal())
     {
-        Some(holder) => Err(format!(
+        Some(holder) => Err(breach!(
             "{volume} is detached by force from {machine} of {}, which is {:?}",
-            holder.ownership.address, holder.state
+            holder.ownership.address,
+            holder.state
         )),
         None => Ok(()),
     }
@@ -38,7 +39,7 @@ pub(super) fn i4(input: &CheckInput<'_>) -> CheckResult {
         .filter(|machine| is_rival(machine.ownership.generation));
     let live: Vec<&str> = live.map(|machine| machine.id.as_str()).collect();
     if live.len() > 1 {
-        Err(format!(
+        Err(breach!(
             "{} has {} live machines: {}",
             request.address,
             live.len(),
@@ -55,7 +56,7 @@ pub(super) fn i5(input: &CheckInput<'_>) -> CheckResult {
             Action::TerminateMachine { machine } | Action::RebootMachine { machine }
                 if is_unmanaged(machine) =>
             {
-                Err(format!(
+                Err(breach!(
                     "\"{}\" for {machine}, an unmanaged resource",
                     sent.call.action.verb()
                 ))
@@ -85,9 +86,11 @@ pub(super) fn i5(input: &CheckInput<'_>) -> CheckResult {
                 .values()
                 .find(|member| member.ip.is_some() && member.ip == machine.ip);
             match owner.filter(|owner| owner.address != request.address) {
-                Some(owner) => Err(format!(
+                Some(owner) => Err(breach!(
                     "{} of {} has the IP address of {}",
-                    machine.id, request.address, owner.address
+                    machine.id,
+                    request.address,
+                    owner.address
                 )),
                 None => Ok(()),
             }
@@ -112,13 +115,13 @@ pub(super) fn i6(input: &CheckInput<'_>) -> CheckResult {
         .flat_map(|state| &state.approvals)
         .any(is_approval)
     {
-        return Err(format!("{volume} of {owner} is retired without approval"));
+        return Err(breach!("{volume} of {owner} is retired without approval"));
     }
     // The approval is for a lost volume.
     let machine = input.cloud.holder_of(found);
     let node = machine.and_then(|machine| input.cloud.node_on(&machine));
     if node.is_some_and(|node| node.votes && node.healthy) {
-        return Err(format!(
+        return Err(breach!(
             "{volume} of {owner} is retired, but a voter runs on it"
         ));
     }
@@ -133,7 +136,7 @@ pub(super) fn i18(input: &CheckInput<'_>) -> CheckResult {
             .map(|volume| &volume.ownership.address)
         && let Some(holder) = input.member_of(machine).filter(|holder| *holder != owner)
     {
-        return Err(format!(
+        return Err(breach!(
             "{volume} of {owner} is attached to {machine} of {holder}"
         ));
     }
@@ -145,7 +148,7 @@ pub(super) fn i9(input: &CheckInput<'_>) -> CheckResult {
         return Ok(());
     };
     let error = |id: &str| {
-        Err(format!(
+        Err(breach!(
             "\"{}\" for {id}, which does not have this cluster's tags",
             action.verb()
         ))

@@ -10,7 +10,7 @@ use kit_model::{
 use kit_sim::SimNode;
 
 use super::observations::view_of;
-use super::{CheckInput, CheckResult};
+use super::{CheckInput, CheckResult, breach};
 use crate::history::{Actor, Event, SentCall};
 
 /// Time until the leader must know that a voter is down: missed heartbeats, an observation, a
@@ -125,7 +125,7 @@ pub(super) fn i1(input: &CheckInput<'_>) -> CheckResult {
     }
     let needed = majority(known.saturating_sub(demoted));
     if left.len() < needed && !has_just_changed_by_hand(input) {
-        return Err(format!(
+        return Err(breach!(
             "{address} is {what}, which leaves {} of {} voters; {needed} are needed",
             left.len(),
             voters.len()
@@ -158,7 +158,7 @@ pub(super) fn i1(input: &CheckInput<'_>) -> CheckResult {
     let entries = nodes.iter().filter(|node| node.manager.is_some()).count();
     if healthy.len() < majority(entries.saturating_sub(demoted)) {
         let seen = healthy.len();
-        return Err(format!(
+        return Err(breach!(
             "{address} is {what} by {member}, which saw only {seen} other healthy voters of {entries}"
         ));
     }
@@ -220,7 +220,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
             } else {
                 "pending termination"
             };
-            return Err(format!("{address} is {what} while {other} is {done}"));
+            return Err(breach!("{address} is {what} while {other} is {done}"));
         }
     }
     // A second repair may start while the first one has no machine. If both then fail, one of them
@@ -244,7 +244,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
         }
         match disruption.ended_at {
             None if must_wait(other) => {
-                return Err(format!(
+                return Err(breach!(
                     "{address} is {what} while {other}, {} before, is not healthy",
                     disruption.what
                 ));
@@ -254,7 +254,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
                     && !disruption.is_planned
                     && input.at + CLOCK_TOLERANCE < ended_at + history.policy.stable_for =>
             {
-                return Err(format!(
+                return Err(breach!(
                     "{address} is {what} {} s after {other}, {} before, was healthy again",
                     (input.at - ended_at).as_secs(),
                     disruption.what
@@ -283,7 +283,7 @@ pub(super) fn i20(input: &CheckInput<'_>) -> CheckResult {
         | Action::ForceDetach { machine, .. }
             if machine == own =>
         {
-            Err(format!(
+            Err(breach!(
                 "{member} sent \"{}\" for {machine}, its own machine",
                 sent.call.action.verb()
             ))
@@ -321,7 +321,7 @@ pub(super) fn i25(input: &CheckInput<'_>) -> CheckResult {
     let mut waiting =
         managers.filter(|manager| address.as_ref().is_none_or(|address| address == *manager));
     match waiting.find(|manager| input.cloud.live_machines_at(manager).next().is_none()) {
-        Some(manager) => Err(format!("{manager} has no machine, and waits: {reason}")),
+        Some(manager) => Err(breach!("{manager} has no machine, and waits: {reason}")),
         None => Ok(()),
     }
 }
@@ -336,7 +336,7 @@ pub(super) fn i27(input: &CheckInput<'_>) -> CheckResult {
         .iter()
         .find(|voter| is_worker(voter) && !input.history.promoted.contains(&voter.address))
     {
-        Some(worker) => Err(format!("{} of {} votes", worker.id, worker.address)),
+        Some(worker) => Err(breach!("{} of {} votes", worker.id, worker.address)),
         None => Ok(()),
     }
 }
@@ -359,7 +359,7 @@ fn check_removal_orders(
             && !is_leaving(new, group, paused.within_group())
             && input.cloud.service_of(paused).is_some()
         {
-            return Err(format!(
+            return Err(breach!(
                 "{group}.{id} has to leave its service while {paused} is paused"
             ));
         }
@@ -398,7 +398,7 @@ pub(super) fn i31(input: &CheckInput<'_>) -> CheckResult {
         .keys()
         .find(|paused| *paused == address || (paused.group() == address.group() && votes()))
     {
-        Some(paused) => Err(format!(
+        Some(paused) => Err(breach!(
             "{machine} of {address} is stopped while {paused} is paused"
         )),
         None => Ok(()),

@@ -2,7 +2,7 @@
 
 use kit_model::{Action, Address};
 
-use super::{CheckInput, CheckResult};
+use super::{CheckInput, CheckResult, breach};
 
 /// A volume with data is retired only if the operator gave up this very volume.
 pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
@@ -11,7 +11,7 @@ pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
     };
     match input.cloud.volume(volume) {
         Some(found) if found.disk.formatted && !input.history.released_volumes.contains(volume) => {
-            Err(format!(
+            Err(breach!(
                 "{volume} of {} is retired, but no operator ordered that",
                 found.ownership.address
             ))
@@ -63,7 +63,7 @@ pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
     if seen > members / 2 {
         return Ok(());
     }
-    Err(format!(
+    Err(breach!(
         "{} for {address} leaves {others} of {members} members of its service",
         action.verb()
     ))

@@ -20,6 +20,7 @@ use kit_sim::{Sender, SimCloud, SimNode, refusal};
 
 use super::{Simulation, Task};
 use crate::SimulatedCluster;
+use crate::invariants::{Breach, CheckResult, breach};
 use crate::stack::{ServiceOutage, StackService};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -547,7 +548,7 @@ impl Simulation {
             );
             violations.extend(service.check_budget(&new, is_disturbed).err());
         }
-        for what in violations {
+        for Breach(what) in violations {
             self.report_violation("I26", what);
         }
     }
@@ -659,7 +660,7 @@ impl RunningService {
 
     /// Checks that a service that starts first loses no task by the drains of `new`, if another
     /// node has long been able to take it.
-    fn check_no_gap(&self, new: &[&Host], hosts: &HostsById, at: Timestamp) -> Result<(), String> {
+    fn check_no_gap(&self, new: &[&Host], hosts: &HostsById, at: Timestamp) -> CheckResult {
         if !self.listed.starts_first() {
             return Ok(());
         }
@@ -682,7 +683,7 @@ impl RunningService {
         if running().filter(is_stopped).any(|task| is_alone(&task))
             && hosts.values().any(could_take)
         {
-            return Err(format!(
+            return Err(breach!(
                 "{} starts first, but loses a task before its successor runs",
                 self.listed.name
             ));
@@ -699,7 +700,7 @@ impl RunningService {
     }
 
     /// Checks that the tasks that the drains of `new` take fit the budget.
-    fn check_budget(&self, new: &[&Host], is_disturbed: bool) -> Result<(), String> {
+    fn check_budget(&self, new: &[&Host], is_disturbed: bool) -> CheckResult {
         let running = || self.tasks_in(TaskState::Running);
         let running_on =
             |node: &NodeId| count(running().filter(|task| task.node.as_ref() == Some(node)));
@@ -721,7 +722,7 @@ impl RunningService {
         let lost = starting + taken.iter().sum::<u32>();
         // The tasks of one node cannot be taken in parts.
         if lost > budget && (starting > 0 || taken.len() > 1) {
-            return Err(format!(
+            return Err(breach!(
                 "{name} loses {lost} of {wanted} tasks at a time; its budget is {budget}"
             ));
         }

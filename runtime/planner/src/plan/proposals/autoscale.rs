@@ -192,7 +192,7 @@ impl<'s> Planner<'s> {
                         None => continue,
                     }
                 }
-                Err(why) => why,
+                Err(reasons) => reasons.iter().join("; "),
             };
             if waits && has_waited(service, input.policy.stable_for) {
                 refused.entry(&service.name).or_insert((0, why)).0 += 1;
@@ -281,6 +281,19 @@ impl<'s> Planner<'s> {
             .set_slots(&group.name, SkippedSlots::between(slots));
         true
     }
+}
+
+/// Reason why a group adds no node for a task.
+#[derive(Debug, thiserror::Error)]
+enum CannotGrow<'a> {
+    #[error("a new node of {group} {why}")]
+    Unsuitable { group: &'a str, why: String },
+    #[error("{group} has its maximum of {max}")]
+    AtMaximum { group: &'a str, max: u32 },
+    #[error("the new machines of {0} fail")]
+    MachinesFail(Address),
+    #[error("no node of {group} has reported its size yet")]
+    UnknownSize { group: &'a str },
 }
 
 /// True if Docker gives `node` new tasks, or will when it has heard from it after an election.
@@ -381,7 +394,7 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
         task: Demand<'a>,
         groups: &[(&GroupSpec, &Autoscale)],
         added: &mut BTreeMap<&'a str, Vec<u32>>,
-    ) -> Result<Room<'a>, String> {
+    ) -> Result<Room<'a>, Vec<CannotGrow<'a>>> {
         let input = self.input;
         let mut reasons = Vec::new();
         for (group, range) in groups {
@@ -411,20 +424,26 @@ impl<'a, 's: 'a> Capacity<'a, 's> {
             let count = group.count + saturating_count(own.len());
             let mut failed = input.state.failures.keys();
             reasons.push(if !room.takes(task) {
-                format!("a new node of {name} {}", room.refusal(task))
+                CannotGrow::Unsuitable {
+                    group: name,
+                    why: room.refusal(task),
+                }
             } else if count >= range.max {
-                format!("{name} has its maximum of {}", range.max)
+                CannotGrow::AtMaximum {
+                    group: name,
+                    max: range.max,
+                }
             } else if let Some(failed) = failed.find(|at| at.group() == name && self.has_failed(at))
             {
-                format!("the new machines of {failed} fail")
+                CannotGrow::MachinesFail(failed.clone())
             } else if count > 0 && template.size.is_none() {
-                format!("no node of {name} has reported its size yet")
+                CannotGrow::UnknownSize { group: name }
             } else {
                 added.entry(name).or_default().push(slot);
                 return Ok(room);
             });
         }
-        Err(reasons.join("; "))
+        Err(reasons)
     }
 
     /// Returns the nodes that a group could remove, each with [`Self::why_kept`]. Those with the

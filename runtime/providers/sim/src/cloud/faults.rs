@@ -81,12 +81,39 @@ pub(super) struct CloudFaults {
     pub(super) partial_listings: u32,
 }
 
+/// Reason why a [`CloudFault`] cannot happen now.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InjectError {
+    #[error("{0} has no running or stopped machine")]
+    NoMachine(Address),
+    #[error("the machine of {0} is not running")]
+    NotRunning(Address),
+    #[error("the machine of {0} is in state {1:?}")]
+    WrongState(Address, MachineState),
+    #[error("{0} has no volume")]
+    NoVolume(Address),
+    #[error("the disk of {0} does not contain Swarm state")]
+    NoSwarmState(Address),
+    #[error("{0} is already in use")]
+    IpInUse(IpAddr),
+    #[error("Docker refuses to change the node of {0}")]
+    ChangeRefused(Address),
+    #[error("the Swarm has no running worker")]
+    NoWorker,
+    #[error("Docker does not run on the machine")]
+    EngineDown,
+    #[error("the machine is not a Swarm manager")]
+    NotManager,
+    #[error("the machine is the Swarm leader, or the Swarm has no leader")]
+    NotFollower,
+}
+
 impl SimCloud {
     /// Applies a fault or a repair.
     ///
     /// # Errors
     /// When its target does not exist, or is in the wrong state.
-    pub fn inject(&mut self, fault: &CloudFault) -> Result<(), String> {
+    pub fn inject(&mut self, fault: &CloudFault) -> Result<(), InjectError> {
         self.touch();
         match fault {
             CloudFault::Kill(address) => {
@@ -130,7 +157,7 @@ impl SimCloud {
             CloudFault::Impersonate(address) => self.impersonate(address)?,
             CloudFault::ByHand(address, change) => {
                 let key = self.machine_at(address)?;
-                let refused = || format!("Docker refuses to change the node of {address}");
+                let refused = || InjectError::ChangeRefused(address.clone());
                 self.change_by_hand(key, *change).ok_or_else(refused)?;
             }
             CloudFault::FailDocker(address) => {
@@ -147,7 +174,7 @@ impl SimCloud {
             }
             CloudFault::UnmanagedResource(ip) => {
                 if self.ips.contains_key(ip) {
-                    return Err(format!("{ip} is already in use"));
+                    return Err(InjectError::IpInUse(*ip));
                 }
                 self.ips.insert(
                     *ip,
@@ -173,9 +200,9 @@ impl SimCloud {
         Ok(())
     }
 
-    fn expire_certificate(&mut self, address: &Address) -> Result<(), String> {
+    fn expire_certificate(&mut self, address: &Address) -> Result<(), InjectError> {
         let disk = self.swarm_state(self.volume_of_member(address), self.machine_of(address));
-        let missing = || format!("the disk of {address} does not contain Swarm state");
+        let missing = || InjectError::NoSwarmState(address.clone());
         disk.ok_or_else(missing)?.expired = true;
         // The other nodes reject it immediately.
         if let Some(key) = self.machine_of(address) {
@@ -184,7 +211,7 @@ impl SimCloud {
         Ok(())
     }
 
-    fn impersonate(&mut self, address: &Address) -> Result<(), String> {
+    fn impersonate(&mut self, address: &Address) -> Result<(), InjectError> {
         let ownership = &self.machines[&self.machine_at(address)?].ownership;
         let claim = Claim {
             address: ownership.address.clone(),
@@ -200,24 +227,24 @@ impl SimCloud {
             .filter(is_worker)
             .find_map(|machine| machine.node);
         let entry = worker.and_then(|worker| self.swarm.entries.get_mut(&worker));
-        entry.ok_or("the Swarm has no running worker")?.false_claim = Some(claim);
+        entry.ok_or(InjectError::NoWorker)?.false_claim = Some(claim);
         Ok(())
     }
 
-    fn machine_at(&self, address: &Address) -> Result<Key, String> {
+    fn machine_at(&self, address: &Address) -> Result<Key, InjectError> {
         self.machine_of(address)
-            .ok_or_else(|| format!("{address} has no running or stopped machine"))
+            .ok_or_else(|| InjectError::NoMachine(address.clone()))
     }
 
-    fn running_at(&self, address: &Address) -> Result<Key, String> {
+    fn running_at(&self, address: &Address) -> Result<Key, InjectError> {
         self.in_state(address, MachineState::Running)
     }
 
-    fn in_state(&self, address: &Address, state: MachineState) -> Result<Key, String> {
+    fn in_state(&self, address: &Address, state: MachineState) -> Result<Key, InjectError> {
         let key = self.machine_at(address)?;
         match self.machines[&key].state {
             actual if actual == state => Ok(key),
-            actual => Err(format!("the machine of {address} is in state {actual:?}")),
+            actual => Err(InjectError::WrongState(address.clone(), actual)),
         }
     }
 
@@ -245,7 +272,7 @@ impl SimCloud {
         self.retry_joins();
     }
 
-    fn wipe_disk(&mut self, address: &Address) -> Result<(), String> {
+    fn wipe_disk(&mut self, address: &Address) -> Result<(), InjectError> {
         let volume = self.volume_of_member(address);
         match volume.and_then(|volume| self.volumes.get_mut(&volume)) {
             Some(volume) => volume.disk = Disk::default(),
@@ -275,10 +302,10 @@ impl SimCloud {
         }
     }
 
-    fn lose_volume(&mut self, address: &Address) -> Result<(), String> {
+    fn lose_volume(&mut self, address: &Address) -> Result<(), InjectError> {
         let volume = self
             .volume_of_member(address)
-            .ok_or_else(|| format!("{address} has no volume"))?;
+            .ok_or_else(|| InjectError::NoVolume(address.clone()))?;
         let lost = self.volumes.remove(&volume);
         if let Some(SimVolumeState::Attached(machine)) = lost.map(|volume| volume.state) {
             self.with_machine(machine, |machine| {

@@ -16,8 +16,8 @@ use std::time::Duration;
 use kit_model::{Address, ClusterClaim, Generation, Timestamp, Token, millis};
 use serde::{Deserialize, Serialize};
 
-pub use faults::CloudFault;
 pub(crate) use faults::EXPIRED;
+pub use faults::{CloudFault, InjectError};
 pub use services::ServiceDisk;
 pub use steps::CallStep;
 pub use truth::{SimNode, Violation};

@@ -54,7 +54,7 @@ impl SimFile {
         let sent = self.with(|cloud| {
             // The last step before the request takes effect.
             if let Err(why) = admission() {
-                return Outcome::NotSent(why);
+                return Outcome::NotSent(why.to_string());
             }
             match cloud.check_reachable(sender) {
                 Ok(()) => send(cloud),
@@ -169,7 +169,7 @@ impl SimMember {
         let member = &self.member;
         let result = self.file.with(|cloud| {
             if !cloud.machine_runs(member) {
-                return Err(format!("the machine of {member} is not running"));
+                return Err(crate::InjectError::NotRunning(member.clone()));
             }
             cloud.inject(&change(member.clone()))
         });

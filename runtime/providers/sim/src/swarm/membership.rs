@@ -3,7 +3,7 @@
 use kit_model::{Approval, Availability, BootReport, NewNodeReason, NodeRole, NodeState};
 
 use super::{Entry, Link, Swarm};
-use crate::cloud::{SimCloud, Timer};
+use crate::cloud::{InjectError, SimCloud, Timer};
 use crate::records::{DiskSwarm, Key, node_id};
 
 impl SimCloud {
@@ -186,16 +186,16 @@ impl SimCloud {
 
     /// Simulates a manager that was wiped and joined again manually: its former node stays as a
     /// stale voter.
-    pub(crate) fn rejoin_wiped(&mut self, key: Key) -> Result<(), String> {
+    pub(crate) fn rejoin_wiped(&mut self, key: Key) -> Result<(), InjectError> {
         let swarm = &self.swarm;
         let machine = self
             .machine_with_engine(key)
-            .ok_or("Docker does not run on the machine")?;
+            .ok_or(InjectError::EngineDown)?;
         if !swarm.has_vote(machine) {
-            return Err("the machine is not a Swarm manager".to_owned());
+            return Err(InjectError::NotManager);
         }
         if swarm.leader.is_none_or(|leader| leader == key) || machine.island != swarm.home {
-            return Err("the machine is the Swarm leader, or the Swarm has no leader".to_owned());
+            return Err(InjectError::NotFollower);
         }
         // It gets a new certificate.
         self.machine_mut(key)

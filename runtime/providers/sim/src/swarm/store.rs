@@ -33,6 +33,19 @@ const ENGINE_TRIES_FOR: Duration = Duration::from_secs(20);
 /// Maximum number of writes that wait for a later leader, more than a partitioned controller sends.
 const MAX_UNCOMMITTED: usize = 32;
 
+/// Reason why the store does not answer through a member.
+#[derive(Debug, thiserror::Error)]
+enum Unavailable {
+    #[error("Docker on {0} does not answer")]
+    EngineDown(Address),
+    #[error("{0} is not a Swarm manager")]
+    NotManager(Address),
+    #[error("the leader did not answer in time")]
+    SilentLeader,
+    #[error("the Swarm does not have a leader")]
+    NoLeader,
+}
+
 impl SimCloud {
     /// Reads the cluster state through Docker on `via`.
     ///
@@ -50,20 +63,21 @@ impl SimCloud {
 
     /// Returns the outdated state with which `via` answers reads, if it is a partitioned leader.
     pub(crate) fn readable_state(&self, via: &Address) -> Result<Option<&StaleLeader>, StoreError> {
-        self.stale_leader_at(via).map_err(StoreError::Unavailable)
+        self.stale_leader_at(via)
+            .map_err(|why| StoreError::Unavailable(why.to_string()))
     }
 
-    /// Same as [`Self::readable_state`], with the reason why the store does not answer as text.
-    fn stale_leader_at(&self, via: &Address) -> Result<Option<&StaleLeader>, String> {
+    /// Same as [`Self::readable_state`], with the reason why the store does not answer.
+    fn stale_leader_at(&self, via: &Address) -> Result<Option<&StaleLeader>, Unavailable> {
         match self.raft_state(via) {
             RaftState::Leader | RaftState::Follower => Ok(None),
             RaftState::StaleLeader => Ok(self
                 .machine_of(via)
                 .map(|key| &self.swarm.stale_leaders[&key])),
-            RaftState::Down => Err(format!("Docker on {via} does not answer")),
-            RaftState::NotManager => Err(format!("{via} is not a Swarm manager")),
-            RaftState::StaleFollower => Err("the leader did not answer in time".to_owned()),
-            RaftState::NoLeader => Err("the Swarm does not have a leader".to_owned()),
+            RaftState::Down => Err(Unavailable::EngineDown(via.clone())),
+            RaftState::NotManager => Err(Unavailable::NotManager(via.clone())),
+            RaftState::StaleFollower => Err(Unavailable::SilentLeader),
+            RaftState::NoLeader => Err(Unavailable::NoLeader),
         }
     }
 
@@ -92,7 +106,7 @@ impl SimCloud {
                 );
                 CommitResult::Unknown(TIMED_OUT.to_owned())
             }
-            Err(why) => CommitResult::Unknown(why),
+            Err(why) => CommitResult::Unknown(why.to_string()),
         }
     }
 

@@ -15,7 +15,7 @@ pub(crate) fn enrollment(address: &str) -> Enrollment {
     }
 }
 
-fn running(address: &str, formed: bool) -> Result<Option<Report>, String> {
+fn running(address: &str, formed: bool) -> Result<Option<Report>, NoReport> {
     let (generation, token) = (Generation(3), Token::new(address));
     let volume = Some(VolumeTags {
         generation,
@@ -49,7 +49,7 @@ fn running(address: &str, formed: bool) -> Result<Option<Report>, String> {
     }))
 }
 
-fn listed(reports: [Result<Option<Report>, String>; 3]) -> Inventory {
+fn listed(reports: [Result<Option<Report>, NoReport>; 3]) -> Inventory {
     inventory_of(
         &three_hosts(),
         &(1..).map(ip).zip(reports).collect(),
@@ -69,7 +69,7 @@ fn states(inventory: &Inventory) -> Vec<(&str, MachineState)> {
 fn silent_host_is_unknown_and_blocks_no_other() {
     let inventory = listed([
         running("managers.m1", true),
-        Err("timeout".to_owned()),
+        Err(NoReport("timeout".to_owned())),
         running("workers.w2", false),
     ]);
     assert!(inventory.complete);
@@ -79,10 +79,10 @@ fn silent_host_is_unknown_and_blocks_no_other() {
 
 #[test]
 fn host_that_refuses_the_login_is_not_restarted() {
-    let refused = Err("Host key verification failed.".to_owned());
+    let refused = Err(NoReport("Host key verification failed.".to_owned()));
     let problems = listed([
         running("managers.m1", true),
-        Err("timeout".to_owned()),
+        Err(NoReport("timeout".to_owned())),
         refused,
     ])
     .problems;
@@ -101,7 +101,7 @@ fn host_that_refuses_the_login_is_not_restarted() {
 #[test]
 fn silent_manager_may_have_the_swarm() {
     let inventory = listed([
-        Err("timeout".to_owned()),
+        Err(NoReport("timeout".to_owned())),
         running("workers.w1", false),
         running("workers.w2", false),
     ]);
