@@ -4,7 +4,7 @@ use std::io::Write;
 
 use itertools::Itertools as _;
 use kit_graph::{Properties, Value};
-use kit_operator::{ChangeKind, ChangedValue, DryRun, PlannedChange, Review};
+use kit_operator::{ChangeKind, ChangedValue, CostForecast, DryRun, PlannedChange, Review};
 use kit_planner::Move;
 use kit_system::OperatorError;
 use similar::{ChangeTag, TextDiff};
@@ -47,6 +47,9 @@ pub(crate) fn write(
     }
     write_values(plan, compiled, out)?;
     write_moves(&plan.moves, out)?;
+    if let Some(cost) = &plan.monthly_cost {
+        writeln!(out, "{}", printable_line(&describe_cost(cost)))?;
+    }
     if plan.changes.is_empty()
         && plan.steps.is_empty()
         && plan.review.forecast.losses().next().is_none()
@@ -70,6 +73,14 @@ pub(crate) fn write(
     writeln!(out, "Plan: {}", counts(&plan.changes))?;
     write_list(out, &plan.changes, |change| change_line(change, color))?;
     write_forecast(plan, &suggestions, out)
+}
+
+fn describe_cost(CostForecast { before, after }: &CostForecast) -> String {
+    let cost = match before {
+        Some(before) if before != after => format!("{before} -> {after}"),
+        _ => after.to_string(),
+    };
+    format!("Monthly cost: {cost}, without taxes, extra traffic and the volumes of former members")
 }
 
 /// Prints why a change is refused.

@@ -29,6 +29,16 @@ pub struct HostPlan {
     pub warnings: Vec<String>,
 }
 
+/// Price of a cluster for a month, without taxes.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, derive_more::Display)]
+#[display("{}.{:02} {currency}", cents / 100, cents % 100)]
+pub struct MonthlyCost {
+    /// Hundredths of the currency's unit.
+    pub cents: u64,
+    /// Code of ISO 4217, such as `EUR`.
+    pub currency: String,
+}
+
 /// Console output of machines.
 #[async_trait]
 pub trait Console: Send + Sync {

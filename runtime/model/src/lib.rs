@@ -64,7 +64,7 @@ pub use boot::{
     NewNodeReason, ServiceOrders, ServiceReport,
 };
 pub use capabilities::{
-    Console, HostPlan, Hosts, NewHost, Permissions, SecretStore, Snapshots, StepLog,
+    Console, HostPlan, Hosts, MonthlyCost, NewHost, Permissions, SecretStore, Snapshots, StepLog,
 };
 pub use cluster_state::{
     Approval, ClusterState, Commit, Failures, LeaseHolder, LeaseState, MAX_STATE_BYTES,

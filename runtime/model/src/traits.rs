@@ -122,6 +122,15 @@ pub trait Provider: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Returns the price of the machines, volumes and resources of `spec`, if the provider has
+    /// prices. Changes nothing.
+    async fn monthly_cost(
+        &self,
+        _spec: &Spec,
+    ) -> Result<Option<crate::MonthlyCost>, ProviderError> {
+        Ok(None)
+    }
+
     /// Returns what a person must do about an error with this code. None if it can end by itself,
     /// or is not known.
     fn remedy(&self, _code: &str) -> Option<&'static str> {

@@ -46,6 +46,7 @@ pub use lifecycle::kept_volumes::DestroyOutcome;
 pub use operator::{Operator, Progress, TargetProgress};
 pub use preview::changes::{ChangeKind, PlannedChange};
 pub use preview::comparison::compare;
+pub use preview::cost::CostForecast;
 pub use preview::review::Review;
 pub use preview::values::{ChangedValue, changed_values, secret_receivers};
 pub use preview::{DryRun, PlannedStep};

@@ -3,6 +3,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod comparison;
+pub(crate) mod cost;
 pub(crate) mod review;
 pub(crate) mod values;
 
@@ -21,6 +22,7 @@ use kit_system::{OperatorError, codes};
 use serde::Serialize;
 
 use self::changes::{ChangeKind, PlannedChange, changes};
+use self::cost::CostForecast;
 use self::review::Review;
 use self::values::{ChangedValue, changed_values};
 use crate::state::commit::refused;
@@ -69,6 +71,9 @@ pub struct DryRun {
     /// Effects on the quorum, the services and their data.
     #[serde(flatten)]
     pub review: Review,
+    /// Cost of the declared machines, volumes and resources, if the provider has prices.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub monthly_cost: Option<CostForecast>,
     /// Warnings that require no action.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -105,6 +110,7 @@ impl DryRun {
             steps: Vec::new(),
             conditions: Vec::new(),
             review: Review::default(),
+            monthly_cost: None,
             warnings: Vec::new(),
             refused: None,
         }
@@ -258,6 +264,8 @@ impl Operator {
             of_network,
             of_provider
         ));
+        plan.add_cost(self, Some(&committed.scaled(state)), &after)
+            .await;
         for resource in &committed.resources {
             let address = &resource.address;
             if resource.is_load_balancer() && after.resource(address).is_none() {
@@ -282,6 +290,7 @@ impl Operator {
             if !plan.formed {
                 plan.warnings
                     .extend(self.provider().warnings(spec, None).await);
+                plan.add_cost(self, None, spec).await;
             }
             let checks = async {
                 self.check_machines(spec, &plan.changes).await?;

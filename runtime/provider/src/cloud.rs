@@ -266,6 +266,11 @@ pub trait Cloud: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the price of the machines, volumes and resources of `spec`, if the cloud has prices.
+    async fn monthly_cost(&self, _spec: &Spec) -> CloudResult<Option<kit_model::MonthlyCost>> {
+        Ok(None)
+    }
+
     /// Does slow work on an operator's computer before a cluster is created, such as a download.
     async fn prepare(&self, _spec: &Spec, _step: StepLog<'_>) -> Result<(), OperatorError> {
         Ok(())

@@ -361,6 +361,13 @@ impl Provider for CloudProvider {
         .await?)
     }
 
+    async fn monthly_cost(
+        &self,
+        spec: &Spec,
+    ) -> Result<Option<kit_model::MonthlyCost>, ProviderError> {
+        Ok(read("read prices", self.cloud.monthly_cost(spec)).await?)
+    }
+
     fn snapshots(&self) -> Option<&dyn Snapshots> {
         match self.cloud.tokens() {
             Some(cloud) => Some(cloud),

@@ -5,6 +5,7 @@ use kit_system::machine_program::Architecture;
 use serde::Deserialize;
 
 use crate::client::{Client, Named};
+use crate::prices::Price;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -23,22 +24,7 @@ pub(crate) struct ServerType {
     /// In GiB.
     pub(crate) memory: f64,
     locations: Vec<Offer>,
-    prices: Vec<Price>,
-}
-
-/// The price of a server type in one location.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Price {
-    location: String,
-    price_monthly: Amount,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Amount {
-    /// A decimal number, such as `3.4900000000`.
-    net: String,
+    pub(crate) prices: Vec<Price>,
 }
 
 /// A server type in one location.
@@ -83,13 +69,6 @@ impl ServerType {
         self.locations
             .iter()
             .any(|offer| offer.name == location && offer.available == Some(false))
-    }
-
-    /// Returns its monthly price in a location. A type without one is the most expensive.
-    pub(crate) fn price_in(&self, location: &str) -> f64 {
-        let price = self.prices.iter().find(|it| it.location == location);
-        let price = price.and_then(|price| price.price_monthly.net.parse().ok());
-        price.unwrap_or(f64::INFINITY)
     }
 
     /// Returns the architecture of its `kitc`.
@@ -138,24 +117,5 @@ impl Client {
 
     pub(crate) async fn ssh_keys(&self) -> CloudResult<Vec<Named>> {
         self.list("ssh_keys", &[]).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn missing_price_is_not_zero() {
-        let prices = serde_json::json!([
-            { "location": "fsn1", "price_monthly": { "net": "3.5000000000" } },
-            { "location": "hel1", "price_monthly": { "net": "" } },
-        ]);
-        let kind = ServerType {
-            prices: serde_json::from_value(prices).unwrap(),
-            ..ServerType::default()
-        };
-        let prices = ["fsn1", "hel1", "ash"].map(|location| kind.price_in(location).to_string());
-        assert_eq!(prices, ["3.5", "inf", "inf"]);
     }
 }

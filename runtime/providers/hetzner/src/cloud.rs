@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use kit_graph::{Instance, Properties, SecretText};
 use kit_model::{
-    Address, ClusterUid, Difference, ListingPace, MachineId, MachineRequest, ResourceSpec, Spec,
-    StepLog,
+    Address, ClusterUid, Difference, ListingPace, MachineId, MachineRequest, MonthlyCost,
+    ResourceSpec, Spec, StepLog,
 };
 use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::{
@@ -19,7 +19,7 @@ use crate::checks::parse_network;
 use crate::client::{Labelled, number_of, server_target};
 use crate::servers::{MAX_USER_DATA_BYTES, Server};
 
-const LOAD_BALANCER: &str = "hetzner.LoadBalancer";
+pub(crate) const LOAD_BALANCER: &str = "hetzner.LoadBalancer";
 
 fn claim_name(cluster: &str) -> String {
     format!("kit-{cluster}")
@@ -262,6 +262,10 @@ impl Cloud for Project {
 
     async fn check_credentials(&self, secret: &SecretText) -> CloudResult {
         self.check_token(secret).await
+    }
+
+    async fn monthly_cost(&self, spec: &Spec) -> CloudResult<Option<MonthlyCost>> {
+        self.cost_of(spec).await.map(Some)
     }
 
     async fn warnings(&self, spec: &Spec, _is_new: bool) -> Vec<String> {

@@ -13,6 +13,7 @@ mod errors;
 mod load_balancers;
 mod metadata;
 mod networks;
+mod prices;
 mod servers;
 mod volumes;
 

@@ -14,10 +14,10 @@ use crate::servers::PublicNet;
 
 /// Fields of a `hetzner.LoadBalancer`.
 #[derive(Deserialize)]
-struct Fields {
+pub(crate) struct Fields {
     network: Value,
     #[serde(rename = "type")]
-    kind: String,
+    pub(crate) kind: String,
     listeners: Vec<Listener>,
 }
 

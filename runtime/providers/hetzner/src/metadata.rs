@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use crate::catalog::Image;
 use crate::client::{Client, Token};
+use crate::prices::price_in;
 
 const BY: &str = "Hetzner Cloud";
 
@@ -96,7 +97,7 @@ async fn server_types(
             && it.is_offered_in(location)
             && it.end_in(location).is_none()
     });
-    types.sort_by(|one, other| one.price_in(location).total_cmp(&other.price_in(location)));
+    types.sort_by_key(|it| price_in(&it.prices, location).unwrap_or(u64::MAX));
     if types.is_empty() {
         return Ok(MetadataAnswer::absent(format!(
             "{location} has no such server type"

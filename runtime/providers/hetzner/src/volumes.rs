@@ -34,7 +34,7 @@ struct Volume {
 }
 
 /// Returns the size in the fields of a volume.
-fn gibibytes(fields: &Properties) -> CloudResult<u64> {
+pub(crate) fn gibibytes(fields: &Properties) -> CloudResult<u64> {
     parse_fields(fields).map(|Fields { size }| size.0 / GIB)
 }
 

@@ -5,6 +5,7 @@ from .protocol import ApiError, invalid, page_of, route
 VAT_PERCENT = 19
 HOURS_PER_MONTH = 624  # after which a resource costs its monthly price
 INCLUDED_TRAFFIC = 20 << 40
+VOLUME_PRICE, IPV4_PRICE = 0.05, 0.5  # per GB and month; per month
 EUROPE, AMERICA = ("fsn1", "nbg1", "hel1"), ("ash", "hil")
 EVERYWHERE = (*EUROPE, *AMERICA, "sin")
 RETIRED = {"announced": "2025-10-16T06:00:00Z", "unavailable_after": "2025-12-31T23:59:59Z"}
@@ -41,8 +42,8 @@ def amount(net):
     return {"net": "%.10f" % net, "gross": "%.16f" % (net * (100 + VAT_PERCENT) / 100)}
 
 
-def prices(monthly, locations=EVERYWHERE):
-    traffic = {"included_traffic": INCLUDED_TRAFFIC, "price_per_tb_traffic": amount(1)}
+def prices(monthly, locations=EVERYWHERE, has_traffic=True):
+    traffic = {"included_traffic": INCLUDED_TRAFFIC, "price_per_tb_traffic": amount(1)} if has_traffic else {}
     by_location = {name: monthly if name in EUROPE else monthly * 1.25 for name in locations}
     return [
         {"location": name, "price_hourly": amount(round(net / HOURS_PER_MONTH, 4)), "price_monthly": amount(net), **traffic}
@@ -162,3 +163,28 @@ add_routes("location", lambda _: LOCATIONS)
 add_routes("server_type", lambda project: server_types(project.sold_out))
 add_routes("image", lambda _: IMAGES, ("name", "type", "status", "architecture"))
 add_routes("load_balancer_type", lambda _: LOAD_BALANCER_TYPES)
+
+
+@route("GET /pricing")
+def pricing(_project, _request):
+    def priced(entries):
+        return [{key: entry[key] for key in ("id", "name", "prices")} for entry in entries]
+
+    floating_prices = [{"location": name, "price_monthly": amount(3)} for name in EVERYWHERE]
+    return {
+        "pricing": {
+            "currency": "EUR",
+            "vat_rate": "%.6f" % VAT_PERCENT,
+            "server_types": priced(server_types(())),
+            "load_balancer_types": priced(LOAD_BALANCER_TYPES),
+            "primary_ips": [
+                {"type": "ipv4", "prices": prices(IPV4_PRICE, has_traffic=False)},
+                {"type": "ipv6", "prices": prices(0, has_traffic=False)},
+            ],
+            "floating_ips": [{"type": version, "prices": floating_prices} for version in ("ipv4", "ipv6")],
+            "floating_ip": {"price_monthly": amount(3)},
+            "volume": {"price_per_gb_month": amount(VOLUME_PRICE)},
+            "image": {"price_per_gb_month": amount(0.01)},
+            "server_backup": {"percentage": "20.000000"},
+        }
+    }
