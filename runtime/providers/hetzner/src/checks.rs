@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_graph::{Instance, SecretText};
-use kit_model::{Address, Spec};
+use kit_model::{Address, Spec, VolumeId};
 use kit_provider::{CloudError, CloudResult, labels, machines_of, parse_fields};
+use kit_system::machine_program::Architecture;
 use serde_json::json;
 
 use crate::catalog::ServerType;
@@ -18,6 +19,45 @@ const MAX_MANAGERS: usize = 10;
 
 /// Maximum number of servers in a network.
 const MAX_SERVERS: usize = 100;
+
+/// Reason why a machine does not fit the others, or the project.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Misfit {
+    #[error("the managers' placement group has room for {MAX_MANAGERS} servers")]
+    TooManyManagers,
+    #[error("a network has room for {MAX_SERVERS} servers")]
+    NetworkFull,
+    #[error("{owner} has the primary IP {name}, too")]
+    SharedPrimaryIp { owner: Address, name: String },
+    #[error(
+        "its type is {own}, and a manager gives new machines a kitc for {manager}. Add \
+         `kitc = {{ url, sha256 }}` with a kitc for {own} to the machine"
+    )]
+    OtherArchitecture {
+        own: Architecture,
+        manager: Architecture,
+    },
+    #[error(
+        "its volume {id} is in {location}, and cannot move. Keep that `location`, or replace the \
+         member by one with another name"
+    )]
+    VolumeElsewhere { id: VolumeId, location: String },
+}
+
+/// Reason why a machine cannot have a primary IP. Its message follows the name of the IP.
+#[derive(Debug, thiserror::Error)]
+enum UnusableIp<'a> {
+    #[error("is no IPv4 address")]
+    NotIpv4,
+    #[error("is in {own}, and the machine is in {wanted}")]
+    Elsewhere { own: &'a str, wanted: &'a str },
+    #[error(
+        "would be deleted with its server; run `hcloud primary-ip update {name} --auto-delete=false`"
+    )]
+    AutoDelete { name: &'a str },
+    #[error("is assigned to server {server}, which is not part of this cluster")]
+    Assigned { server: u64 },
+}
 
 /// Returns the server type with this name, if a location has it.
 fn offered<'a>(types: &'a [ServerType], name: &str, location: &str) -> CloudResult<&'a ServerType> {
@@ -95,17 +135,18 @@ impl Project {
         };
         let own_location = &ip.location.name;
         let why = if ip.kind != "ipv4" {
-            "is no IPv4 address".to_owned()
+            UnusableIp::NotIpv4
         } else if own_location != location {
-            format!("is in {own_location}, and the machine is in {location}")
+            UnusableIp::Elsewhere {
+                own: own_location,
+                wanted: location,
+            }
         } else if ip.auto_delete {
-            format!(
-                "would be deleted with its server; run `hcloud primary-ip update {name} --auto-delete=false`"
-            )
+            UnusableIp::AutoDelete { name }
         } else if let Some(id) = ip.assignee_id
             && !is_own(&self.server(&id.to_string()).await?.labels)
         {
-            format!("is assigned to server {id}, which is not part of this cluster")
+            UnusableIp::Assigned { server: id }
         } else {
             return Ok(());
         };
@@ -114,15 +155,13 @@ impl Project {
 
     /// Finds a machine that does not fit the others. One without the field `kitc` gets that of any
     /// manager, also of one that an update is about to replace.
-    pub(crate) async fn find_misfit(&self, spec: &Spec) -> CloudResult<Option<(Address, String)>> {
+    pub(crate) async fn find_misfit(&self, spec: &Spec) -> CloudResult<Option<(Address, Misfit)>> {
         if let Some(address) = spec.managers().get(MAX_MANAGERS) {
-            let why = format!("the managers' placement group has room for {MAX_MANAGERS} servers");
-            return Ok(Some((address.clone(), why)));
+            return Ok(Some((address.clone(), Misfit::TooManyManagers)));
         }
         let machines: Vec<(Address, Fields)> = machines_of(spec)?;
         if let Some((address, _)) = machines.get(MAX_SERVERS) {
-            let why = format!("a network has room for {MAX_SERVERS} servers");
-            return Ok(Some((address.clone(), why)));
+            return Ok(Some((address.clone(), Misfit::NetworkFull)));
         }
         let (types, servers) = tokio::try_join!(self.api.server_types(), self.servers())?;
         let architecture_of = |name: &str| {
@@ -144,23 +183,28 @@ impl Project {
             if let Some(name) = &fields.primary_ip
                 && let Some(owner) = owners.insert(name, address)
             {
-                let why = format!("{owner} has the primary IP {name}, too");
+                let why = Misfit::SharedPrimaryIp {
+                    owner: owner.clone(),
+                    name: name.clone(),
+                };
                 return Ok(Some((address.clone(), why)));
             }
             if let Some(own) = architecture_of(&fields.kind).filter(|_| fields.kitc.is_none())
                 && let Some(other) = managers.iter().find(|other| **other != own)
             {
-                let why = format!(
-                    "its type is {own}, and a manager gives new machines a kitc for {other}. Add `kitc = {{ url, sha256 }}` with a kitc for {own} to the machine"
-                );
+                let why = Misfit::OtherArchitecture {
+                    own,
+                    manager: other.clone(),
+                };
                 return Ok(Some((address.clone(), why)));
             }
         }
         let misplaced = self.misplaced_volumes(spec).await?;
-        Ok(misplaced.into_iter().find(|volume| volume.may_have_data).map(|Misplaced { member, id, location, .. }| {
-let why = format!("its volume {id} is in {location}, and cannot move. Keep that `location`, or replace the member by one with another name");
-(member, why)
-}))
+        let volume = misplaced.into_iter().find(|volume| volume.may_have_data);
+        Ok(volume.map(|volume| {
+            let (id, location) = (volume.id, volume.location);
+            (volume.member, Misfit::VolumeElsewhere { id, location })
+        }))
     }
 
     /// Checks that a token can write to this project. With that of another project, the managers

@@ -247,10 +247,11 @@ impl Cloud for Project {
         spec: &Spec,
         new: &[MachineRequest],
     ) -> CloudResult<Option<(Address, String)>> {
-        match new {
-            [] => Ok(None),
-            _ => self.find_misfit(spec).await,
-        }
+        let misfit = match new {
+            [] => None,
+            _ => self.find_misfit(spec).await?,
+        };
+        Ok(misfit.map(|(address, why)| (address, why.to_string())))
     }
 
     async fn check_resource(&self, resource: &ResourceSpec, spec: &Spec) -> CloudResult {

@@ -5,7 +5,7 @@ use kit_graph::{Instance, Value};
 use kit_model::{ClusterUid, Difference, LoadBalancer, ResourceSpec, Setting, Spec, TargetState};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{CloudError, CloudResource, CloudResult, NewObject, parse_fields};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::Project;
@@ -40,30 +40,52 @@ struct Listed {
     targets: Vec<Target>,
 }
 
-#[derive(Deserialize)]
+/// A listener in the form of the API.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 struct Service {
+    protocol: String,
     listen_port: u16,
-    #[serde(flatten)]
-    settings: serde_json::Value,
+    destination_port: u16,
+    proxyprotocol: bool,
+    health_check: HealthCheck,
 }
 
-/// Describes a service in the form of the API.
-fn describe_service(port: u16, service: &serde_json::Value) -> Setting {
-    let check = &service["health_check"];
-    let protocol = service["protocol"].as_str().unwrap_or_default();
-    let proxy = if service["proxyprotocol"] == true {
-        " with the PROXY protocol"
-    } else {
-        ""
-    };
-    let path = check["http"]["path"]
-        .as_str()
-        .filter(|_| check["protocol"] != "tcp")
-        .unwrap_or_default();
-    Setting::Other(format!(
-        "the listener {port}/{protocol} to port {}{proxy} (health check {}{path})",
-        service["destination_port"], check["port"]
-    ))
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct HealthCheck {
+    protocol: String,
+    port: u16,
+    /// In seconds.
+    interval: u32,
+    /// In seconds.
+    timeout: u32,
+    retries: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    http: Option<HttpCheck>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct HttpCheck {
+    path: String,
+}
+
+impl Service {
+    fn setting(&self) -> Setting {
+        let check = &self.health_check;
+        let proxy = if self.proxyprotocol {
+            " with the PROXY protocol"
+        } else {
+            ""
+        };
+        let http = check.http.as_ref().filter(|_| check.protocol != "tcp");
+        let path = http.map_or("", |http| &http.path);
+        Setting::Other(format!(
+            "the listener {}/{} to port {}{proxy} (health check {}{path})",
+            self.listen_port, self.protocol, self.destination_port, check.port
+        ))
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -88,16 +110,22 @@ struct Type {
 
 impl Listener {
     /// Returns it as a service. A target that fails gets no connections after about 10 s.
-    fn to_service(&self) -> serde_json::Value {
-        let mut check = json!({ "protocol": "tcp", "port": self.target_port, "interval": 3, "timeout": 2, "retries": 3 });
-        if let Some(path) = &self.health_path {
-            check["protocol"] = "http".into();
-            check["http"] = json!({ "path": path });
+    fn to_service(&self) -> Service {
+        let http = self.health_path.clone().map(|path| HttpCheck { path });
+        Service {
+            protocol: "tcp".to_owned(),
+            listen_port: self.port,
+            destination_port: self.target_port,
+            proxyprotocol: self.proxy_protocol,
+            health_check: HealthCheck {
+                protocol: if http.is_some() { "http" } else { "tcp" }.to_owned(),
+                port: self.target_port,
+                interval: 3,
+                timeout: 2,
+                retries: 3,
+                http,
+            },
         }
-        json!({
-            "protocol": "tcp", "listen_port": self.port, "destination_port": self.target_port,
-            "proxyprotocol": self.proxy_protocol, "health_check": check,
-        })
     }
 }
 
@@ -163,11 +191,8 @@ impl Project {
             let wanted = fields
                 .listeners
                 .iter()
-                .map(|listener| describe_service(listener.port, &listener.to_service()));
-            let actual = listed
-                .services
-                .iter()
-                .map(|service| describe_service(service.listen_port, &service.settings));
+                .map(|listener| listener.to_service().setting());
+            let actual = listed.services.iter().map(Service::setting);
             differences.extend(Difference::between(
                 &resource.address,
                 wanted.chain(kind(&fields.kind)),
@@ -247,7 +272,7 @@ impl Project {
             } else {
                 "add_service"
             };
-            actions.push((action, listener.to_service()));
+            actions.push((action, json!(listener.to_service())));
         }
         for (action, body) in actions {
             self.api

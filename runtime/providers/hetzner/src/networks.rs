@@ -12,7 +12,7 @@ use kit_provider::{
     parse_fields,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::Project;
 use crate::client::{Labelled, Named, number_of, server_target};
@@ -67,7 +67,13 @@ struct Subnet {
 struct Firewall {
     labels: Labels,
     rules: Vec<FirewallRule>,
-    applied_to: Vec<Value>,
+    applied_to: Vec<Target>,
+}
+
+/// What a firewall applies to. A label selector has no `server`.
+#[derive(Deserialize)]
+struct Target {
+    server: Option<Named>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -94,7 +100,7 @@ impl Firewall {
                 && !self
                     .applied_to
                     .iter()
-                    .any(|target| target["server"]["id"] == id);
+                    .any(|target| target.server.as_ref().is_some_and(|it| it.id == id));
             Some((
                 labels::address_in(&server.labels, uid).filter(|_| is_outside)?,
                 id,

@@ -69,7 +69,13 @@ pub(crate) struct Server {
     pub(crate) placement_group: Option<Named>,
     created: Option<String>,
     #[serde(default)]
-    protection: Value,
+    protection: Protection,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Protection {
+    delete: bool,
 }
 
 #[derive(Deserialize)]
@@ -258,7 +264,7 @@ impl Project {
                 return Err(CloudError::not_yet("Discarded", why));
             }
             // It would stay off, and could not be replaced.
-            Power::ShutDown | Power::Off if present.protection["delete"] == true => {
+            Power::ShutDown | Power::Off if present.protection.delete => {
                 let why = format!(
                     "server {id} is protected against deletion; run `hcloud server disable-protection {id} delete rebuild`"
                 );
