@@ -15,7 +15,11 @@ use crate::{
 
 /// Format that controllers of this version write. They also read that of the version before.
 /// A new field of the standard library raises it too, because older controllers would ignore it.
-pub const STATE_FORMAT: u32 = 16;
+pub const STATE_FORMAT: u32 = 17;
+
+/// Last format that changed the fields of the cluster state itself. Later ones only add fields to
+/// the standard library, so their state needs no conversion.
+pub const LAYOUT_FORMAT: u32 = 16;
 
 /// First format whose controllers read encrypted configs.
 pub const SEALED_FORMAT: u32 = 14;
@@ -377,7 +381,7 @@ impl Serialize for ClusterState {
 impl<'de> Deserialize<'de> for ClusterState {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut state = serde_json::Value::deserialize(deserializer)?;
-        if state["format"].as_u64() < Some(STATE_FORMAT.into()) {
+        if state["format"].as_u64() < Some(LAYOUT_FORMAT.into()) {
             crate::operation::add_phases(&mut state);
         }
         Self::deserialize(state).map_err(serde::de::Error::custom)
@@ -496,8 +500,8 @@ impl ClusterState {
         serde_json::to_vec(self).map_or(usize::MAX, |bytes| bytes.len())
     }
 
-    /// Returns the format that a write gives it. Only an idle cluster keeps the one from before its
-    /// upgrade, so that an operator can pause and resume it.
+    /// Returns the format that a write gives it. Only an idle cluster keeps one before
+    /// [`LAYOUT_FORMAT`], so that an operator can pause and resume it before its upgrade.
     #[must_use]
     pub fn written_format(&self) -> u32 {
         let is_idle = self.operations.is_empty()
@@ -507,7 +511,7 @@ impl ClusterState {
         if is_idle {
             self.format
         } else {
-            self.format.max(STATE_FORMAT)
+            self.format.max(LAYOUT_FORMAT)
         }
     }
 
@@ -518,7 +522,7 @@ impl ClusterState {
     pub fn to_bytes(&self) -> Result<Vec<u8>, StateError> {
         if self.format < self.written_format() {
             return Self {
-                format: STATE_FORMAT,
+                format: LAYOUT_FORMAT,
                 ..self.clone()
             }
             .to_bytes();

@@ -67,9 +67,9 @@ pub use capabilities::{
     Console, HostPlan, Hosts, MonthlyCost, NewHost, Permissions, SecretStore, Snapshots, StepLog,
 };
 pub use cluster_state::{
-    Approval, ClusterState, Commit, Failures, LeaseHolder, LeaseState, MAX_STATE_BYTES,
-    SEALED_FORMAT, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned,
-    VolumeSource, VoterRecord,
+    Approval, ClusterState, Commit, Failures, LAYOUT_FORMAT, LeaseHolder, LeaseState,
+    MAX_STATE_BYTES, SEALED_FORMAT, STATE_FORMAT, ServiceMember, ServiceStage, StateError,
+    StoppedUpdate, Versioned, VolumeSource, VoterRecord,
 };
 pub use codes::condition_pages;
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};

@@ -205,7 +205,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{ClusterState, STATE_FORMAT};
+    use crate::{ClusterState, LAYOUT_FORMAT};
 
     /// Reads a cluster state with these fields, as the versions before format 12 wrote it.
     fn former_state(fields: Value) -> ClusterState {
@@ -255,7 +255,17 @@ mod tests {
         let operation = state.intent(&"web.2".into()).unwrap();
         assert_eq!(
             (state.format, operation.phase, operation.availability),
-            (STATE_FORMAT, Phase::Undo, Some(Availability::Active))
+            (LAYOUT_FORMAT, Phase::Undo, Some(Availability::Active))
+        );
+    }
+
+    #[test]
+    fn write_during_an_operation_keeps_format_16() {
+        let operation = update(json!({"phase": "drain"}));
+        let state = former_state(json!({"format": 16, "operations": {"db.a": operation}}));
+        assert_eq!(
+            ClusterState::from_bytes(&state.to_bytes().unwrap()).unwrap(),
+            state
         );
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kit_controller::STATUS;
-use kit_model::{Address, ClusterState, STATE_FORMAT, Spec};
+use kit_model::{Address, ClusterState, LAYOUT_FORMAT, STATE_FORMAT, Spec};
 use kit_planner::RESTORE_PAUSE;
 use kit_system::{OperatorError, codes};
 use serde::Deserialize;
@@ -76,7 +76,7 @@ impl Operator {
     /// only if its write would stop them.
     pub(crate) async fn spec_to_continue(&self, spec: Option<&Spec>) -> Result<Arc<Spec>> {
         let (state, committed) = self.committed(spec).await?;
-        if state.written_format() >= STATE_FORMAT && state.voters.members.is_empty() {
+        if state.written_format() >= LAYOUT_FORMAT && state.voters.members.is_empty() {
             self.check_versions(&state, &committed.spec).await?;
         }
         Ok(committed.spec)
