@@ -16,6 +16,20 @@ pub enum Setting {
     Other(String),
 }
 
+impl Setting {
+    /// True for a rule that has the TCP port `port`, alone or in a range.
+    #[must_use]
+    pub fn opens(&self, port: u16) -> bool {
+        let Self::Rule { ports, .. } = self else {
+            return false;
+        };
+        let ports = ports.strip_suffix("/tcp").unwrap_or_default();
+        let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+        first.parse().is_ok_and(|first: u16| first <= port)
+            && last.parse().is_ok_and(|last: u16| port <= last)
+    }
+}
+
 /// A setting that only the provider has, or only the file.
 #[derive(Debug, Clone, PartialEq, Eq, Display)]
 #[display("{} {setting}", if *is_missing { "add" } else { "remove" })]
@@ -49,6 +63,6 @@ impl Difference {
     /// True if its correction opens port 22 for more addresses.
     #[must_use]
     pub fn opens_ssh(&self) -> bool {
-        self.is_missing && matches!(&self.setting, Setting::Rule { ports, .. } if ports == "22/tcp")
+        self.is_missing && self.setting.opens(22)
     }
 }

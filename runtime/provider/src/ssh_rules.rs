@@ -10,8 +10,16 @@ pub fn ssh_rules(resource: &ResourceSpec) -> impl Iterator<Item = &Value> {
         Some(Value::List(rules)) => rules.as_slice(),
         _ => &[],
     };
-    let is_ssh = |rule: &&Value| rule.get("port") == Some(&Value::Int(22));
+    let is_ssh = |rule: &&Value| opens(rule, 22);
     rules.iter().filter(is_ssh)
+}
+
+/// True if a rule has the TCP port `port`, alone or in its range up to `to_port`.
+fn opens(rule: &Value, port: u16) -> bool {
+    let number = |name| rule.get(name).and_then(Value::as_int);
+    let protocol = rule.get("protocol").and_then(Value::as_str);
+    let ports = number("port").map(|first| first..=number("to_port").unwrap_or(first));
+    matches!(protocol, None | Some("tcp")) && ports.is_some_and(|it| it.contains(&i64::from(port)))
 }
 
 /// Returns a warning if a change of the resources closes port 22 for some addresses. Kit does not
@@ -48,6 +56,16 @@ fn closed_sources(before: Vec<IpNet>, after: &[IpNet]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn range_opens_its_tcp_ports() {
+        let opens_ssh = |rule| opens(&serde_json::from_str(rule).unwrap(), 22);
+        assert!(opens_ssh(
+            r#"{"port": 20, "to_port": 22, "protocol": "tcp"}"#
+        ));
+        assert!(!opens_ssh(r#"{"port": 20, "to_port": 21}"#));
+        assert!(!opens_ssh(r#"{"port": 22, "protocol": "udp"}"#));
+    }
 
     #[test]
     fn only_a_smaller_range_closes_port_22() {

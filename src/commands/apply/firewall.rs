@@ -22,7 +22,7 @@ fn may_undo_a_commit(difference: &Difference, parameters: &[ParameterSource]) ->
         .iter()
         .filter(|parameter| parameter.from == ValueFrom::Default);
     match &difference.setting {
-        Setting::Rule { ports, from } if ports == "22/tcp" => {
+        Setting::Rule { from, .. } if difference.setting.opens(22) => {
             difference.is_missing
                 && defaults.any(|parameter| json!(parameter.value).to_string().contains(from))
         }
@@ -115,6 +115,11 @@ mod tests {
             }]
         };
 
+        // The new file closes a range with the SSH port, whatever the parameters are.
+        assert!(!may_undo_a_commit(
+            &rule("20-30/tcp", false),
+            &admins(ValueFrom::Default)
+        ));
         for change in [rule("22/tcp", true), rule("443/tcp", false)] {
             assert!(may_undo_a_commit(&change, &admins(ValueFrom::Default)));
             assert!(!may_undo_a_commit(&change, &admins(ValueFrom::Given)));

@@ -232,7 +232,9 @@ impl Project {
     pub(crate) async fn spec_warnings(&self, spec: &Spec) -> Vec<String> {
         let mut warnings = BTreeSet::new();
         let is_ssh = |rule: &networks::Rule| {
-            rule.port == 22 && rule.protocol == "tcp" && rule.from.addr().is_ipv4()
+            (rule.port..=rule.to_port.unwrap_or(rule.port)).contains(&22)
+                && rule.protocol == "tcp"
+                && rule.from.addr().is_ipv4()
         };
         for resource in &spec.resources {
             if parse_network(&resource.instance).is_some_and(|it| !it.allow.iter().any(is_ssh)) {

@@ -38,6 +38,7 @@ pub(crate) struct Fields {
 #[derive(Deserialize)]
 pub(crate) struct Rule {
     pub(crate) port: u16,
+    pub(crate) to_port: Option<u16>,
     pub(crate) from: IpNet,
     pub(crate) protocol: String,
 }
@@ -132,7 +133,10 @@ impl Fields {
         let rule = |rule: &Rule| FirewallRule {
             direction: "in".to_owned(),
             protocol: rule.protocol.clone(),
-            port: Some(rule.port.to_string()),
+            port: Some(match rule.to_port {
+                Some(last) if last != rule.port => format!("{}-{last}", rule.port),
+                _ => rule.port.to_string(),
+            }),
             source_ips: vec![rule.from],
             destination_ips: Vec::new(),
         };

@@ -275,13 +275,17 @@ async fn server_whose_deletion_may_be_on_its_way_is_never_started() {
 #[ignore = "needs the lab's API of Hetzner"]
 async fn firewall_changes_in_place_but_the_subnet_does_not() {
     let world = World::new().await;
-    let allow = json!([{ "port": 443, "from": "192.0.2.0/24", "protocol": "udp" }]);
+    let allow = json!([
+        { "port": 443, "from": "192.0.2.0/24", "protocol": "udp" },
+        { "port": 8000, "to_port": 8100, "from": "::/0", "protocol": "tcp" },
+    ]);
     let mut network = json!({ "cidr": "10.20.0.0/16", "subnet": "10.20.10.0/24", "allow": allow });
     assert_eq!(
         world.change("net", "Network", network.clone()).await,
         Outcome::Done
     );
     assert_eq!(world.own("firewalls")["rules"][0]["port"], "443");
+    assert_eq!(world.own("firewalls")["rules"][1]["port"], "8000-8100");
 
     network["subnet"] = "10.20.11.0/24".into();
     let outcome = world.change("net", "Network", network).await;
