@@ -332,7 +332,7 @@ impl SymbolKind {
 
 /// Variables that the `require`s of a role can use, in the order of their slots. The fields of the
 /// role follow.
-pub(crate) const ROLE_VARIABLES: [&str; 10] = [
+pub(crate) const ROLE_VARIABLES: [&str; 11] = [
     "count",
     "members",
     "leads",
@@ -343,6 +343,7 @@ pub(crate) const ROLE_VARIABLES: [&str; 10] = [
     "has_data_volume",
     "has_range",
     "machine_kind",
+    "closed_ssh_port",
 ];
 
 /// A parameter of a function.

@@ -100,7 +100,12 @@ impl Hosts {
                         of_revision.filter(|_| own.is_none() || cluster_args.via().is_none());
                     Access::Ssh(match of_revision.or(own) {
                         Some(login) => with_user(login)?,
-                        None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
+                        None => {
+                            let details = inventory.details.get(machine.id.as_str());
+                            let port = details.and_then(|it| it.ssh_port).filter(|_| !is_via);
+                            SshLogin::new(cluster_args.via(), is_via, ip, user)?
+                                .with_default_port(port)
+                        }
                     })
                 }
             };

@@ -12,6 +12,7 @@ mod requires;
 mod resource_cycles;
 mod roles;
 mod selections;
+mod ssh_port;
 mod state_size;
 pub(super) mod subnets;
 

@@ -59,10 +59,4 @@ impl Difference {
             .map(difference)
             .collect()
     }
-
-    /// True if its correction opens port 22 for more addresses.
-    #[must_use]
-    pub fn opens_ssh(&self) -> bool {
-        self.is_missing && self.setting.opens(22)
-    }
 }

@@ -124,6 +124,8 @@ pub struct Details {
     pub termination_reason: Option<crate::ProviderError>,
     /// The login to a machine, if the provider has no console output that shows it.
     pub login: Option<MachineLogin>,
+    /// The SSH port with which a machine was created. `None` leaves it to the configuration of ssh.
+    pub ssh_port: Option<u16>,
 }
 
 /// User and SSH host key of a machine, as recorded when it was created.

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, ClusterUid, ContentHash, Difference, Generation, MachineChange, OwnershipTags,
-    Setting, Spec, Token, labels_of,
+    Address, ClusterUid, ContentHash, Difference, Generation, MachineChange, MachineRequest,
+    OwnershipTags, Setting, Spec, Token, labels_of,
 };
 
 /// Labels by name, such as `kit.uid`. A provider may add a prefix that its cloud requires.
@@ -30,6 +30,8 @@ pub(crate) const REQUEST: &str = "kit.request";
 pub const IP: &str = "kit.ip";
 /// On a machine: the public SSH host key from its user data.
 pub(crate) const HOST_KEY: &str = "kit.host_key";
+/// On a machine: its field `ssh_port`. An operator needs it before it can read the revision.
+pub(crate) const SSH_PORT: &str = "kit.ssh_port";
 /// Flag of a volume that has had the state of an initialized Swarm.
 pub const FORMED: &str = "kit.formed";
 /// Flag of a volume that no longer belongs to a member.
@@ -59,6 +61,15 @@ pub fn from_ownership(ownership: &OwnershipTags, request: &ContentHash) -> Label
         (REQUEST, request.to_string()),
     ];
     Labels::from(labels.map(|(name, value)| (name.to_owned(), value)))
+}
+
+/// Returns the labels of a new machine, without those of the file.
+#[must_use]
+pub fn of_machine(ownership: &OwnershipTags, request: &MachineRequest) -> Labels {
+    let mut labels = from_ownership(ownership, &request.hash);
+    let port = crate::own_ssh_port(&request.machine.properties);
+    labels.extend(port.map(|port| (SSH_PORT.to_owned(), port.to_string())));
+    labels
 }
 
 /// Reads the ownership of an object of the cluster `uid`. None if it belongs to another cluster, or

@@ -37,4 +37,4 @@ pub use operator::{
 };
 pub use registry::Registry;
 pub use revision::{Revision, damaged};
-pub use ssh_rules::{lockout_warning, ssh_rules};
+pub use ssh_rules::{lockout_warning, opens_ssh, own_ssh_port, ssh_port, ssh_rules, ssh_sources};

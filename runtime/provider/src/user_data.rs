@@ -28,6 +28,9 @@ const HEAD: &str = "#!/bin/sh
 
 const PRELUDE: &str = include_str!("user_data/prelude.sh");
 
+/// Shell code that moves sshd to the port `$KIT_SSH_PORT`.
+const SSH_PORT: &str = include_str!("user_data/ssh_port.sh");
+
 /// Shell command that succeeds if the user data has begun, and waits for the `kitc` of an operator.
 pub const WAITS_FOR_PROGRAM: &str = "[ ! -e /usr/local/bin/kitc ] && grep -qx \"KIT_MANAGERS=''\" /var/lib/kit/start && grep -qx \"KIT_URL=''\" /var/lib/kit/start";
 
@@ -48,6 +51,8 @@ pub struct UserData<'a> {
     /// The setup script that root runs before the machine joins the Swarm, with all runtime fields
     /// resolved. It contains secrets only by name.
     pub setup: Option<&'a Script>,
+    /// The port for sshd. `None` keeps the configuration of the image.
+    pub ssh_port: Option<u16>,
     /// The revision, only for the first manager.
     pub revision: Option<&'a [u8]>,
 }
@@ -131,8 +136,12 @@ impl UserData<'_> {
 
     fn script(&self, files: &[(&str, &[u8])], encode: fn(&str, &[u8]) -> String) -> String {
         let mut script = HEAD.to_owned();
+        let ssh_port = self
+            .ssh_port
+            .map(|port| format!("KIT_SSH_PORT={port}\n{SSH_PORT}"));
         for line in PRELUDE
             .lines()
+            .chain(ssh_port.iter().flat_map(|code| code.lines()))
             .map(str::trim_start)
             .filter(|line| !line.starts_with('#') && !line.is_empty())
         {
@@ -272,6 +281,7 @@ mod tests {
             program: None,
             managers: &[],
             setup: None,
+            ssh_port: None,
             revision: Some(&revision),
         }
         .render(16 << 10)

@@ -390,6 +390,7 @@ fn machine_without_kitc_downloads_it() {
             managers: &[],
             program: Some(&program),
             setup: None,
+            ssh_port: None,
             revision: Some(revision.as_bytes()),
         };
         machine.assert_booted(&machine.boot(&data), KITC);
@@ -451,6 +452,7 @@ fn interrupted_boot_is_repeated_at_the_next_start() {
             managers: &[],
             program: Some(&program),
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_refused(&machine.boot(&data), "boot failed");
@@ -495,6 +497,7 @@ fn first_machine_shows_its_login_and_waits_for_kitc() {
             managers: &[],
             program: None,
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         thread::scope(|scope| {
@@ -528,6 +531,7 @@ fn kitc_of_the_image_runs_if_no_other_is_set() {
             managers: &[],
             program: None,
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         let named = UserData {
@@ -561,6 +565,7 @@ fn kitc_comes_from_a_manager_if_one_has_it() {
             managers: &managers,
             program: Some(&program),
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_booted(&machine.boot(&data), KITC);
@@ -593,6 +598,7 @@ fn download_from_a_manager_is_repeated() {
             managers: &[format!("{address}/{}", sha256(KITC))],
             program: None,
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_booted(&machine.boot(&data), KITC);
@@ -615,6 +621,7 @@ fn download_of_a_release_uses_the_proxy_of_the_machine() {
             managers: &[],
             program: Some(&program(&origin)),
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_booted(&machine.boot(&data), KITC);
@@ -636,6 +643,7 @@ fn kitc_of_managers_with_another_architecture_is_not_used() {
             managers: &managers,
             program: None,
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_refused(&machine.boot(&data), "does not run on this");
@@ -655,6 +663,7 @@ fn upgraded_kitc_stays_after_a_restart() {
             managers: &[],
             program: Some(&program),
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_booted(&machine.boot(&data), KITC);
@@ -696,6 +705,7 @@ fn failed_downloads_are_retried_and_reported() {
                 managers: &[],
                 program: Some(&named),
                 setup: None,
+                ssh_port: None,
                 revision: None,
             };
             let output = machine.boot(&data);
@@ -748,6 +758,7 @@ fn slow_download_is_aborted() {
             managers: &[],
             program: Some(&program),
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_refused(&machine.boot(&data), "boot failed");
@@ -770,6 +781,7 @@ fn all_downloads_have_a_common_time_limit() {
                 managers: &[],
                 program: Some(&program),
                 setup: None,
+                ssh_port: None,
                 revision: None,
             };
             machine.assert_refused(&machine.boot(&data), "boot failed");
@@ -800,6 +812,7 @@ fn too_large_download_is_aborted() {
             managers: &[],
             program: Some(&program),
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_refused(&machine.boot(&data), "the file is too large");
@@ -817,6 +830,7 @@ fn brackets_in_the_url_are_not_a_pattern() {
             managers: &[],
             program: Some(&program),
             setup: None,
+            ssh_port: None,
             revision: None,
         };
         machine.assert_booted(&machine.boot(&data), KITC);
@@ -834,6 +848,7 @@ fn missing_programs_are_reported() {
         managers: &[],
         program: Some(&program),
         setup: None,
+        ssh_port: None,
         revision: None,
     };
     none.assert_refused(&none.boot(&data), "neither curl nor wget");
@@ -855,6 +870,7 @@ fn failed_boot_is_reported() {
             managers: &[],
             program: none,
             setup: None,
+            ssh_port: None,
             revision: None,
         });
         assert!(
@@ -880,6 +896,7 @@ fn setup_script_arrives_unchanged() {
             managers: &[],
             program: None,
             setup: Some(&setup),
+            ssh_port: None,
             revision: None,
         };
         machine.assert_booted(&machine.boot(&data), KITC);
@@ -902,6 +919,7 @@ fn large_files_are_compressed_or_refused() {
             managers: &[],
             program: None,
             setup: None,
+            ssh_port: None,
             revision: Some(revision.as_bytes()),
         };
         assert_eq!(

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kit_model::{Difference, Setting};
 use kit_operator::Route;
-use kit_provider::Revision;
+use kit_provider::{Revision, opens_ssh};
 use serde_json::json;
 
 use super::Apply;
@@ -17,12 +17,16 @@ use crate::{Console, Failure};
 const LOGINS: (u32, Duration) = (5, Duration::from_secs(2));
 
 /// True if a change may come only from the default of a parameter that was committed with a value.
-fn may_undo_a_commit(difference: &Difference, parameters: &[ParameterSource]) -> bool {
+fn may_undo_a_commit(
+    difference: &Difference,
+    parameters: &[ParameterSource],
+    is_for_ssh: bool,
+) -> bool {
     let mut defaults = parameters
         .iter()
         .filter(|parameter| parameter.from == ValueFrom::Default);
     match &difference.setting {
-        Setting::Rule { from, .. } if difference.setting.opens(22) => {
+        Setting::Rule { from, .. } if is_for_ssh => {
             difference.is_missing
                 && defaults.any(|parameter| json!(parameter.value).to_string().contains(from))
         }
@@ -31,8 +35,8 @@ fn may_undo_a_commit(difference: &Difference, parameters: &[ParameterSource]) ->
 }
 
 impl Apply {
-    /// Changes the firewalls through the provider's API, if no manager answers and the file opens port
-    /// 22 for new addresses. Returns true if it has.
+    /// Changes the firewalls through the provider's API, if no manager answers and the file opens SSH
+    /// for new addresses. Returns true if it has.
     pub(super) async fn open_firewalls(
         &mut self,
         compiled: &CompiledForCluster,
@@ -56,9 +60,13 @@ impl Apply {
             return Ok(false);
         }
         if compiled.committed_revision().is_none()
-            && let Some(difference) = differences
-                .iter()
-                .find(|difference| may_undo_a_commit(difference, &compiled.parameters))
+            && let Some(difference) = differences.iter().find(|difference| {
+                may_undo_a_commit(
+                    difference,
+                    &compiled.parameters,
+                    opens_ssh(&spec, &difference.setting),
+                )
+            })
         {
             write_line(&format!(
                 "No manager answers, so the committed parameters are unknown here, and Kit does not {difference}. Give the file's parameters with --set."
@@ -66,7 +74,7 @@ impl Apply {
             return Ok(false);
         }
         write_line(
-            "No manager answers, and the file opens port 22 for new addresses. The rest of the plan follows this change:",
+            "No manager answers, and the file opens the SSH port for new addresses. The rest of the plan follows this change:",
         );
         for difference in &differences {
             write_line(&format!(
@@ -115,6 +123,9 @@ mod tests {
             }]
         };
 
+        let may_undo_a_commit = |change: &Difference, parameters: &[ParameterSource]| {
+            may_undo_a_commit(change, parameters, change.setting.opens(22))
+        };
         // The new file closes a range with the SSH port, whatever the parameters are.
         assert!(!may_undo_a_commit(
             &rule("20-30/tcp", false),

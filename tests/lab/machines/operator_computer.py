@@ -1,4 +1,4 @@
-"""The operator's computer: namespaces that reach only the API, and port 22 of public addresses. Needs containers."""
+"""The operator's computer: namespaces that reach only the API, and the SSH ports of public addresses. Needs containers."""
 
 import ipaddress
 import os
@@ -13,6 +13,7 @@ from .system import in_background, in_netns, sh
 
 PUBLIC_IPS = ipaddress.ip_network("198.18.0.0/15")  # reserved for tests by RFC 2544
 OPERATOR_IP = ipaddress.ip_address("203.0.113.7")
+SSH_PORTS = 22, 2222
 
 
 class OperatorComputer:
@@ -24,7 +25,7 @@ class OperatorComputer:
     """
 
     def __init__(self, ssh_directory, api_port, login_target):
-        """`login_target(public_ip)` returns the machine's private address, or None if a firewall drops the login."""
+        """`login_target(public_ip, port)` returns the machine's private address, or None if a firewall drops the login."""
         self._login_target = login_target
         self.public_key = create_key(ssh_directory)
         script = (
@@ -41,28 +42,30 @@ class OperatorComputer:
         self.pid = self._keeper.pid
 
         def listen():
-            self._ssh_socket = socket.create_server(("", 22))
+            self._ssh_sockets = [socket.create_server(("", port)) for port in SSH_PORTS]
             self.api_socket = socket.create_server(("127.0.0.1", api_port))
 
         # Threads inherit the namespace of their creator, so another thread only creates the sockets.
         creator = threading.Thread(target=in_netns, args=(self.pid, listen))
         creator.start()
         creator.join()
-        in_background(self._accept_logins)
+        for listener in self._ssh_sockets:
+            in_background(self._accept_logins, listener)
 
-    def _accept_logins(self):
+    def _accept_logins(self, listener):
         while True:
-            in_background(self._forward_login, self._ssh_socket.accept()[0])
+            in_background(self._forward_login, listener.accept()[0])
 
     def _forward_login(self, client):
         with client:
-            private_ip = self._login_target(client.getsockname()[0])
+            public_ip, port = client.getsockname()
+            private_ip = self._login_target(public_ip, port)
             if not private_ip:
                 while client.recv(4096):
                     pass
                 return
             try:
-                with socket.create_connection((private_ip, 22)) as server:
+                with socket.create_connection((private_ip, port)) as server:
                     for end in client, server:
                         end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     pump(client.fileno(), client.fileno(), server)

@@ -420,6 +420,9 @@ impl<'a> Evaluator<'a> {
             ("has_data_volume", _) => self.any_machine(def, "data_volume", |volume| {
                 matches!(volume.data, Data::Config(_))
             }),
+            ("closed_ssh_port", _) => self
+                .closed_ssh_port(def)
+                .unwrap_or(Value::new(Data::None, origin)),
             ("has_range", _) => self.has_range(def),
             ("machine_kind", _) if let Some(config) = self.machine_config(def) => {
                 Value::new(Data::Str(program.path_of(config.def).into()), origin)

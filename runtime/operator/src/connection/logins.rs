@@ -83,6 +83,7 @@ impl Operator {
         let listed = details.and_then(|details| details.login.as_ref());
         let (pinned, default_user) = self.pin_key(machine, listed).await?;
         let public_ip = details.and_then(|details| details.public_ip);
+        let port = details.and_then(|details| details.ssh_port);
         let defaults = SshSettings::of(UNCONFIGURED_HOST).await?;
         let ips = [public_ip, machine.ip]
             .into_iter()
@@ -99,7 +100,7 @@ impl Operator {
                 let user = default_user.as_deref().filter(|_| !is_own("user"));
                 logins.push((
                     has_proxy,
-                    SshLogin::direct(&host, user, None)?.with_pinned_key(pinned.clone()),
+                    SshLogin::direct(&host, user, port)?.with_pinned_key(pinned.clone()),
                 ));
             }
         }

@@ -75,10 +75,13 @@ impl Operator {
             .err()
             .map(|error| error.causes)
             .unwrap_or_default();
-        OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
-            "nothing was committed. If ssh times out, allow port 22 from this computer's address in the file, and run `kitc apply`. If the managers are down, \
+        let port = spec
+            .seed()
+            .map_or(22, |seed| kit_provider::ssh_port(spec, &seed.address));
+        OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(format!(
+            "nothing was committed. If ssh times out, allow port {port} from this computer's address in the file, and run `kitc apply`. If the managers are down, \
              `kitc recover` starts them. `kitc explain KIT8030` says what else a login needs",
-        )
+        ))
     }
 
     /// Returns the search for managers that a tunnel runs on its own thread. After an error, the

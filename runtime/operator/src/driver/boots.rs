@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(25);
 const BLIND_PATIENCE: Duration = Duration::from_secs(300);
 
 /// Help after a login to a new machine has failed.
-pub(crate) const LOGIN_HELP: &str = "a machine needs a minute to start. ssh needs the private key of one of its SSH keys, and port 22 must be open for this computer's address";
+pub(crate) const LOGIN_HELP: &str = "a machine needs a minute to start. ssh needs the private key of one of its SSH keys, and its SSH port (22, or `ssh_port`) must be open for this computer's address";
 
 /// Observations of booting machines.
 #[derive(Default)]
@@ -103,11 +103,12 @@ impl<'a> Driver<'a> {
         }
         match log.state {
             BootState::WaitingForProgram if !self.boots.supplied.contains(id) => {
+                let port = kit_provider::ssh_port(self.spec, address);
                 self.send_program(inventory, machine).await.map_err(|why| {
-                    OperatorError::caused_by(codes::NOT_REACHABLE, format!("cannot send kitc to {address}"), why).with_help(
-                        "ssh needs the private key for the machine, and port 22 must be open for this computer's address. Correct \
-                         that and run the same command again, or add `kitc = { url, sha256 }` to the machine",
-                    )
+                    OperatorError::caused_by(codes::NOT_REACHABLE, format!("cannot send kitc to {address}"), why).with_help(format!(
+                        "ssh needs the private key for the machine, and port {port} must be open for this computer's address. Correct \
+                         that and run the same command again, or add `kitc = {{ url, sha256 }}` to the machine",
+                    ))
                 })?;
 
                 self.boots.supplied.insert(id.clone());

@@ -57,12 +57,15 @@ impl Operator {
             .with_help("nothing was changed; run the same command again"))
     }
 
-    /// Returns the differences of the firewalls for which `spec` opens port 22 to new addresses.
+    /// Returns the differences of the firewalls for which `spec` opens SSH to new addresses.
     pub async fn closed_firewalls(&self, spec: &Spec) -> Vec<Difference> {
         let all = self.differences(spec).await.unwrap_or_default();
         let is_closed = |own: &&Difference| {
-            all.iter()
-                .any(|other| other.address == own.address && other.opens_ssh())
+            all.iter().any(|other| {
+                other.address == own.address
+                    && other.is_missing
+                    && kit_provider::opens_ssh(spec, &other.setting)
+            })
         };
         all.iter().filter(is_closed).cloned().collect()
     }

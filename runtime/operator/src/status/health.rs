@@ -302,7 +302,7 @@ impl Report {
             Health::Unknown if !self.swarm_visible => {
                 causes.push(note(
                     "only a manager knows the state of the nodes, and none answers now. After the loss of a manager, the others elect a \
-                     leader within half a minute: try again then. If the connection to port 22 times out, check that the firewall admits this computer's address",
+                     leader within half a minute: try again then. If the SSH connection times out, check that the firewall admits this computer's address",
                     "kitc status",
                 ));
             }

@@ -50,6 +50,7 @@ impl CloudProvider {
             program: program.as_ref(),
             managers: &[],
             setup: setup.as_ref(),
+            ssh_port: crate::own_ssh_port(&request.machine.properties),
             revision,
         };
         user_data

@@ -286,6 +286,10 @@ fn add_machine(
                 type_name: machine.type_name.clone(),
                 created_at: machine.created.map(timestamp),
                 public_ip: machine.public_ip,
+                ssh_port: machine
+                    .labels
+                    .get(labels::SSH_PORT)
+                    .and_then(|port| port.parse().ok()),
                 login: login.map(|(user, host_key)| MachineLogin {
                     user: user.to_owned(),
                     host_key: host_key.clone(),

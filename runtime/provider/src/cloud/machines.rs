@@ -24,8 +24,8 @@ use super::{
     CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume, Launch,
     Object, Power, Tokens,
 };
-use crate::labels;
 use crate::user_data::{Program, UserData};
+use crate::{labels, own_ssh_port};
 
 /// Maximum number of listings in one creation. It needs two, and one more for each machine of a
 /// concurrent request.
@@ -54,6 +54,7 @@ impl Launch<'_> {
             program: self.program,
             managers: &self.program_urls,
             setup: self.setup,
+            ssh_port: own_ssh_port(self.fields),
             revision: self.revision.as_deref(),
         };
         let host_key = self.host_key.as_ref().map_or("", SecretText::expose);
@@ -103,6 +104,7 @@ impl CloudProvider {
             program: program.as_ref(),
             managers: &self.program_urls(&request.boot, request.ip),
             setup: setup.as_ref(),
+            ssh_port: own_ssh_port(&request.machine.properties),
             revision: revision.as_deref(),
         };
         change(
@@ -232,7 +234,7 @@ impl CloudProvider {
     fn launch<'a>(&self, creation: &'a Creation<'_>, ip: IpAddr) -> Launch<'a> {
         let Creation { uid, request, .. } = *creation;
         let ownership = OwnershipTags::of_machine(uid, request);
-        let mut labels = labels::from_ownership(&ownership, &request.hash);
+        let mut labels = labels::of_machine(&ownership, request);
         labels.insert(labels::IP.to_owned(), ip.to_string());
         let mut boot = request.boot.clone();
         boot.disk = creation.volume.as_ref().and_then(|volume| {

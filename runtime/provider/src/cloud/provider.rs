@@ -328,7 +328,7 @@ impl Provider for CloudProvider {
 
     async fn warnings(&self, spec: &Spec, committed: Option<&Spec>) -> Vec<String> {
         let mut warnings = self.cloud.warnings(spec, committed.is_none()).await;
-        let lockout = |before: &Spec| crate::lockout_warning(&before.resources, &spec.resources);
+        let lockout = |before: &Spec| crate::lockout_warning(before, spec);
         warnings.extend(committed.and_then(lockout));
         warnings
     }

@@ -5,7 +5,7 @@
 use aws_sdk_ec2::types as ec2;
 use kit_graph::{Properties, Value};
 use kit_model::{Address, GroupSpec, Spec};
-use kit_provider::ssh_rules;
+use kit_provider::{ssh_port, ssh_rules};
 
 use crate::connection::Connection;
 use crate::listing::filter;
@@ -42,21 +42,23 @@ fn counted_type(machine: &Properties) -> Option<&str> {
 }
 
 /// Returns a warning if the first manager is only in security groups of the file, and none opens
-/// port 22.
+/// its SSH port.
 pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
+    let port = ssh_port(spec, &spec.seed()?.address);
     let opens_ssh = |group: &Value| {
         let Value::Ref(id) = group else { return true };
         let firewall = spec
             .resources
             .iter()
             .find(|it| id.strip_suffix(".id") == Some(it.address.as_str()));
-        firewall.is_some_and(|it| ssh_rules(it).next().is_some())
+        firewall.is_some_and(|it| ssh_rules(it, port).next().is_some())
     };
     let is_closed = !security_groups(&spec.seed()?.machine.properties).any(opens_ssh);
     is_closed.then(|| {
-        "port 22 is closed, so only Session Manager can reach the managers to change the cluster. Add `allow = [{ port = 22, from = CIDR }]` \
-         to the network"
-            .to_owned()
+        format!(
+            "port {port} is closed, so only Session Manager can reach the managers to change the \
+             cluster. Add `allow = [{{ port = {port}, from = CIDR }}]` to the network"
+        )
     })
 }
 

@@ -146,7 +146,7 @@ impl Connection {
             ),
             Ok(_) => format!(
                 "this kitc is no release, so {address} cannot download it. Unless its image has kitc, `kitc apply` sends it over SSH: \
-                 port 22 must be open for this computer"
+                 its SSH port must be open for this computer"
             ),
         })
     }

@@ -90,7 +90,7 @@ pub(crate) fn has_machines(fields: &Properties) -> bool {
 /// Returns all tags of a new machine.
 pub(crate) fn of_machine(cluster: &str, uid: &ClusterUid, request: &MachineRequest) -> Vec<Tag> {
     let ownership = OwnershipTags::of_machine(uid, request);
-    let own = labels::from_ownership(&ownership, &request.hash);
+    let own = labels::of_machine(&ownership, request);
     let mut tags = from_labels(cluster, &request.address, &own);
     for field in ["labels", "tags"] {
         add_labels(&mut tags, request.machine.properties.get(field));

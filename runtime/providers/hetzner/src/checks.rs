@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kit_graph::{Instance, SecretText};
 use kit_model::{Address, Spec, VolumeId};
-use kit_provider::{CloudError, CloudResult, labels, machines_of, parse_fields};
+use kit_provider::{
+    CloudError, CloudResult, labels, machines_of, parse_fields, ssh_port, ssh_sources,
+};
 use kit_system::machine_program::Architecture;
 use serde_json::json;
 
@@ -231,17 +233,16 @@ impl Project {
     /// Returns warnings about what would fail later: logins and repairs.
     pub(crate) async fn spec_warnings(&self, spec: &Spec) -> Vec<String> {
         let mut warnings = BTreeSet::new();
-        let is_ssh = |rule: &networks::Rule| {
-            (rule.port..=rule.to_port.unwrap_or(rule.port)).contains(&22)
-                && rule.protocol == "tcp"
-                && rule.from.addr().is_ipv4()
-        };
-        for resource in &spec.resources {
-            if parse_network(&resource.instance).is_some_and(|it| !it.allow.iter().any(is_ssh)) {
+        for manager in spec.managers() {
+            if !ssh_sources(spec, manager)
+                .iter()
+                .any(|from| from.addr().is_ipv4())
+            {
                 warnings.insert(format!(
-                    "port 22 of {} is closed for IPv4, so kitc reaches its machines only from inside the network; add it to `allow`",
-                    resource.address
-                ));
+                    "port {} of {manager} is closed for IPv4, so kitc can create or recover it only \
+                     from inside the network; add the port to `allow`",
+                    ssh_port(spec, manager)
+));
             }
         }
         for Misplaced {

@@ -140,6 +140,15 @@ impl SshLogin {
         }
     }
 
+    /// Returns the same login at `port`, unless it has a port of its own.
+    #[must_use]
+    pub fn with_default_port(self, port: Option<u16>) -> Self {
+        Self {
+            port: self.port.or(port),
+            ..self
+        }
+    }
+
     /// Returns the name or IP address.
     #[must_use]
     pub fn host(&self) -> &str {

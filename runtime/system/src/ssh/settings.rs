@@ -24,7 +24,7 @@ impl SshLogin {
             return;
         };
         let key = entry.split_whitespace().skip(1).take(2).join(" ");
-        if let Ok(settings) = SshSettings::of(self.host()).await
+        if let Ok(settings) = SshSettings::at_port(self.host(), self.port()).await
             && let Some(path) = settings.known_hosts()
         {
             let _ = add_known_host(
@@ -41,7 +41,12 @@ pub struct SshSettings(String);
 impl SshSettings {
     /// Asks ssh, without a connection. The error is the message of ssh about its configuration.
     pub async fn of(host: &str) -> Result<Self, ProcessError> {
+        Self::at_port(host, None).await
+    }
+
+    async fn at_port(host: &str, port: Option<u16>) -> Result<Self, ProcessError> {
         let mut ssh = Command::new(ssh_program());
+        ssh.args(port.map(|port| format!("-p{port}")));
         ssh.args(["-G", "--", host]);
         let output = output_of(ssh).await?;
         Ok(Self(String::from_utf8_lossy(&output).into_owned()))

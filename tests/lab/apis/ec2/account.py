@@ -88,11 +88,11 @@ class Account:
         disks = self.host.disks
         return disks.get(volume.id) or disks.create(volume.id, int(volume.size), volume.id.replace("-", ""), snapshot)
 
-    def login_target(self, public_ip):
+    def login_target(self, public_ip, port):
         """Returns the private address behind a public one, if the operator may log in there."""
         for instance in list(self.instances.values()):
             if instance.machine.pid and instance.model.public_ip == public_ip:
-                return instance.ip if instance.admits_operator() else None
+                return instance.ip if instance.admits_operator(port) else None
         return None
 
 

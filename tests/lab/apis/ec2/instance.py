@@ -52,12 +52,12 @@ class Instance(Owner):
         profile = association.iam_instance_profile if association else None
         return (profile.arn, profile.roles[0].name) if profile and profile.roles else None
 
-    def admits_operator(self):
-        """Returns whether a security group opens port 22 to the operator's computer."""
+    def admits_operator(self, port):
+        """Returns whether a security group opens a TCP port to the operator's computer."""
         rules = [rule for group in self.model.nics[0].group_set for rule in group.ingress_rules]
         return any(
             rule.ip_protocol == "tcp"
-            and int(rule.from_port) <= 22 <= int(rule.to_port)
+            and int(rule.from_port) <= port <= int(rule.to_port)
             and "CidrIp" in rule.ip_range
             and OPERATOR_IP in ipaddress.ip_network(rule.ip_range["CidrIp"])
             for rule in rules

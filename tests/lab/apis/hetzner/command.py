@@ -59,10 +59,10 @@ def create_public_network(host):
     sys.exit("hetzner: cannot create the public network")
 
 
-def login_target(project, public_ip):
+def login_target(project, public_ip, port):
     with project.lock:
         server = next((ip.server for ip in project.all("primary_ip") if ip.ip == public_ip), None)
-        return server.machine.spec.ip if server and server.machine.pid and admits(server, OPERATOR_IP, 22) else None
+        return server.machine.spec.ip if server and server.machine.pid and admits(server, OPERATOR_IP, port) else None
 
 
 def run(argv):
@@ -79,7 +79,7 @@ def run(argv):
     if options.machines:
         host.open(lambda ip: serve(project, socket.create_server((ip, options.port))))
         project.use_public_range(create_public_network(host))
-        operator = OperatorComputer(os.path.join(STATE_DIR, "ssh"), options.port, lambda ip: login_target(project, ip))
+        operator = OperatorComputer(os.path.join(STATE_DIR, "ssh"), options.port, lambda *to: login_target(project, *to))
         serve(project, operator.api_socket)
         SshKey(project, Fields({"name": "ops", "public_key": operator.public_key})).add()
         state.update(run=host.run_id, operator=operator.pid)
