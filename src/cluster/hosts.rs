@@ -81,8 +81,14 @@ impl Hosts {
             let with_user = |login: SshLogin| login.with_user(user).map_err(OperatorError::from);
             let access = match shells.remove(&machine.id) {
                 Some(shell) => Access::Shell(shell),
-                None if let Some(login) =
-                    found_login(operator, &inventory, machine, only.is_none()).await =>
+                None if let Some(login) = found_login(
+                    operator,
+                    &inventory,
+                    machine,
+                    spec.as_deref().ok(),
+                    only.is_none(),
+                )
+                .await =>
                 {
                     Access::Ssh(with_user(login)?)
                 }
@@ -130,13 +136,14 @@ async fn found_login(
     operator: &Operator,
     inventory: &Inventory,
     machine: &Machine,
+    spec: Option<&Spec>,
     is_for_others: bool,
 ) -> Option<SshLogin> {
     if operator.route() != Route::ProviderOnly && operator.found_login().is_none() {
         return None;
     }
 
-    let login = operator.login_to(inventory, machine).await;
+    let login = operator.login_to(inventory, machine, spec).await;
     if let Some(login) = login.as_ref().filter(|_| is_for_others) {
         login.add_to_known_hosts().await;
     }

@@ -1,5 +1,5 @@
-//! Valid declarations that do not do what they seem to: a load balancer without targets, and labels
-//! of a machine that are meant for its Swarm node.
+//! Valid declarations that do not do what they seem to: an unused load balancer or firewall, and
+//! labels of a machine that are meant for its Swarm node.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +16,21 @@ pub(super) fn find(program: &Program, module: u16, report: &mut Report) {
     for (def, declared) in program.defs(module) {
         match &declared.kind {
             DefKind::Resource { value }
-                if is_load_balancer(program, module, *value) && !is_passed_on(program, def) =>
+                if is_of_type(program, module, *value, "LoadBalancer")
+                    && !is_passed_on(program, def) =>
             {
                 let name = program.def_name(def);
                 let message = format!("the load balancer `{name}` has no targets");
                 let help = format!("add `load_balancers = [{name}]` to a machine");
+                report.warn(codes::ADVICE, program.def_span(def), message, help);
+            }
+            DefKind::Resource { value }
+                if is_of_type(program, module, *value, "Firewall")
+                    && !is_passed_on(program, def) =>
+            {
+                let name = program.def_name(def);
+                let message = format!("the firewall `{name}` applies to no machine");
+                let help = format!("add `firewalls = [{name}]` to a machine");
                 report.warn(codes::ADVICE, program.def_span(def), message, help);
             }
             DefKind::Group {
@@ -38,12 +48,12 @@ pub(super) fn find(program: &Program, module: u16, report: &mut Report) {
     }
 }
 
-fn is_load_balancer(program: &Program, module: u16, value: ExprId) -> bool {
+fn is_of_type(program: &Program, module: u16, value: ExprId, name: &str) -> bool {
     match program.expr(module, value) {
         Expr::Construct { def, .. } => {
-            program.module(def.module).is_std && program.def_name(*def) == "LoadBalancer"
+            program.module(def.module).is_std && program.def_name(*def) == name
         }
-        Expr::If { then, .. } => is_load_balancer(program, module, *then),
+        Expr::If { then, .. } => is_of_type(program, module, *then, name),
         _ => false,
     }
 }

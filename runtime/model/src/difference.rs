@@ -12,6 +12,9 @@ pub enum Setting {
     /// A firewall rule for incoming packets. `ports` is like `22/tcp`, `80-90/udp` or `icmp`.
     #[display("the rule {ports} from {from}")]
     Rule { ports: String, from: String },
+    /// A declared firewall on a machine.
+    #[display("the firewall {_0}")]
+    Firewall(Address),
     /// A noun phrase, such as `the type lb11`.
     Other(String),
 }

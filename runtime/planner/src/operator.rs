@@ -441,6 +441,16 @@ pub fn update_resources(
         let next = resource_step(spec, inventory, resource, changes, token);
         add(&mut plan, &resource.address, next);
     }
+    // A machine can only get a firewall that exists. Other resources change after the machines, so
+    // that a port which moves from the network to a firewall stays open.
+    plan.steps.sort_by_key(|step| match &step.action {
+        Action::CreateResource {
+            instance,
+            changes: false,
+            ..
+        } => !instance.kind.ends_with(".Firewall"),
+        _ => true,
+    });
     plan
 }
 
@@ -453,7 +463,7 @@ pub fn has_new_settings(committed: &Spec, spec: &Spec, address: &Address) -> boo
     let machines = committed.machine_of(address).zip(spec.machine_of(address));
     machines.is_some_and(|(before, after)| {
         kit_model::changes_in_place(before, after)
-            .any(|field| ["labels", "tags", "cpus", "memory"].contains(&field))
+            .any(|field| ["labels", "tags", "cpus", "memory", "firewalls"].contains(&field))
     })
 }
 

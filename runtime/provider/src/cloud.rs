@@ -465,6 +465,8 @@ pub struct Launch<'a> {
     pub fields: &'a Properties,
     /// The resource in its field `network`.
     pub network: &'a CloudResource,
+    /// All declared resources of the cluster, for the references in its other fields.
+    pub resources: &'a [(OwnershipTags, CloudResource)],
     /// Its private IP address, which is in that network.
     pub ip: IpAddr,
     /// The volume of its member.

@@ -37,4 +37,6 @@ pub use operator::{
 };
 pub use registry::Registry;
 pub use revision::{Revision, damaged};
-pub use ssh_rules::{lockout_warning, opens_ssh, own_ssh_port, ssh_port, ssh_rules, ssh_sources};
+pub use ssh_rules::{
+    lockout_warning, needs_jump_host, opens_ssh, own_ssh_port, ssh_port, ssh_rules, ssh_sources,
+};

@@ -8,7 +8,7 @@ use kit_graph::{Properties, Value};
 use kit_model::{Address, ResourceSpec, Setting, Spec};
 
 /// Fields of a machine that refer to its firewalls.
-const FIREWALL_FIELDS: [&str; 2] = ["network", "security_groups"];
+const FIREWALL_FIELDS: [&str; 3] = ["network", "firewalls", "security_groups"];
 
 /// Returns the field `ssh_port` of a machine, if it is set.
 #[must_use]
@@ -40,7 +40,12 @@ pub fn ssh_rules(resource: &ResourceSpec, port: u16) -> impl Iterator<Item = &Va
 #[must_use]
 pub fn opens_ssh(spec: &Spec, setting: &Setting) -> bool {
     let mut ports = spec.managers().iter().map(|it| ssh_port(spec, it));
-    ports.any(|port| setting.opens(port))
+    ports.any(|port| match setting {
+        Setting::Firewall(address) => spec
+            .resource(address)
+            .is_some_and(|firewall| ssh_rules(firewall, port).next().is_some()),
+        _ => setting.opens(port),
+    })
 }
 
 /// True if a rule has the TCP port `port`, alone or in its range up to `to_port`.
@@ -84,6 +89,13 @@ pub fn lockout_warning(before: &Spec, after: &Spec) -> Option<String> {
 #[must_use]
 pub fn ssh_sources(spec: &Spec, address: &Address) -> Vec<IpNet> {
     sources(spec, &firewalls_of(spec, address), ssh_port(spec, address))
+}
+
+/// True if the file opens SSH on a manager, and not on this member or slot.
+#[must_use]
+pub fn needs_jump_host(spec: &Spec, address: &Address) -> bool {
+    let is_open = |address| !ssh_sources(spec, address).is_empty();
+    !is_open(address) && spec.managers().iter().any(is_open)
 }
 
 /// Returns the resources in the [`FIREWALL_FIELDS`] of a member or slot.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kit_model::{Difference, Setting};
+use kit_model::{Difference, Setting, Spec};
 use kit_operator::Route;
-use kit_provider::{Revision, opens_ssh};
+use kit_provider::{Revision, opens_ssh, ssh_port, ssh_sources};
 use serde_json::json;
 
 use super::Apply;
@@ -15,6 +15,22 @@ use crate::{Console, Failure};
 
 /// Number of logins after the change, and their interval. A cloud applies rules within seconds.
 const LOGINS: (u32, Duration) = (5, Duration::from_secs(2));
+
+/// Returns a difference, or the SSH rules of the firewall that it adds to a machine.
+fn as_rules(difference: &Difference, spec: &Spec) -> Vec<Difference> {
+    let is_firewall = matches!(difference.setting, Setting::Firewall(_));
+    if !(is_firewall && difference.is_missing && opens_ssh(spec, &difference.setting)) {
+        return vec![difference.clone()];
+    }
+    let address = &difference.address;
+    let rules = ssh_sources(spec, address)
+        .into_iter()
+        .map(|from| Setting::Rule {
+            ports: format!("{}/tcp", ssh_port(spec, address)),
+            from: from.to_string(),
+        });
+    Difference::between(address, rules, [])
+}
 
 /// True if a change may come only from the default of a parameter that was committed with a value.
 fn may_undo_a_commit(
@@ -60,13 +76,16 @@ impl Apply {
             return Ok(false);
         }
         if compiled.committed_revision().is_none()
-            && let Some(difference) = differences.iter().find(|difference| {
-                may_undo_a_commit(
-                    difference,
-                    &compiled.parameters,
-                    opens_ssh(&spec, &difference.setting),
-                )
-            })
+            && let Some(difference) = differences
+                .iter()
+                .flat_map(|difference| as_rules(difference, &spec))
+                .find(|difference| {
+                    may_undo_a_commit(
+                        difference,
+                        &compiled.parameters,
+                        opens_ssh(&spec, &difference.setting),
+                    )
+                })
         {
             write_line(&format!(
                 "No manager answers, so the committed parameters are unknown here, and Kit does not {difference}. Give the file's parameters with --set."
@@ -126,7 +145,7 @@ mod tests {
         let may_undo_a_commit = |change: &Difference, parameters: &[ParameterSource]| {
             may_undo_a_commit(change, parameters, change.setting.opens(22))
         };
-        // The new file closes a range with the SSH port, whatever the parameters are.
+        // The new file closes a range with the SSH port. No default causes that.
         assert!(!may_undo_a_commit(
             &rule("20-30/tcp", false),
             &admins(ValueFrom::Default)

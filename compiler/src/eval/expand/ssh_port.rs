@@ -28,6 +28,11 @@ impl Evaluator<'_> {
         if opens(program, &of_network, port)? {
             return None;
         }
+        for firewall in items(field("firewalls")?)? {
+            if opens(program, &self.allow_of(firewall)?, port)? {
+                return None;
+            }
+        }
         Some(Value::new(Data::Int(port), origin))
     }
 

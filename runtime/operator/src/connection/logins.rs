@@ -8,13 +8,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
 
-use futures_util::future::join_all;
-use itertools::Itertools as _;
-use kit_model::{Address, Inventory, Machine, MachineLogin, MachineState, ProviderError};
+use futures_util::future::{FutureExt as _, join_all};
+use itertools::{Itertools as _, chain};
+use kit_model::{Address, Inventory, Machine, MachineLogin, MachineState, ProviderError, Spec};
 use kit_provider::AccessError;
 use kit_system::console::ConsoleLog;
 use kit_system::process::ProcessError;
-use kit_system::ssh::{InvalidLogin, PinnedKey, SshLogin, SshSettings, working_login};
+use kit_system::ssh::{
+    InvalidLogin, PinnedKey, SshLogin, SshSettings, first_success, working_login,
+};
 use kit_system::{PathError, atomic_file, file_name, private_directory};
 use thiserror::Error;
 
@@ -68,7 +70,25 @@ impl Operator {
     pub(super) async fn member_login(&self, member: &Address) -> Result<SshLogin, AccessError> {
         let inventory = self.inventory().await.map_err(AccessError::other)?;
         let machine = inventory.running_machine_of(member).ok_or(NOT_CONNECTED)?;
-        self.working_login(&inventory, machine).await
+        let logins = self.logins(&inventory, machine).await;
+        let logins = logins.map_err(AccessError::other)?;
+        // Its firewall may be closed, unlike that of the manager in use.
+        let private_ip = machine.ip.map(|ip| ip.to_string());
+        let private = logins
+            .iter()
+            .find(|login| Some(login.host()) == private_ip.as_deref());
+        let jump = private.cloned().zip(self.found_login());
+        let through_manager = jump.map(|(private, manager)| {
+            async move {
+                manager.add_to_known_hosts().await;
+                working_login(vec![private.through(&manager)]).await
+            }
+            .boxed()
+        });
+        let attempts = Vec::from_iter(chain([working_login(logins).boxed()], through_manager));
+        first_success(attempts)
+            .await
+            .map_err(|mut errors| errors.swap_remove(0).into())
     }
 
     /// Returns the logins to a machine, the best first: its instance ID or private address if the
@@ -190,8 +210,14 @@ impl Operator {
     }
 
     /// Returns the login to a machine of a cloud, by the same kind of address as that of the
-    /// manager in use. None if the provider does not show its host key.
-    pub async fn login_to(&self, inventory: &Inventory, machine: &Machine) -> Option<SshLogin> {
+    /// manager in use. That manager is the jump host if the firewalls of `spec` close the machine's
+    /// public address. None if the provider does not show its host key.
+    pub async fn login_to(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+        spec: Option<&Spec>,
+    ) -> Option<SshLogin> {
         let logins = self.logins(inventory, machine).await.ok()?;
         let Some(manager) = self.found_login() else {
             // If none works, ssh shows the error of the best one, or asks for a passphrase.
@@ -216,7 +242,11 @@ impl Operator {
                 .find(|login| is_private(login) == kind)
                 .cloned()
         };
-        if let Some(login) = with_address(is_private(&manager)) {
+        let is_closed = is_private(&manager) == Some(false)
+            && spec.is_some_and(|spec| {
+                kit_provider::needs_jump_host(spec, &machine.ownership.address)
+            });
+        if let Some(login) = with_address(is_private(&manager)).filter(|_| !is_closed) {
             return Some(login);
         }
         manager.add_to_known_hosts().await;

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kit_model::{Action, Difference, ErrorClass, GroupSpec, ResourceSpec, Spec, VolumeSpec};
+use kit_model::{
+    Action, Difference, ErrorClass, GroupSpec, ResourceSpec, Setting, Spec, VolumeSpec,
+};
 use kit_system::{OperatorError, codes};
 use tokio::time::sleep;
 
@@ -57,7 +59,8 @@ impl Operator {
             .with_help("nothing was changed; run the same command again"))
     }
 
-    /// Returns the differences of the firewalls for which `spec` opens SSH to new addresses.
+    /// Returns the differences of the firewalls and machines for which `spec` opens SSH to new
+    /// addresses.
     pub async fn closed_firewalls(&self, spec: &Spec) -> Vec<Difference> {
         let all = self.differences(spec).await.unwrap_or_default();
         let is_closed = |own: &&Difference| {
@@ -82,9 +85,11 @@ impl Operator {
     ) -> Result<()> {
         let mut spec = spec.clone();
         spec.resources.retain(|resource| {
-            differences
-                .iter()
-                .any(|difference| difference.address == resource.address)
+            // A machine may lack a firewall that does not exist yet.
+            let firewall = Setting::Firewall(resource.address.clone());
+            differences.iter().any(|difference| {
+                difference.address == resource.address || difference.setting == firewall
+            })
         });
         self.update_resources(&spec, &spec, differences, progress)
             .await

@@ -8,8 +8,8 @@ use kit_model::{
 };
 use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::{
-    Cloud, CloudMachine, CloudResource, CloudResult, CloudVolume, Launch, NewObject, NewVolume,
-    Object, Power, Scope, parse_fields,
+    Cloud, CloudError, CloudMachine, CloudResource, CloudResult, CloudVolume, Launch, NewObject,
+    NewVolume, Object, Power, Scope, parse_fields,
 };
 use kit_system::{OperatorError, ResultExt as _, codes};
 use serde_json::json;
@@ -20,6 +20,8 @@ use crate::client::{Labelled, number_of, server_target};
 use crate::servers::{MAX_USER_DATA_BYTES, Server};
 
 pub(crate) const LOAD_BALANCER: &str = "hetzner.LoadBalancer";
+const FIREWALL: &str = "hetzner.Firewall";
+const NETWORK: &str = "hetzner.Network";
 
 fn claim_name(cluster: &str) -> String {
     format!("kit-{cluster}")
@@ -74,14 +76,15 @@ impl Cloud for Project {
     }
 
     async fn resources(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudResource>> {
-        let (networks, load_balancers) =
-            tokio::try_join!(self.list_networks(uid), self.list_load_balancers(uid))?;
-        Ok([networks, load_balancers].concat())
+        let (firewalls, load_balancers) =
+            tokio::try_join!(self.list_firewalls(uid), self.list_load_balancers(uid))?;
+        Ok([firewalls, load_balancers].concat())
     }
 
     async fn create_resource(&self, new: &NewObject, resource: &Instance) -> CloudResult {
         match resource.kind.as_str() {
             LOAD_BALANCER => self.create_load_balancer(new, resource).await,
+            FIREWALL => self.create_firewall(new, resource).await,
             _ => self.create_network(new, resource).await,
         }
     }
@@ -92,12 +95,19 @@ impl Cloud for Project {
         new: &NewObject,
         resource: &Instance,
     ) -> CloudResult {
-        match existing.load_balancer {
-            Some(_) => {
-                self.change_load_balancer(existing.name.as_str(), new, resource)
-                    .await
+        let path = existing.name.as_str();
+        match (
+            resource.kind.as_str(),
+            &existing.load_balancer,
+            existing.subnet,
+        ) {
+            (LOAD_BALANCER, Some(_), _) => self.change_load_balancer(path, new, resource).await,
+            (NETWORK, _, Some(_)) => self.change_network(existing, new, resource).await,
+            (FIREWALL, None, None) => self.change_firewall(path, new, resource).await,
+            _ => {
+                let why = "a former resource of another type has this name; choose another name";
+                Err(CloudError::conflict("AlreadyExists", why))
             }
-            None => self.change_firewall(existing, new, resource).await,
         }
     }
 
@@ -154,9 +164,10 @@ impl Cloud for Project {
     async fn change_machine(
         &self,
         machine: &CloudMachine,
-        _fields: &Properties,
+        fields: &Properties,
         changes: &LabelChanges,
     ) -> CloudResult {
+        self.set_firewalls(machine, fields).await?;
         // The request replaces all labels.
         let mut labels = labels::as_listed(&machine.labels);
         for (name, value) in changes {
@@ -180,7 +191,7 @@ impl Cloud for Project {
         machines: &[(Address, CloudMachine)],
     ) -> CloudResult<Vec<Difference>> {
         let (firewalls, load_balancers) = tokio::try_join!(
-            self.compare_firewalls(uid, spec),
+            self.compare_firewalls(uid, spec, machines),
             self.compare_load_balancers(uid, spec)
         )?;
         let labels = machines
@@ -257,6 +268,7 @@ impl Cloud for Project {
     async fn check_resource(&self, resource: &ResourceSpec, spec: &Spec) -> CloudResult {
         match parse_network(&resource.instance) {
             Some(network) => self.existing_network(&network).await.map(drop),
+            None if resource.instance.kind == FIREWALL => Ok(()),
             None => self.check_load_balancer(resource, spec).await,
         }
     }

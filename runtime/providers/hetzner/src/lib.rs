@@ -10,6 +10,7 @@ mod checks;
 mod client;
 mod cloud;
 mod errors;
+mod firewalls;
 mod load_balancers;
 mod metadata;
 mod networks;

@@ -229,7 +229,7 @@ impl Project {
         resource: &Instance,
     ) -> CloudResult {
         let (fields, uid): (Fields, _) = (parse_fields(&resource.properties)?, &new.ownership.uid);
-        let networks = self.list_networks(uid).await?;
+        let networks = self.list_firewalls(uid).await?;
         let network = networks.iter().find(|network| {
             let address = labels::address_in(&network.labels, uid);
             address.is_some_and(|it| fields.network == Value::Ref(it.to_string()))

@@ -3,28 +3,25 @@
 //! The firewall has the labels of a `hetzner.Network`, because Kit does not change an existing
 //! network. It is created last and deleted last, so a listed one has its network.
 
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::Ipv4Net;
 use kit_graph::Instance;
-use kit_model::{Address, ClusterUid, Difference, OwnershipTags, Setting, Spec};
+use kit_model::{ClusterUid, OwnershipTags};
 use kit_provider::labels::{self, Labels};
 use kit_provider::{
-    Cloud as _, CloudError, CloudMachine, CloudResource, CloudResult, NewObject, Scope,
-    parse_fields,
+    Cloud as _, CloudError, CloudResource, CloudResult, NewObject, Scope, parse_fields,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::Project;
-use crate::client::{Labelled, Named, number_of, server_target};
+use crate::client::{Named, server_target};
+use crate::firewalls::{Firewall, Rule, rules};
 
 /// Label of a firewall with the ID of its network.
-const NETWORK: &str = "kit.network";
+pub(crate) const NETWORK: &str = "kit.network";
 
 /// Label of a firewall with the addresses for machines. It has `-` in place of `/`.
-const SUBNET: &str = "kit.subnet";
-
-/// Start of the name of a listed network: the path of its firewall in the API.
-const FIREWALLS: &str = "firewalls/";
+pub(crate) const SUBNET: &str = "kit.subnet";
 
 /// Fields of a `hetzner.Network`.
 #[derive(Deserialize)]
@@ -32,15 +29,7 @@ pub(crate) struct Fields {
     cidr: Ipv4Net,
     subnet: Ipv4Net,
     existing: Option<String>,
-    pub(crate) allow: Vec<Rule>,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct Rule {
-    pub(crate) port: u16,
-    pub(crate) to_port: Option<u16>,
-    pub(crate) from: IpNet,
-    pub(crate) protocol: String,
+    allow: Vec<Rule>,
 }
 
 #[derive(Default, Deserialize)]
@@ -64,85 +53,7 @@ struct Subnet {
     network_zone: String,
 }
 
-#[derive(Deserialize)]
-struct Firewall {
-    labels: Labels,
-    rules: Vec<FirewallRule>,
-    applied_to: Vec<Target>,
-}
-
-/// What a firewall applies to. A label selector has no `server`.
-#[derive(Deserialize)]
-struct Target {
-    server: Option<Named>,
-}
-
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct FirewallRule {
-    direction: String,
-    protocol: String,
-    port: Option<String>,
-    source_ips: Vec<IpNet>,
-    #[serde(skip_serializing)]
-    destination_ips: Vec<IpNet>,
-}
-
-impl Firewall {
-    /// Returns the cluster's servers in its network to which it does not apply.
-    fn lacks(
-        &self,
-        uid: &ClusterUid,
-        servers: &[CloudMachine],
-    ) -> impl Iterator<Item = (Address, u64)> {
-        servers.iter().filter_map(|server| {
-            let id = number_of(server.id.as_str()).ok()?;
-            let is_outside = server.networks.contains(self.labels.get(NETWORK)?)
-                && !self
-                    .applied_to
-                    .iter()
-                    .any(|target| target.server.as_ref().is_some_and(|it| it.id == id));
-            Some((
-                labels::address_in(&server.labels, uid).filter(|_| is_outside)?,
-                id,
-            ))
-        })
-    }
-}
-
-impl FirewallRule {
-    fn settings(&self) -> Vec<Setting> {
-        let ports = match &self.port {
-            Some(port) => format!("{port}/{}", self.protocol),
-            None => self.protocol.clone(),
-        };
-        let incoming = self.source_ips.iter().map(|from| Setting::Rule {
-            ports: ports.clone(),
-            from: from.to_string(),
-        });
-        let outgoing = self
-            .destination_ips
-            .iter()
-            .map(|to| Setting::Other(format!("the outgoing rule {ports} to {to}")));
-        incoming.chain(outgoing).collect()
-    }
-}
-
 impl Fields {
-    fn rules(&self) -> Vec<FirewallRule> {
-        let rule = |rule: &Rule| FirewallRule {
-            direction: "in".to_owned(),
-            protocol: rule.protocol.clone(),
-            port: Some(match rule.to_port {
-                Some(last) if last != rule.port => format!("{}-{last}", rule.port),
-                _ => rule.port.to_string(),
-            }),
-            source_ips: vec![rule.from],
-            destination_ips: Vec::new(),
-        };
-        self.allow.iter().map(rule).collect()
-    }
-
     fn labels(&self, new: &NewObject, network: u64) -> Labels {
         let mut labels = new.labels.clone();
         labels.insert(NETWORK.to_owned(), network.to_string());
@@ -151,58 +62,7 @@ impl Fields {
     }
 }
 
-/// Returns the ID of a network's firewall.
-pub(crate) fn firewall_of(network: &CloudResource) -> CloudResult<u64> {
-    number_of(network.name.as_str().trim_start_matches(FIREWALLS))
-}
-
 impl Project {
-    pub(crate) async fn list_networks(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudResource>> {
-        let firewalls: Vec<Labelled> = self.api.list_own("firewalls", uid).await?;
-        let network = |Labelled { id, labels, .. }| {
-            Some(CloudResource {
-                name: format!("{FIREWALLS}{id}").as_str().into(),
-                id: labels.get(NETWORK)?.clone(),
-                subnet: Some(labels.get(SUBNET)?.replace('-', "/").parse().ok()?),
-                load_balancer: None,
-                labels,
-                is_ready: true,
-            })
-        };
-        Ok(firewalls.into_iter().filter_map(network).collect())
-    }
-
-    /// Compares the rules of the firewalls with `spec`, and finds servers outside of their firewall.
-    pub(crate) async fn compare_firewalls(
-        &self,
-        uid: &ClusterUid,
-        spec: &Spec,
-    ) -> CloudResult<Vec<Difference>> {
-        // A server that is created in between must not seem to be outside.
-        let servers = self.machines(Scope::All).await?;
-        let mut differences = Vec::new();
-        for firewall in self.api.list_own::<Firewall>("firewalls", uid).await? {
-            let address = labels::address_in(&firewall.labels, uid);
-            let Some(resource) = address.and_then(|address| spec.resource(&address)) else {
-                continue;
-            };
-            let rules = parse_fields::<Fields>(&resource.instance.properties)?.rules();
-            let attachments = firewall.lacks(uid, &servers).map(|(member, id)| {
-                Setting::Other(format!("the firewall on server {id} of {member}"))
-            });
-            let wanted = rules
-                .iter()
-                .flat_map(FirewallRule::settings)
-                .chain(attachments);
-            differences.extend(Difference::between(
-                &resource.address,
-                wanted,
-                firewall.rules.iter().flat_map(FirewallRule::settings),
-            ));
-        }
-        Ok(differences)
-    }
-
     /// Returns the network in the field `existing`, if that is set.
     pub(crate) async fn existing_network(&self, fields: &Fields) -> CloudResult<Option<Network>> {
         let Some(name) = &fields.existing else {
@@ -243,7 +103,7 @@ impl Project {
         let servers = servers.iter().filter(|it| network.servers.contains(&it.id));
         let targets = servers.map(|it| server_target(it.id));
         let firewall = json!({
-            "name": new.name, "labels": fields.labels(new, network.id), "rules": fields.rules(),
+            "name": new.name, "labels": fields.labels(new, network.id), "rules": rules(&fields.allow),
             "apply_to": Vec::from_iter(targets),
         });
         self.api.post("firewalls", firewall).await
@@ -277,7 +137,7 @@ impl Project {
         })
     }
 
-    pub(crate) async fn change_firewall(
+    pub(crate) async fn change_network(
         &self,
         listed: &CloudResource,
         new: &NewObject,
@@ -298,7 +158,7 @@ impl Project {
         }
         let path = format!("{}/actions/set_rules", listed.name);
         self.api
-            .post(&path, json!({ "rules": fields.rules() }))
+            .post(&path, json!({ "rules": rules(&fields.allow) }))
             .await?;
         let servers = self.machines(Scope::All).await?;
         let firewall: Firewall = self.api.get(listed.name.as_str()).await?;

@@ -17,8 +17,7 @@ use serde_json::{Value, json};
 
 use crate::Project;
 use crate::client::{Named, number_of, parse_time};
-
-use crate::networks::firewall_of;
+use crate::firewalls::firewalls_for;
 
 pub(crate) const MAX_USER_DATA_BYTES: usize = 32 << 10;
 
@@ -210,10 +209,13 @@ impl Project {
                 .as_ref()
                 .is_none_or(|names| names.contains(key))
         });
+        let firewalls = firewalls_for(launch)?
+            .into_iter()
+            .map(|id| json!({ "firewall": id }));
         let mut server = json!({
             "name": launch.object.name, "labels": labels, "image": fields.image, "ssh_keys": keys,
             "start_after_create": false, "user_data": launch.user_data(MAX_USER_DATA_BYTES)?,
-            "firewalls": [{ "firewall": firewall_of(launch.network)? }],
+            "firewalls": Vec::from_iter(firewalls),
         });
         if launch.boot.manager
             && let Some(group) = self.placement_group(&self.cluster).await?

@@ -459,3 +459,38 @@ async fn managers_need_a_token_that_can_write() {
         Err("unauthorized".to_owned())
     );
 }
+
+#[tokio::test]
+#[ignore = "needs the lab's API of Hetzner"]
+async fn server_with_five_firewalls_exchanges_one_in_place() {
+    let mut world = World::new().await;
+    for name in ["a", "b", "c", "d", "e"] {
+        let outcome = world.change(name, "Firewall", json!({ "allow": [] })).await;
+        assert_eq!(outcome, Outcome::Done);
+    }
+    let references = |names: [&str; 4]| json!(names.map(|name| json!({ "$ref": name })));
+    let unused = |world: &World| {
+        let path = format!("api/firewalls?label_selector=kit.uid%3D{}", world.uid());
+        let listed = world.ask("GET", &path, &json!({}));
+        let all = listed["firewalls"].as_array().expect("a list").iter();
+        let unused = all.filter(|it| it["applied_to"] == json!([]));
+        Vec::from_iter(unused.map(|it| it["labels"]["kit.address"].clone()))
+    };
+    world.machine["firewalls"] = references(["a", "b", "c", "d"]);
+    promises::new_machine_runs_with_its_tags(&world).await;
+    assert_eq!(unused(&world), ["e"]);
+
+    world.machine["firewalls"] = references(["b", "c", "d", "e"]);
+    let change = Action::ChangeMachines {
+        machines: vec![world.list().await.machines[0].id.clone()],
+        change: Arc::new(kit_model::MachineChange {
+            machine: world.machine(),
+            removed_labels: Default::default(),
+            content: None,
+        }),
+    };
+    for _ in 0..2 {
+        assert_eq!(world.send(change.clone()).await, Outcome::Done);
+    }
+    assert_eq!(unused(&world), ["a"]);
+}
