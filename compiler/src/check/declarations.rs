@@ -273,5 +273,6 @@ fn role_variables(program: &Program) -> [Ty; ROLE_VARIABLES.len()] {
         Ty::Bool,
         Ty::Str,
         Ty::optional(Ty::Int),
+        Ty::Int,
     ]
 }

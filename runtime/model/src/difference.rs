@@ -15,6 +15,8 @@ pub enum Setting {
     /// A declared firewall on a machine.
     #[display("the firewall {_0}")]
     Firewall(Address),
+    /// A noun phrase for what a running machine cannot get, such as `the placement group web`.
+    AtCreation(String),
     /// A noun phrase, such as `the type lb11`.
     Other(String),
 }
@@ -45,6 +47,12 @@ pub struct Difference {
 }
 
 impl Difference {
+    /// True if only a new machine corrects it, which `kitc apply` does not order.
+    #[must_use]
+    pub const fn needs_replacement(&self) -> bool {
+        matches!(self.setting, Setting::AtCreation(_))
+    }
+
     /// Compares the settings in the file with those at the provider.
     pub fn between(
         address: &Address,

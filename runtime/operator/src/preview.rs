@@ -131,7 +131,15 @@ impl DryRun {
     }
 
     /// Adds the correction of each difference to the change of its resource or machine.
-    fn add_differences(&mut self, differences: Vec<Difference>) {
+    fn add_differences(&mut self, mut differences: Vec<Difference>) {
+        for Difference {
+            address, setting, ..
+        } in differences.extract_if(.., |it| it.needs_replacement())
+        {
+            self.warnings.push(format!(
+                "{address} lacks {setting}, which only a new machine gets: `kitc replace {address}`"
+            ));
+        }
         for difference in &differences {
             match self
                 .changes

@@ -315,7 +315,12 @@ impl Operator {
                 true => format!("lacks {setting}"),
                 false => format!("has {setting}, unlike the committed file"),
             };
-            let command = Some("kitc apply FILE".to_owned());
+            let command = Some(match setting {
+                kit_model::Setting::AtCreation(_) => {
+                    format!("kitc replace {}", address.current(&spec.moves))
+                }
+                _ => "kitc apply FILE".to_owned(),
+            });
             report.conditions.push(ConditionReport {
                 address: Some(address),
                 ..ConditionReport::urgent(codes::DRIFT, message, command)

@@ -423,12 +423,37 @@ impl<'a> Evaluator<'a> {
             ("closed_ssh_port", _) => self
                 .closed_ssh_port(def)
                 .unwrap_or(Value::new(Data::None, origin)),
+            ("largest_placement_group", _) => self
+                .largest_placement_group(def)
+                .unwrap_or(Value::new(Data::Int(0), origin)),
             ("has_range", _) => self.has_range(def),
             ("machine_kind", _) if let Some(config) = self.machine_config(def) => {
                 Value::new(Data::Str(program.path_of(config.def).into()), origin)
             }
             _ => Value::error(origin),
         }
+    }
+
+    /// The largest number of a group's machines with the same `placement_group`. The origin is that
+    /// field. `None` if no machine is known to have one.
+    fn largest_placement_group(&mut self, def: DefRef) -> Option<Value> {
+        let config = self.machine_config(def)?;
+        let position = self.program.field_position(config.def, "placement_group")?;
+        let common = config.fields.get(position)?;
+        if self.count_field(def).is_some() {
+            let count = Value::new(self.group_count(def).data, common.origin);
+            return matches!(common.data, Data::Str(_)).then_some(count);
+        }
+        let mut sizes = std::collections::BTreeMap::new();
+        for index in (0..).take(self.population(def).ok()?.entries.len()) {
+            let member = self.member_value(def, index)?;
+            let field = member.override_at(position).unwrap_or(common);
+            if let Data::Str(name) = &field.data {
+                sizes.entry(Rc::clone(name)).or_insert((0, field.origin)).0 += 1;
+            }
+        }
+        let (size, origin) = sizes.into_values().max_by_key(|(size, _)| *size)?;
+        Some(Value::new(Data::Int(size), origin))
     }
 
     /// The record of the first machine of a group, for the rules of roles. It is unknown for a group

@@ -46,8 +46,11 @@ impl Operator {
         if changed.is_empty() {
             return Ok(());
         }
-        let is_new =
-            |found: &Difference| !planned.contains(found) && changed.contains(&found.address);
+        let is_new = |found: &Difference| {
+            !found.needs_replacement()
+                && !planned.contains(found)
+                && changed.contains(&found.address)
+        };
         let Some(new) = self.differences(spec).await?.into_iter().find(is_new) else {
             return Ok(());
         };

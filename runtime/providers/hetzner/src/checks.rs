@@ -12,12 +12,10 @@ use serde_json::json;
 
 use crate::catalog::ServerType;
 use crate::client::{Client, Named, Token};
+use crate::placement_groups::MAX_SPREAD;
 use crate::servers::Fields;
 use crate::volumes::Misplaced;
 use crate::{Project, networks};
-
-/// Maximum number of servers in a spread placement group.
-const MAX_MANAGERS: usize = 10;
 
 /// Maximum number of servers in a network.
 const MAX_SERVERS: usize = 100;
@@ -25,8 +23,18 @@ const MAX_SERVERS: usize = 100;
 /// Reason why a machine does not fit the others, or the project.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Misfit {
-    #[error("the managers' placement group has room for {MAX_MANAGERS} servers")]
+    #[error("the managers' placement group has room for {MAX_SPREAD} servers")]
     TooManyManagers,
+    #[error(
+        "the placement group {name} has room for {MAX_SPREAD} servers, and would have {servers}, \
+         and {successors} more during an update. Divide them between several names, or lower \
+         `update.max_surge`, or for members `update.max_unavailable`"
+    )]
+    PlacementGroupFull {
+        name: String,
+        servers: usize,
+        successors: usize,
+    },
     #[error("a network has room for {MAX_SERVERS} servers")]
     NetworkFull,
     #[error("{owner} has the primary IP {name}, too")]
@@ -158,7 +166,7 @@ impl Project {
     /// Finds a machine that does not fit the others. One without the field `kitc` gets that of any
     /// manager, also of one that an update is about to replace.
     pub(crate) async fn find_misfit(&self, spec: &Spec) -> CloudResult<Option<(Address, Misfit)>> {
-        if let Some(address) = spec.managers().get(MAX_MANAGERS) {
+        if let Some(address) = spec.managers().get(MAX_SPREAD) {
             return Ok(Some((address.clone(), Misfit::TooManyManagers)));
         }
         let machines: Vec<(Address, Fields)> = machines_of(spec)?;

@@ -17,6 +17,7 @@ use serde_json::json;
 use crate::Project;
 use crate::checks::parse_network;
 use crate::client::{Labelled, number_of, server_target};
+use crate::placement_groups::find_overfull;
 use crate::servers::{MAX_USER_DATA_BYTES, Server};
 
 pub(crate) const LOAD_BALANCER: &str = "hetzner.LoadBalancer";
@@ -45,6 +46,7 @@ impl Project {
     async fn delete_claim(&self, cluster: &str, uid: &ClusterUid) -> CloudResult {
         // An interrupted creation may have left a network without a firewall.
         self.delete_networks(uid, None).await?;
+        self.delete_placement_groups(uid).await?;
         match self.placement_group(cluster).await? {
             Some(group) if group.labels.get(labels::UID) == Some(&uid.to_string()) => {
                 let path = format!("placement_groups/{}", group.id);
@@ -190,14 +192,15 @@ impl Cloud for Project {
         spec: &Spec,
         machines: &[(Address, CloudMachine)],
     ) -> CloudResult<Vec<Difference>> {
-        let (firewalls, load_balancers) = tokio::try_join!(
+        let (placement, firewalls, load_balancers) = tokio::try_join!(
+            self.compare_placement(uid, spec, machines),
             self.compare_firewalls(uid, spec, machines),
             self.compare_load_balancers(uid, spec)
         )?;
         let labels = machines
             .iter()
             .flat_map(|(address, machine)| labels::differences(spec, address, &machine.labels));
-        Ok([firewalls, load_balancers, labels.collect()].concat())
+        Ok([firewalls, load_balancers, labels.collect(), placement].concat())
     }
 
     async fn prepare(&self, spec: &Spec, step: StepLog<'_>) -> Result<(), OperatorError> {
@@ -221,6 +224,7 @@ impl Cloud for Project {
                 if let Some(uid) = resource.subnet.and(resource.labels.get(labels::UID)) {
                     self.delete_networks(&uid.as_str().into(), Some(&resource.id))
                         .await?;
+                    self.delete_placement_groups(&uid.as_str().into()).await?;
                 }
                 self.api.delete(resource.name.as_str()).await
             }
@@ -262,6 +266,8 @@ impl Cloud for Project {
             [] => None,
             _ => self.find_misfit(spec).await?,
         };
+        // A larger maximum of a range creates no machine yet.
+        let misfit = misfit.or_else(|| find_overfull(spec));
         Ok(misfit.map(|(address, why)| (address, why.to_string())))
     }
 

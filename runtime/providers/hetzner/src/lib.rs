@@ -14,6 +14,7 @@ mod firewalls;
 mod load_balancers;
 mod metadata;
 mod networks;
+mod placement_groups;
 mod prices;
 mod servers;
 mod volumes;

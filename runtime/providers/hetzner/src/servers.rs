@@ -35,6 +35,7 @@ pub(crate) struct Fields {
     pub(crate) kind: String,
     or_types: Vec<String>,
     location: Option<String>,
+    placement_group: Option<String>,
     pub(crate) ssh_keys: Option<Vec<String>>,
     pub(crate) primary_ip: Option<String>,
     pub(crate) kitc: Option<Value>,
@@ -221,6 +222,9 @@ impl Project {
             && let Some(group) = self.placement_group(&self.cluster).await?
         {
             server["placement_group"] = group.id.into();
+        } else if let Some(name) = &fields.placement_group {
+            let uid = &launch.object.ownership.uid;
+            server["placement_group"] = self.ensure_placement_group(uid, name).await?.into();
         }
         // The former server of its member may still have that address.
         if fields.primary_ip.is_some() {

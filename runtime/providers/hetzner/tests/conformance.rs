@@ -494,3 +494,13 @@ async fn server_with_five_firewalls_exchanges_one_in_place() {
     }
     assert_eq!(unused(&world), ["a"]);
 }
+
+#[tokio::test]
+#[ignore = "needs the lab's API of Hetzner"]
+async fn first_server_creates_its_placement_group() {
+    let mut world = World::new().await;
+    world.machine["placement_group"] = "web".into();
+    promises::new_machine_runs_with_its_tags(&world).await;
+    let servers = json!([world.own("servers")["id"]]);
+    assert_eq!(world.own("placement_groups")["servers"], servers);
+}

@@ -224,6 +224,12 @@ def power_on(server, _body):
     return server.change_power("start_server", server.owner.power_on, status, "running")
 
 
+@action_route("server", "remove_from_placement_group")
+def remove_from_placement_group(server, _body):
+    server.placement_group = None
+    return Action(server.project, "remove_from_placement_group", [server])
+
+
 @action_route("server", "poweroff")
 def power_off(server, _body):
     return server.change_power("stop_server", server.owner.power_off, "off" if server.status == "off" else "stopping", "off")
