@@ -532,6 +532,7 @@ impl Apply {
             operator
                 .update_resources(spec, spec, &change.planned.differences, progress)
                 .await?;
+            operator.update_swarm_options(spec, spec, progress).await?;
             if !change.consent.is_empty() {
                 operator.order(&Order::Continue, &change.consent).await?;
             }

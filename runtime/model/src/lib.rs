@@ -45,6 +45,7 @@ mod slots;
 mod spec;
 mod store;
 mod swarm;
+mod swarm_options;
 mod text;
 mod ticket;
 mod time;
@@ -120,6 +121,7 @@ pub use swarm::{
     Availability, Claim, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeRole, NodeState,
     OverlayNetwork, Reachability, SwarmView,
 };
+pub use swarm_options::{DOCKER_HEARTBEAT, OptionChange, SwarmOptions};
 pub use ticket::{
     CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey,
 };

@@ -25,8 +25,8 @@ const MAX_NODE_ID_CHARS: usize = 32;
 /// Number of members that a message names at each end of the paths.
 const MAX_NAMED: usize = 3;
 
-/// Settings that are fixed when a Swarm is initialized, other than its address pool. A file without
-/// one gets Docker's default, or accepts that of a Swarm that exists.
+/// Settings of `docker swarm init`, other than the address pool. A file without one gets Docker's
+/// default, or accepts that of a Swarm that exists.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SwarmSettings {
     /// UDP port of overlay networks.
@@ -35,6 +35,8 @@ pub struct SwarmSettings {
     pub overlay_prefix: Option<u16>,
     /// MTU of the network `ingress`. `None` for that of the first manager's interface.
     pub ingress_mtu: Option<u16>,
+    /// The only ones that can change later.
+    pub options: crate::SwarmOptions,
 }
 
 /// Setting that a Swarm has with another value than a file.
@@ -61,7 +63,7 @@ impl SwarmSettings {
         Self {
             data_path_port: number(data_path_port),
             overlay_prefix: number(subnet_size),
-            ingress_mtu: None,
+            ..Self::default()
         }
     }
 

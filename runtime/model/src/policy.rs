@@ -32,7 +32,8 @@ pub struct Policy {
     /// Time after a change of the leader in which node states are not reliable.
     pub after_election: Duration,
     /// Time that a voter must be healthy after a failure, before another one may be disrupted. It is
-    /// the longest time in which the Swarm reports a dead node as ready.
+    /// the longest time in which the Swarm reports a dead node as ready, with Docker's default
+    /// heartbeat; see [`crate::SwarmOptions::for_heartbeat`].
     pub stable_for: Duration,
     /// Time that the tasks of a service must run before an update continues: the default of Docker's
     /// `update_config.monitor`.

@@ -262,6 +262,12 @@ pub trait SwarmControl: Send + Sync {
         Ok(None)
     }
 
+    /// Sets the `options` that have a value, as `docker swarm update` does. Only for a Swarm that has
+    /// [`Self::settings`].
+    async fn set_options(&self, _options: crate::SwarmOptions) -> Result<(), EffectError> {
+        Ok(())
+    }
+
     /// Returns the overlay networks. A simulated Swarm has none.
     async fn overlay_networks(&self) -> Result<Vec<crate::OverlayNetwork>, EffectError> {
         Ok(Vec::new())

@@ -15,7 +15,8 @@ const KNOWN_FIELDS: &str = "
     swarm._Member: labels grace start_timeout health readiness floating_ip nodes maintenance
         prune_images_above docker_version
     swarm.Manager: grace tasks update notify authorized_keys metrics_port metrics_ip overlay_pool
-        overlay_prefix data_path_port ingress_mtu backup
+        overlay_prefix data_path_port ingress_mtu dispatcher_heartbeat task_history_limit
+        cert_expiry snapshot_interval max_snapshots backup
     swarm.Worker: update autoscale
     swarm.Autoscale: command prometheus query interval cooldown
 ";

@@ -6,4 +6,5 @@ pub(crate) mod destroy;
 pub(crate) mod kept_volumes;
 mod outage;
 mod resources;
+mod swarm_options;
 mod teardown;

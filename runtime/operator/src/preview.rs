@@ -264,6 +264,15 @@ impl Operator {
                 .warnings
                 .push(format!("{NOT_COMPARED}: {}", error.message)),
         }
+        let options = self.option_changes(committed, &after).await?;
+        if let Some(managers) = after.leader.as_deref().filter(|_| !options.is_empty()) {
+            plan.changes.push(PlannedChange {
+                address: managers.into(),
+                change: ChangeKind::Update,
+                why: format!("update Swarm: {}", options.iter().join(", ")),
+                under_way: false,
+            });
+        }
         let of_network = self.network_warnings(&view, committed, &new.spec).await;
         let of_provider = self.provider().warnings(&new.spec, Some(committed)).await;
         plan.warnings.extend(chain!(

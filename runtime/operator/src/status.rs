@@ -289,8 +289,8 @@ impl Operator {
         Ok(report)
     }
 
-    /// Adds the settings at the provider that differ from the committed revision. That takes more
-    /// requests and permissions than controllers have, so only commands ask for it.
+    /// Adds the settings at the provider and of the Swarm that differ from the committed revision.
+    /// That takes more requests and permissions than controllers have, so only commands ask for it.
     pub async fn add_differences(&self, report: &mut Report) {
         let Some(spec) = report
             .spec
@@ -305,6 +305,30 @@ impl Operator {
                 .push(format!("{NOT_COMPARED}: {}", error.message));
             Vec::new()
         });
+        // Without a leader, Docker does not answer.
+        if report.leader.is_some() {
+            let changes = self
+                .option_changes(&spec, &spec)
+                .await
+                .unwrap_or_else(|error| {
+                    report.warnings.push(error.message);
+                    Vec::new()
+                });
+            for kit_model::OptionChange {
+                field,
+                actual,
+                wanted,
+            } in changes
+            {
+                let message =
+                    format!("the Swarm has {field} {actual}, and the committed file has {wanted}");
+                let command = Some("kitc apply FILE".to_owned());
+                report
+                    .conditions
+                    .push(ConditionReport::urgent(codes::DRIFT, message, command));
+                report.converged = false;
+            }
+        }
         for Difference {
             address,
             setting,

@@ -326,9 +326,10 @@ impl ReconcileState {
         now: Now,
         policy: &Policy,
     ) {
+        let stable_for = observed.spec.swarm.options.for_heartbeat(policy.stable_for);
         self.failed.retain(|address| {
             let healthy = self.timers.get(Timer::Healthy, address.as_str());
-            healthy.is_none_or(|timer| now.since(timer.since) < policy.stable_for)
+            healthy.is_none_or(|timer| now.since(timer.since) < stable_for)
         });
         let is_expected = |address: &Address| {
             let is_planned = match state.intent(address).map(|operation| operation.kind) {

@@ -27,6 +27,7 @@ mod manager;
 mod membership;
 mod names;
 mod on_disk;
+mod options;
 mod overlay;
 mod raft_data;
 mod raft_log;

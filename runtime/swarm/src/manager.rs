@@ -212,6 +212,13 @@ impl SwarmControl for ManagerEngine {
             .map_err(EffectError::new)
     }
 
+    async fn set_options(&self, options: kit_model::SwarmOptions) -> Result<(), EffectError> {
+        self.engine
+            .set_options(options)
+            .await
+            .map_err(EffectError::new)
+    }
+
     async fn overlay_networks(&self) -> Result<Vec<kit_model::OverlayNetwork>, EffectError> {
         self.engine
             .overlay_networks()

@@ -7,9 +7,10 @@ use std::time::Duration;
 use bollard::models::{LocalNodeState, Swarm, SwarmInitRequest, SwarmJoinRequest};
 use bollard::query_parameters::UpdateSwarmOptions;
 use kit_graph::SecretText;
-use kit_model::{IpNet, NodeId, NodeRole, SwarmSettings};
+use kit_model::{IpNet, NodeId, NodeRole, SwarmOptions, SwarmSettings};
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, words_of};
+use crate::options::{options_of, with_options};
 
 /// Port of the Swarm's managers.
 const SWARM_PORT: u16 = 2377;
@@ -88,7 +89,7 @@ impl Engine {
     }
 
     /// Initializes a Swarm with this machine as the first manager. Its overlay networks use
-    /// `overlay_pool`, or Docker's default. The pool and the settings cannot be changed later.
+    /// `overlay_pool`, or Docker's default. Only the `options` of the settings can change later.
     ///
     /// # Errors
     /// If Docker does not answer, or is in a Swarm already.
@@ -102,6 +103,8 @@ impl Engine {
             default_addr_pool: overlay_pool.map(|pool| vec![pool.to_string()]),
             subnet_size: overlay_pool.map(|_| settings.prefix().into()),
             data_path_port: settings.data_path_port.map(u32::from),
+            spec: (settings.options != SwarmOptions::default())
+                .then(|| with_options(Default::default(), settings.options)),
             ..SwarmInitRequest::default()
         };
         self.init(addresses, request).await
@@ -116,17 +119,17 @@ impl Engine {
         Ok(pools.iter().filter_map(|pool| pool.parse().ok()).collect())
     }
 
-    /// Returns the Swarm's port and prefix length for overlay networks.
+    /// Returns the Swarm's port and prefix length for overlay networks, and its options.
     ///
     /// # Errors
     /// If Docker does not answer, or is not a manager of a Swarm with a leader.
     pub async fn settings(&self) -> Result<SwarmSettings, EngineError> {
         let swarm = self.swarm().await?;
         let (port, size) = (swarm.data_path_port, swarm.subnet_size);
-        Ok(SwarmSettings::from_docker(
-            port.map(u64::from),
-            size.map(u64::from),
-        ))
+        Ok(SwarmSettings {
+            options: options_of(swarm.spec.unwrap_or_default()),
+            ..SwarmSettings::from_docker(port.map(u64::from), size.map(u64::from))
+        })
     }
 
     /// Starts the Swarm again from the Raft state on this machine, as its only manager. Services,
@@ -180,6 +183,24 @@ impl Engine {
     /// If Docker does not answer or is not a manager, or another process changes the Swarm's
     /// settings at the same time.
     pub async fn rotate_join_tokens(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError> {
+        self.update_swarm(SwarmOptions::default(), roles).await
+    }
+
+    /// Sets the `options` that have a value. All other settings of the Swarm stay.
+    ///
+    /// # Errors
+    /// As [`Self::rotate_join_tokens`].
+    pub async fn set_options(&self, options: SwarmOptions) -> Result<(), EngineError> {
+        self.update_swarm(options, &BTreeSet::new()).await
+    }
+
+    /// Sends `docker swarm update`, which replaces the whole specification, and rotates the join
+    /// tokens of `roles`.
+    async fn update_swarm(
+        &self,
+        options: SwarmOptions,
+        roles: &BTreeSet<NodeRole>,
+    ) -> Result<(), EngineError> {
         let swarm = self.swarm().await?;
         let version = swarm
             .version
@@ -190,6 +211,7 @@ impl Engine {
                 "Docker did not return the Swarm's settings".to_owned(),
             ));
         };
+        let spec = with_options(spec, options);
         let options = UpdateSwarmOptions {
             version,
             rotate_worker_token: roles.contains(&NodeRole::Worker),

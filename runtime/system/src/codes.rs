@@ -66,7 +66,7 @@ codes! {
     BACKUP_FAILED = "KIT8055", "the backup was not taken";
     BAD_BACKUP = "KIT8056", "the backup cannot be used";
     RESTORE_REFUSED = "KIT8057", "the restore would discard something newer";
-    DRIFT = "KIT8058", "a setting at the provider differs from the file";
+    DRIFT = "KIT8058", "a setting differs from the file";
 }
 
 #[cfg(test)]

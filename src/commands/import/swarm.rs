@@ -229,8 +229,23 @@ fn swarm_settings(settings: SwarmSettings) -> String {
         ("overlay_prefix", settings.prefix(), defaults.prefix()),
     ];
     let changed = fields.iter().filter(|(_, value, default)| value != default);
+    // Kit's timers must know a longer heartbeat. The other options stay without a field.
+    let heartbeat = settings
+        .options
+        .dispatcher_heartbeat
+        .filter(|time| *time > kit_model::DOCKER_HEARTBEAT)
+        .map(|time| {
+            let text = kit_graph::format_duration(time);
+            match time > std::time::Duration::from_mins(1) {
+                true => {
+                    format!("dispatcher_heartbeat = 1min # Kit's maximum; the Swarm has {text}\n")
+                }
+                false => format!("dispatcher_heartbeat = {text}\n"),
+            }
+        });
     changed
         .map(|(name, value, _)| format!("{name} = {value}\n"))
+        .chain(heartbeat)
         .join("")
 }
 

@@ -169,6 +169,7 @@ impl Spec {
         self.swarm.data_path_port = optional(fields, "data_path_port", number)?;
         self.swarm.overlay_prefix = optional(fields, "overlay_prefix", number)?;
         self.swarm.ingress_mtu = optional(fields, "ingress_mtu", number)?;
+        self.swarm.options = crate::SwarmOptions::from_fields(fields)?;
         self.backup = optional(fields, "backup", BackupSchedule::from_field)?;
         self.monitoring.authorized_keys =
             optional(fields, "authorized_keys", lines)?.unwrap_or_default();

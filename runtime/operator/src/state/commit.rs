@@ -37,6 +37,8 @@ impl Operator {
             self.prepare_hosts(&new.spec, progress).await?;
             self.update_resources(&committed, &new.spec.at_maximum(), differences, progress)
                 .await?;
+            self.update_swarm_options(&committed, &new.spec, progress)
+                .await?;
         }
         let commit = Commit {
             by: author(),

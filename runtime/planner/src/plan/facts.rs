@@ -173,7 +173,10 @@ impl<'s> PlanInput<'s> {
     /// Returns the time until the Swarm's node states are reliable after the last election.
     pub(crate) fn election_left(&self) -> Duration {
         self.timer(
-            self.policy.after_election,
+            self.spec
+                .swarm
+                .options
+                .for_heartbeat(self.policy.after_election),
             self.reconcile_state.elected_for(self.now),
         )
     }
@@ -189,7 +192,15 @@ impl<'s> PlanInput<'s> {
 
     /// Checks that a healthy member has been so for long enough to disrupt another one.
     pub(crate) fn check_stable(&self, address: &Address) -> StepResult {
-        wait_until(self.healthy_left(address, self.policy.stable_for), |left| {
+        let needed = match self.spec.group_of(address).map(|group| group.role) {
+            Some(kit_model::Role::Plain | kit_model::Role::Stateful) => self.policy.stable_for,
+            _ => self
+                .spec
+                .swarm
+                .options
+                .for_heartbeat(self.policy.stable_for),
+        };
+        wait_until(self.healthy_left(address, needed), |left| {
             Condition::Stabilizing { left }
         })
     }

@@ -681,6 +681,11 @@ impl TestCluster {
                 self.findings
                     .push((address(1), BootReport::Health(generation, failure)));
             }
+            "heartbeat" => {
+                let spec = Arc::make_mut(self.specs.get_mut("A").expect("the revision"));
+                spec.swarm.options.dispatcher_heartbeat =
+                    Some(kit_graph::parse_duration(words[1]).expect("a duration"));
+            }
             "start-timeout" => {
                 let spec = Arc::make_mut(self.specs.get_mut("A").expect("the revision"));
                 let group = spec.groups.get_mut(words[1]).expect("the group");

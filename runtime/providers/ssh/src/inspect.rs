@@ -168,8 +168,11 @@ impl Facts {
         let cluster = &self.swarm_info()["Cluster"];
         let pools = cluster["DefaultAddrPool"].as_array().into_iter().flatten();
         let (port, size) = (&cluster["DataPathPort"], &cluster["SubnetSize"]);
+        let mut settings = SwarmSettings::from_docker(port.as_u64(), size.as_u64());
+        let heartbeat = cluster["Spec"]["Dispatcher"]["HeartbeatPeriod"].as_u64();
+        settings.options.dispatcher_heartbeat = heartbeat.map(std::time::Duration::from_nanos);
         Some(FoundSwarm {
-            settings: SwarmSettings::from_docker(port.as_u64(), size.as_u64()),
+            settings,
             manager: self.node().filter(|_| !nodes.is_empty())?,
             nodes,
             overlay_pools: pools
