@@ -212,11 +212,34 @@ lab('calls-clear')",
         "{shown}"
     );
     assert!(is_silent(&shown), "{shown}");
-    let calls = account.by_hand("print(*[call['action'] for call in json.loads(lab('calls'))])");
+    let calls = account.by_hand("print(*[call['action'] for call in json.loads(lab('calls')) if 'DryRun' not in call['params']])");
     let reads = |call: &String| call.starts_with("Describe") || call.contains(":Get");
     assert!(
         !calls.is_empty() && calls.iter().all(reads),
         "a plan changes nothing: {calls:?}"
+    );
+}
+
+#[test]
+#[ignore = "needs an EC2 endpoint"]
+fn plan_names_missing_permissions_and_creates_nothing() {
+    let account = Account::of("dry");
+    assert!(!account.plan().contains("do not allow"));
+    let created = account.by_hand(
+        "reads = dict(Effect='Allow', Action=['ec2:Describe*', 'ec2:Create*Gateway', 'ec2:CreateTags', 'iam:Get*'], Resource='*')
+lab('policies/reader', [dict(Version='2012-10-17', Statement=[reads])])
+print(*tagged(ec2.describe_vpcs()['Vpcs'] + ec2.describe_volumes()['Volumes'] + ec2.describe_internet_gateways()['InternetGateways']))",
+    );
+    assert_eq!(created, [""; 0]);
+    let mut plan = account.command(&["plan", "cluster.kit"]);
+    let output = plan
+        .env("AWS_ACCESS_KEY_ID", "reader")
+        .output()
+        .expect("kitc starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        text.contains("do not allow ec2:CreateVpc, ec2:CreateVolume,"),
+        "{output:?}"
     );
 }
 

@@ -1,17 +1,19 @@
-//! Checks of an account before a cluster uses it: its vCPU quota, and the operator's way in.
+//! Checks of an account before a cluster uses it: its vCPU quota, and the operator's permissions
+//! and way in.
 //!
 //! A check passes if AWS does not answer it. The launch then reports the reason.
 
-use aws_sdk_ec2::types as ec2;
+use aws_sdk_ec2::types::{self as ec2, ResourceType};
 use kit_graph::{Properties, Value};
 use kit_model::{Address, GroupSpec, Spec};
 use kit_provider::{ssh_port, ssh_rules};
 
 use crate::connection::Connection;
+use crate::errors::Failure;
 use crate::listing::filter;
 use crate::machines::is_spot;
 use crate::policy::types_of;
-use crate::references::security_groups;
+use crate::references::{gib, security_groups, text};
 use crate::tags;
 
 /// "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances", in vCPUs. A new account has 5.
@@ -60,6 +62,11 @@ pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
              cluster. Add `allow = [{{ port = {port}, from = CIDR }}]` to the network"
         )
     })
+}
+
+/// True if IAM has denied a dry run. EC2 answers an allowed one with the error `DryRunOperation`.
+fn is_denied<T>(answer: Result<T, impl Into<Failure>>) -> bool {
+    answer.is_err_and(|error| error.into().is("UnauthorizedOperation"))
 }
 
 impl Connection {
@@ -123,6 +130,54 @@ impl Connection {
              --desired-value {wanted}`"
         );
         Some((address.clone(), why))
+    }
+
+    /// Returns a warning if dry runs show that the caller may not create the VPC, the internet
+    /// gateway or a volume of a new cluster. All other requests name a VPC, which must exist first.
+    pub(crate) async fn permission_warning(&self, spec: &Spec) -> Option<String> {
+        let tagged =
+            |kind, address| tags::specification(kind, tags::of_part(&spec.cluster, address));
+        let declared = |kind: &str| spec.resources.iter().find(|it| it.instance.kind == kind);
+        let vpc = async {
+            let vpc = declared("aws.Vpc")?;
+            let request = self
+                .writer
+                .create_vpc()
+                .cidr_block(text(&vpc.instance.properties, "cidr")?)
+                .tag_specifications(tagged(ResourceType::Vpc, &vpc.address));
+            is_denied(request.dry_run(true).send().await).then_some("ec2:CreateVpc")
+        };
+        let gateway = async {
+            let gateway = declared("aws.InternetGateway")?;
+            let request = self
+                .writer
+                .create_internet_gateway()
+                .tag_specifications(tagged(ResourceType::InternetGateway, &gateway.address));
+            is_denied(request.dry_run(true).send().await).then_some("ec2:CreateInternetGateway")
+        };
+        let volume = async {
+            let seed = spec.seed()?;
+            let fields = seed.volume.as_deref()?;
+            let zone = self
+                .declared_zone(spec, &seed.machine.properties, seed.ip)
+                .await;
+            // The fields are those of the real request, because policies may have conditions on them.
+            let request = self
+                .writer
+                .create_volume()
+                .availability_zone(zone.unwrap_or_else(|| format!("{}a", self.region)))
+                .size(gib(fields, "size")?.try_into().ok()?)
+                .volume_type(text(fields, "type").unwrap_or("gp3").into())
+                .encrypted(fields.get("encrypted") != Some(&Value::Bool(false)))
+                .tag_specifications(tagged(ResourceType::Volume, &seed.address));
+            is_denied(request.dry_run(true).send().await).then_some("ec2:CreateVolume")
+        };
+        let (vpc, gateway, volume) =
+            tokio::join!(Box::pin(vpc), Box::pin(gateway), Box::pin(volume));
+        let denied = Vec::from_iter([vpc, gateway, volume].into_iter().flatten()).join(", ");
+        (!denied.is_empty()).then(|| {
+            format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc aws iam FILE` prints the policy that it needs")
+        })
     }
 
     async fn vcpu_quota(&self) -> Option<i64> {

@@ -313,6 +313,7 @@ impl Cloud for Account {
         let (connection, mut warnings) = (self.connection().await, Vec::new());
         if is_new {
             warnings.extend(account::firewall_warning(spec));
+            warnings.extend(connection.permission_warning(spec).await);
             if let Some(seed) = spec.seed() {
                 warnings.extend(connection.program_warning(seed).await);
             }

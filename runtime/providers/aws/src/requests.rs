@@ -91,11 +91,14 @@ impl HttpConnector for GuardedConnector {
     }
 }
 
-/// True if a request to EC2 or IAM only reads. Its body begins with the action.
+/// True if a request to EC2 or IAM only reads, or is a dry run. Its body begins with the action.
 fn only_reads(body: &[u8]) -> bool {
     ["Describe", "Get", "List"]
         .iter()
         .any(|verb| body.starts_with(format!("Action={verb}").as_bytes()))
+        || body
+            .split(|byte| *byte == b'&')
+            .any(|parameter| parameter == b"DryRun=true")
 }
 
 #[cfg(test)]
@@ -106,6 +109,7 @@ mod tests {
     fn only_read_actions_skip_the_guard() {
         assert!(only_reads(b"Action=DescribeInstances&Version=2016-11-15"));
         assert!(only_reads(b"Action=GetRole&Version=2010-05-08"));
+        assert!(only_reads(b"Action=CreateVpc&DryRun=true"));
         for body in [
             "Action=RunInstances&X=Action=Describe&Y=DryRun=true",
             "Version=1&Action=DescribeInstances",
