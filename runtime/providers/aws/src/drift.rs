@@ -51,12 +51,14 @@ impl Connection {
         machines: &[(Address, CloudMachine)],
     ) -> CloudResult<Vec<Difference>> {
         let mut differences = Vec::new();
-        for live in self.resources(uid).await? {
+        let resources = self.resources(uid).await?;
+        self.known.learn(uid, &resources);
+        for live in resources {
             let Some(resource) = spec.resource(&live.owner.address).filter(|_| live.ready) else {
                 continue;
             };
             if live.id.starts_with("sg-") {
-                differences.extend(self.compare_ports(&live.id, resource).await?);
+                differences.extend(self.compare_ports(uid, &live.id, resource).await?);
             }
             if live.is_load_balancer {
                 differences.extend(self.compare_listeners(&live.id, resource).await?);

@@ -81,6 +81,17 @@ impl IdCache {
         );
     }
 
+    /// Returns the ID that a field refers to, as of the last listing. For a declared resource that
+    /// does not exist yet, returns its address, which a plan can show.
+    pub(crate) fn id_or_address(&self, uid: &ClusterUid, value: &Value) -> String {
+        let Value::Ref(reference) = value else {
+            return value.as_str().unwrap_or_default().to_owned();
+        };
+        let key = (uid.clone(), referenced(reference));
+        let id = self.resources.lock().get(&key).cloned();
+        id.unwrap_or_else(|| key.1.to_string())
+    }
+
     /// Forgets a launch whose machine is listed.
     pub(crate) fn forget_launch(&self, token: &str) {
         self.launches.lock().remove(&Token::from(token));
@@ -125,9 +136,7 @@ impl Connection {
     ) -> CloudResult<String> {
         let address = match value {
             Some(Value::String(id)) => return Ok(id.clone()),
-            Some(Value::Ref(reference)) => {
-                Address::from(reference.strip_suffix(ID).unwrap_or(reference))
-            }
+            Some(Value::Ref(reference)) => referenced(reference),
             _ => {
                 return Err(CloudError::fatal(
                     "MissingReference",
@@ -186,6 +195,11 @@ impl Connection {
             .or_insert(device)
             .clone())
     }
+}
+
+/// Returns the resource of a reference, which is `ADDRESS` or `ADDRESS.id`.
+pub(crate) fn referenced(reference: &str) -> Address {
+    reference.strip_suffix(ID).unwrap_or(reference).into()
 }
 
 /// Returns a field of the `network` of a machine or interface.

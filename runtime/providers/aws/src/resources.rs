@@ -88,7 +88,9 @@ impl ResourceCreation<'_> {
                 self.connection.add_tag(id, mark).await?;
                 // In this order, a port with another range of addresses is never closed.
                 self.finish(id).await?;
-                self.connection.close_ports(id, self.fields).await?;
+                self.connection
+                    .close_ports(&self.owner.uid, id, self.fields)
+                    .await?;
             }
             "aws.RouteTable" => self.finish_routes(id).await?,
             _ => return Err(self.is_fixed(id)),
@@ -291,9 +293,15 @@ impl ResourceCreation<'_> {
             }
             "aws.NatGateway" => self.is_available(id).await,
             "aws.RouteTable" => self.finish_routes(id).await,
-            "aws.SecurityGroup" => self.connection.open_ports(id, self.fields).await,
+            "aws.SecurityGroup" => {
+                self.connection
+                    .open_ports(&self.owner.uid, id, self.fields)
+                    .await
+            }
             LOAD_BALANCER => {
-                self.connection.open_ports(id, self.fields).await?;
+                self.connection
+                    .open_ports(&self.owner.uid, id, self.fields)
+                    .await?;
                 self.apply_load_balancer(id).await
             }
             "aws.Interface" => self.finish_address(id).await,

@@ -2,40 +2,79 @@
 
 use aws_sdk_ec2::types::{IpPermission, IpRange, Ipv6Range, PrefixListId, UserIdGroupPair};
 use kit_graph::{Properties, Value};
-use kit_model::{Difference, ResourceSpec, Setting};
+use kit_model::{ClusterUid, Difference, ResourceSpec, Setting};
 use kit_provider::CloudResult;
 
 use crate::connection::Connection;
 use crate::errors::not_sent;
-use crate::references::list;
+use crate::references::{int, list};
 use crate::requests::{done, send_request};
 
-/// Returns the ports that the file opens.
-fn ports(id: &str, fields: &Properties) -> Vec<IngressRule> {
+/// Returns the rules of the security group `id` in the file. `id_of` returns the ID of the group in
+/// a field `from_group`.
+pub(crate) fn rules_of(
+    id: &str,
+    fields: &Properties,
+    id_of: impl Fn(&Value) -> String,
+) -> Vec<IngressRule> {
     let field = |name: &str| list(fields.get(name));
-    let mut ports = Vec::new();
+    let addresses =
+        |range: &Value| Source::Addresses(range.as_str().unwrap_or_default().to_owned());
+    let mut rules = Vec::new();
+    let mut add = |rule: &Value, from| {
+        let rule = IngressRule::of(rule, from);
+        // EC2 refuses a request that has the same rule twice.
+        if !rules.contains(&rule) {
+            rules.push(rule);
+        }
+    };
     for rule in field("allow") {
-        let from = rule.get("from").and_then(Value::as_str).unwrap_or_default();
-        ports.push(IngressRule::of(rule, Source::Addresses(from.to_owned())));
-    }
-    for rule in field("inside") {
-        ports.push(IngressRule::of(rule, Source::Group(id.to_owned())));
-    }
-    for from in field("from").iter().filter_map(Value::as_str) {
-        for listener in field("listeners") {
-            ports.push(IngressRule::of(
-                listener,
-                Source::Addresses(from.to_owned()),
-            ));
+        if let Some(group) = rule.get("from_group") {
+            add(rule, Source::Group(id_of(group)));
+        } else if let Some(range) = rule.get("from") {
+            add(rule, addresses(range));
         }
     }
-    ports
+    for rule in field("inside") {
+        add(rule, Source::Group(id.to_owned()));
+    }
+    for range in field("from") {
+        for listener in field("listeners") {
+            add(listener, addresses(range));
+        }
+    }
+    rules
 }
 
 impl Connection {
-    pub(crate) async fn open_ports(&self, id: &str, fields: &Properties) -> CloudResult {
+    /// Returns the rules in the file, once all security groups that they name exist.
+    async fn wanted_rules(
+        &self,
+        uid: &ClusterUid,
+        id: &str,
+        fields: &Properties,
+    ) -> CloudResult<Vec<IngressRule>> {
+        for group in list(fields.get("allow"))
+            .iter()
+            .filter_map(|rule| rule.get("from_group"))
+        {
+            self.id(uid, Some(group), "from_group").await?;
+        }
+        Ok(rules_of(id, fields, |group| {
+            self.known.id_or_address(uid, group)
+        }))
+    }
+
+    pub(crate) async fn open_ports(
+        &self,
+        uid: &ClusterUid,
+        id: &str,
+        fields: &Properties,
+    ) -> CloudResult {
         let ec2 = &self.writer;
-        let rules: Vec<IpPermission> = ports(id, fields)
+        let rules: Vec<IpPermission> = self
+            .wanted_rules(uid, id, fields)
+            .await?
             .iter()
             .map(IngressRule::permission)
             .collect();
@@ -57,9 +96,14 @@ impl Connection {
     }
 
     /// Closes all ports that the file does not open.
-    pub(crate) async fn close_ports(&self, id: &str, fields: &Properties) -> CloudResult {
+    pub(crate) async fn close_ports(
+        &self,
+        uid: &ClusterUid,
+        id: &str,
+        fields: &Properties,
+    ) -> CloudResult {
         let open = self.open_rules(id).await?.into_iter();
-        let wanted = ports(id, fields);
+        let wanted = self.wanted_rules(uid, id, fields).await?;
         let extra: Vec<IpPermission> = open
             .filter(|port| !wanted.contains(port))
             .map(|port| port.permission())
@@ -80,11 +124,14 @@ impl Connection {
     /// Compares the rules of a group with the file.
     pub(crate) async fn compare_ports(
         &self,
+        uid: &ClusterUid,
         id: &str,
         resource: &ResourceSpec,
     ) -> CloudResult<Vec<Difference>> {
         let [wanted, actual] = [
-            ports(id, &resource.instance.properties),
+            rules_of(id, &resource.instance.properties, |group| {
+                self.known.id_or_address(uid, group)
+            }),
             self.open_rules(id).await?,
         ]
         .map(|rules| rules.into_iter().map(IngressRule::into_setting));
@@ -109,7 +156,7 @@ impl Connection {
 
 /// Origin of allowed connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Source {
+pub(crate) enum Source {
     /// A range of addresses.
     Addresses(String),
     /// The machines of a security group.
@@ -120,15 +167,18 @@ enum Source {
 
 /// An open port of a security group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct IngressRule {
-    protocol: String,
+pub(crate) struct IngressRule {
+    pub(crate) protocol: String,
     /// First and last port, or type and code of ICMP. None for protocols without ports.
-    ports: Option<(i32, i32)>,
-    from: Source,
+    pub(crate) ports: Option<(i32, i32)>,
+    pub(crate) from: Source,
 }
 
 /// Number of the protocol ESP.
 const ESP: &str = "50";
+
+/// EC2's name for all protocols.
+const ALL: &str = "-1";
 
 impl IngressRule {
     fn of(rule: &Value, from: Source) -> Self {
@@ -138,15 +188,13 @@ impl IngressRule {
             .unwrap_or("tcp")
         {
             "esp" => ESP,
+            "all" => ALL,
             other => other,
         };
-        let port = match rule.get("port") {
-            Some(Value::Int(port)) if protocol != ESP => i32::try_from(*port).ok(),
-            _ => None,
-        };
+        let port = |field| int(rule.as_map()?, field).filter(|_| protocol != ESP);
         Self {
             protocol: protocol.to_owned(),
-            ports: port.map(|port| (port, port)),
+            ports: port("port").map(|first| (first, port("to_port").unwrap_or(first))),
             from,
         }
     }
@@ -192,7 +240,7 @@ impl IngressRule {
     fn into_setting(self) -> Setting {
         let (Source::Addresses(from) | Source::Group(from) | Source::PrefixList(from)) = self.from;
         let ports = match (self.protocol.as_str(), self.ports) {
-            ("-1", _) => "all".to_owned(),
+            (ALL, _) => "all".to_owned(),
             (ESP, _) => "esp".to_owned(),
             (protocol, None | Some((-1, _))) => protocol.to_owned(),
             (protocol, Some((first, last))) if first >= last => format!("{first}/{protocol}"),

@@ -54,8 +54,8 @@ def ec2_arn(region, kind, name):
 
 
 def ec2_ids(backend, params):
-    """Returns the IDs of the resources that a request names, also through an association."""
-    ids = [value for name, value in params.items() if re.search(r"Id(\.\d+)?$", name)]
+    """Returns the IDs of the resources that a request names, also through an association. The source of a rule is not among them."""
+    ids = [value for name, value in params.items() if re.search(r"Id(\.\d+)?$", name) and not name.startswith("IpPermissions.")]
     association = params.get("AssociationId")
     ids += [table.id for table in backend.route_tables.values() if association in table._associations]
     for address in backend.addresses:
