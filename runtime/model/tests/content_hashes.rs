@@ -56,3 +56,13 @@ fn server_with_the_former_default_setup_stays_and_gets_labels_in_place() {
     let spec = with_machine("hetzner.Machine", r#"{"labels":{"team":"shop"}}"#);
     assert!(spec.is_current(&former_tags("hetzner.Machine", before)));
 }
+
+#[test]
+fn instance_whose_hash_has_its_security_groups_stays() {
+    let fields = r#"{"image":"a","labels":{"team":"shop"},"security_groups":["sg-1"]}"#;
+    // Commit e1e5eafd hashed empty labels.
+    let hashed = r#"{"image":"a","labels":{},"security_groups":["sg-1"]}"#;
+    let spec = with_machine("aws.Machine", fields);
+    assert!(spec.is_current(&former_tags("aws.Machine", hashed)));
+    assert!(spec.is_current(&former_tags("aws.Machine", fields)));
+}

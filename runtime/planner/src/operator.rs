@@ -448,7 +448,9 @@ pub fn update_resources(
             instance,
             changes: false,
             ..
-        } => !instance.kind.ends_with(".Firewall"),
+        } => ![".Firewall", ".SecurityGroup"]
+            .iter()
+            .any(|kind| instance.kind.ends_with(kind)),
         _ => true,
     });
     plan
@@ -462,8 +464,17 @@ const MAX_CHANGED: usize = 10;
 pub fn has_new_settings(committed: &Spec, spec: &Spec, address: &Address) -> bool {
     let machines = committed.machine_of(address).zip(spec.machine_of(address));
     machines.is_some_and(|(before, after)| {
-        kit_model::changes_in_place(before, after)
-            .any(|field| ["labels", "tags", "cpus", "memory", "firewalls"].contains(&field))
+        kit_model::changes_in_place(before, after).any(|field| {
+            [
+                "labels",
+                "tags",
+                "cpus",
+                "memory",
+                "firewalls",
+                "security_groups",
+            ]
+            .contains(&field)
+        })
     })
 }
 

@@ -36,10 +36,13 @@ fn hash(instance: &Instance, properties: &Properties, fingerprints: &Fingerprint
     ])
 }
 
-/// Fields that the hashes of commit 4e1dc86b include, and that now change in place.
-const FORMERLY_HASHED: [&str; 3] = ["labels", "cpus", "memory"];
+/// Fields that now change in place, and that the hashes of the commits 4e1dc86b and e1e5eafd include.
+const FORMERLY_HASHED: [&[&str]; 2] = [
+    &["labels", "cpus", "memory", "security_groups"],
+    &["security_groups"],
+];
 
-/// The default `setup` of a `hetzner.Machine` in that commit. A machine without one has its hash.
+/// The default `setup` of a `hetzner.Machine` in 4e1dc86b. A machine without one has its hash.
 const FORMER_HETZNER_SETUP: &str =
     "command -v dockerd || { apt-get update && apt-get install -qy docker.io; }";
 
@@ -48,14 +51,17 @@ impl Spec {
     #[must_use]
     pub fn is_current(&self, tags: &OwnershipTags) -> bool {
         self.content_of(&tags.address) == Some(&tags.content)
-            || self.former_content(&tags.address).as_ref() == Some(&tags.content)
+            || FORMERLY_HASHED.iter().any(|names| {
+                self.former_content(&tags.address, names).as_ref() == Some(&tags.content)
+            })
     }
 
-    /// Returns the hash with [`FORMERLY_HASHED`], unless all of them have their defaults.
-    fn former_content(&self, address: &crate::Address) -> Option<ContentHash> {
+    /// Returns the hash with these fields of [`FORMERLY_HASHED`], unless all of them have their defaults.
+    fn former_content(&self, address: &crate::Address, names: &[&str]) -> Option<ContentHash> {
         let (machine, group) = (self.machine_of(address)?, self.group_of(address)?);
-        let fields = FORMERLY_HASHED
-            .into_iter()
+        let fields = names
+            .iter()
+            .copied()
             .filter_map(|name| Some((name, machine.properties.get(name)?)));
         let mut fields = fields
             .filter(|(_, value)| value.as_map().is_none_or(|map| !map.is_empty()))

@@ -11,6 +11,7 @@ use kit_provider::{CloudMachine, CloudResult, Scope};
 
 use crate::connection::Connection;
 use crate::listing::filter;
+use crate::references::security_groups;
 use crate::requests::done;
 use crate::tags;
 
@@ -68,15 +69,12 @@ impl Connection {
                     .interfaces_by(vec![filter("network-interface-id", [&live.id])])
                     .await?
                 {
-                    differences.extend(
-                        self.compare_groups(
-                            uid,
-                            &resource.address,
-                            &resource.instance.properties,
-                            ids_of(interface.groups()),
-                        )
-                        .await?,
-                    );
+                    differences.extend(self.compare_groups(
+                        uid,
+                        &resource.address,
+                        &resource.instance.properties,
+                        ids_of(interface.groups()),
+                    ));
                 }
             }
         }
@@ -88,29 +86,26 @@ impl Connection {
                 .zip(spec.machine_of(address))
                 && let Some((_, groups)) = own_interface(instance, &wanted.properties)
             {
-                differences.extend(
-                    self.compare_groups(uid, address, &wanted.properties, groups)
-                        .await?,
-                );
+                differences.extend(self.compare_groups(uid, address, &wanted.properties, groups));
             }
         }
         Ok(differences)
     }
 
-    async fn compare_groups(
+    fn compare_groups(
         &self,
         uid: &ClusterUid,
         address: &Address,
         fields: &Properties,
         actual: BTreeSet<String>,
-    ) -> CloudResult<Vec<Difference>> {
+    ) -> Vec<Difference> {
         let setting = |id| Setting::Other(format!("the security group {id}"));
-        let wanted = self.groups_of(uid, fields).await?;
-        Ok(Difference::between(
+        let wanted = security_groups(fields).map(|group| self.known.id_or_address(uid, group));
+        Difference::between(
             address,
-            wanted.into_iter().map(setting),
+            wanted.map(setting),
             actual.into_iter().map(setting),
-        ))
+        )
     }
 
     /// Gives a network interface exactly these security groups.

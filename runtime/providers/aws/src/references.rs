@@ -210,9 +210,16 @@ pub(crate) fn of_network<'p>(described: &'p Properties, field: &str) -> Option<&
 /// Returns the security groups of a machine or interface: those of its network, then its own.
 pub(crate) fn security_groups(described: &Properties) -> impl Iterator<Item = &Value> {
     let created = of_network(described, "security_group").into_iter();
-    created
+    let mut groups = Vec::new();
+    for group in created
         .chain(list(of_network(described, "security_groups")))
         .chain(list(described.get("security_groups")))
+    {
+        if !groups.contains(&group) {
+            groups.push(group);
+        }
+    }
+    groups.into_iter()
 }
 
 /// Returns the elements of a list in a field. Empty without one.

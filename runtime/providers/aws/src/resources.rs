@@ -43,18 +43,6 @@ impl ResourceCreation<'_> {
                 self.change(&existing.id).await?;
                 return self.mark_ready(&existing.id).await;
             }
-            // Only the security groups of an interface can drift.
-            Some(existing)
-                if changes
-                    && existing.owner.content == self.owner.content
-                    && self.kind == "aws.Interface" =>
-            {
-                let groups = self
-                    .connection
-                    .groups_of(&self.owner.uid, self.fields)
-                    .await?;
-                return self.connection.set_groups(&existing.id, groups).await;
-            }
             Some(existing) if changes && existing.ready => {
                 return self.change(&existing.id).await;
             }
@@ -93,11 +81,32 @@ impl ResourceCreation<'_> {
                     .await?;
             }
             "aws.RouteTable" => self.finish_routes(id).await?,
+            // Only its security groups can change.
+            "aws.Interface" if self.has_addresses(id).await? => {
+                let groups = self
+                    .connection
+                    .groups_of(&self.owner.uid, self.fields)
+                    .await?;
+                self.connection.set_groups(id, groups).await?;
+            }
             _ => return Err(self.is_fixed(id)),
         }
         self.connection
             .add_tag(id, self.mark(&self.owner.content)?)
             .await
+    }
+
+    /// True if an interface has the private IP and the Elastic IP of the file.
+    async fn has_addresses(&self, interface: &str) -> CloudResult<bool> {
+        let request = self.connection.reader.describe_addresses();
+        let answer = request
+            .allocation_ids(self.field("elastic_ip"))
+            .send()
+            .await;
+        Ok(answer.map_err(not_sent)?.addresses().iter().any(|address| {
+            address.network_interface_id() == Some(interface)
+                && address.private_ip_address() == Some(self.field("ip"))
+        }))
     }
 
     async fn create(&self) -> CloudResult<String> {
