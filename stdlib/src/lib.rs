@@ -45,8 +45,10 @@ mod tests {
             .iter()
             .filter(|(kind, _)| kind.ends_with(".Machine"));
         let fields = Vec::from_iter(fields.map(|(kind, field)| format!("{kind}.{field}")));
-        let expected = "aws.Machine.security_groups aws.Machine.load_balancers aws.Machine.tags aws.Machine.labels \
-                        hetzner.Machine.or_types hetzner.Machine.load_balancers hetzner.Machine.labels \
+        let expected = "aws.Machine.security_groups aws.Machine.load_balancers \
+                        aws.Machine.target_groups aws.Machine.tags aws.Machine.labels \
+                        hetzner.Machine.or_types hetzner.Machine.firewalls \
+                        hetzner.Machine.load_balancers hetzner.Machine.labels \
             incus.Machine.cpus incus.Machine.memory incus.Machine.labels ssh.Machine.host \
                         ssh.Machine.user ssh.Machine.port ssh.Machine.power \
                         ssh.Machine.patch ssh.Machine.reboot";

@@ -9,6 +9,24 @@ use crate::names::own;
 use crate::report::Report;
 use crate::walk::nested;
 
+/// Resources that have no effect until a machine lists them: the type, its noun, the problem, and the
+/// machine's field.
+const LISTED_BY_MACHINES: [(&str, &str, &str, &str); 3] = [
+    (
+        "LoadBalancer",
+        "load balancer",
+        "has no targets",
+        "load_balancers",
+    ),
+    (
+        "TargetGroup",
+        "target group",
+        "has no targets",
+        "target_groups",
+    ),
+    ("Firewall", "firewall", "applies to no machine", "firewalls"),
+];
+
 pub(super) fn find(program: &Program, module: u16, report: &mut Report) {
     if program.module(module).is_test {
         return;
@@ -16,21 +34,14 @@ pub(super) fn find(program: &Program, module: u16, report: &mut Report) {
     for (def, declared) in program.defs(module) {
         match &declared.kind {
             DefKind::Resource { value }
-                if is_of_type(program, module, *value, "LoadBalancer")
+                if let Some((_, noun, problem, field)) = LISTED_BY_MACHINES
+                    .iter()
+                    .find(|(kind, ..)| is_of_type(program, module, *value, kind))
                     && !is_passed_on(program, def) =>
             {
                 let name = program.def_name(def);
-                let message = format!("the load balancer `{name}` has no targets");
-                let help = format!("add `load_balancers = [{name}]` to a machine");
-                report.warn(codes::ADVICE, program.def_span(def), message, help);
-            }
-            DefKind::Resource { value }
-                if is_of_type(program, module, *value, "Firewall")
-                    && !is_passed_on(program, def) =>
-            {
-                let name = program.def_name(def);
-                let message = format!("the firewall `{name}` applies to no machine");
-                let help = format!("add `firewalls = [{name}]` to a machine");
+                let message = format!("the {noun} `{name}` {problem}");
+                let help = format!("add `{field} = [{name}]` to a machine");
                 report.warn(codes::ADVICE, program.def_span(def), message, help);
             }
             DefKind::Group {

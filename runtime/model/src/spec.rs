@@ -76,10 +76,16 @@ impl ResourceSpec {
         from.kind == to.kind && can_change(&from.kind, &from.properties, &to.properties)
     }
 
-    /// Returns true for a load balancer. Machines work without it.
+    /// Returns true for a load balancer, or the target group of one. Machines work without it.
     #[must_use]
     pub fn is_load_balancer(&self) -> bool {
-        self.instance.kind.ends_with(".LoadBalancer")
+        self.instance.kind.ends_with(".LoadBalancer") || self.is_target_group()
+    }
+
+    /// Returns true for the target group of a load balancer that Kit does not own.
+    #[must_use]
+    pub fn is_target_group(&self) -> bool {
+        self.instance.kind.ends_with(".TargetGroup")
     }
 }
 
@@ -525,7 +531,7 @@ impl Spec {
     }
 
     /// Returns true if the machine of a member or slot lists a load balancer in its field
-    /// `load_balancers`.
+    /// `load_balancers` or `target_groups`.
     #[must_use]
     pub fn is_target_of(&self, address: &Address, load_balancer: &Address) -> bool {
         let machine = self.machine_of(address).filter(|_| self.contains(address));
@@ -602,7 +608,9 @@ impl Spec {
 
 fn lists_load_balancer(machine: &Instance, load_balancer: &Address) -> bool {
     let is_it = |value: &Value| matches!(value, Value::Ref(name) if name == load_balancer.as_str());
-    matches!(machine.properties.get("load_balancers"), Some(Value::List(all)) if all.iter().any(is_it))
+    ["load_balancers", "target_groups"].iter().any(|field| {
+        matches!(machine.properties.get(*field), Some(Value::List(all)) if all.iter().any(is_it))
+    })
 }
 
 /// Returns the names of the secrets that a `setup` reads.

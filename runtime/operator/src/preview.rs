@@ -285,7 +285,10 @@ impl Operator {
             .await;
         for resource in &committed.resources {
             let address = &resource.address;
-            if resource.is_load_balancer() && after.resource(address).is_none() {
+            if resource.is_load_balancer()
+                && !resource.is_target_group()
+                && after.resource(address).is_none()
+            {
                 plan.warnings.push(format!(
                     "{address} stays, and costs money, until you delete it at the provider, or destroy the cluster"
                 ));

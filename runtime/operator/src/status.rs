@@ -430,6 +430,10 @@ impl Operator {
         }
         if let Some(spec) = spec {
             report.moves = Arc::clone(&spec.moves);
+            // A person may delete one that the file no longer has.
+            report.load_balancers.retain(|address, balancer| {
+                balancer.error.is_none() || spec.resource(address).is_some()
+            });
             for resource in &spec.resources {
                 let found = listing.resource(&resource.address);
                 report.resources.push(ResourceReport {

@@ -9,7 +9,8 @@ use async_trait::async_trait;
 use kit_graph::{Instance, Properties, Secrets};
 use kit_model::{
     Address, Authority, ClusterUid, Console, Difference, MachineId, MachineRequest, OwnershipTags,
-    Permissions, ProviderError, SecretStore, Spec, StepLog, Timestamp, UnmanagedResource, VolumeId,
+    Permissions, ProviderError, ResourceSpec, SecretStore, Spec, StepLog, Timestamp,
+    UnmanagedResource, VolumeId,
 };
 use kit_provider::labels::{self, LabelChanges, Labels};
 use kit_provider::user_data::UserData;
@@ -307,6 +308,17 @@ impl Cloud for Account {
             connection.beyond_quota(spec).await.map_or(Ok(()), Err)
         };
         Ok(checks.await.err())
+    }
+
+    async fn check_resource(&self, resource: &ResourceSpec, spec: &Spec) -> CloudResult {
+        if !resource.is_target_group() {
+            return Ok(());
+        }
+        let connection = self.connection().await;
+        let uid = connection.cluster_claim(&spec.cluster).await?;
+        connection
+            .check_target_group(uid.as_ref(), resource, spec)
+            .await
     }
 
     async fn warnings(&self, spec: &Spec, is_new: bool) -> Vec<String> {

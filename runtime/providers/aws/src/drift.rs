@@ -58,7 +58,7 @@ impl Connection {
             let Some(resource) = spec.resource(&live.owner.address).filter(|_| live.ready) else {
                 continue;
             };
-            if live.id.starts_with("sg-") {
+            if live.id.starts_with("sg-") && live.target_group.is_none() {
                 differences.extend(self.compare_ports(uid, &live.id, resource).await?);
             }
             if live.is_load_balancer {

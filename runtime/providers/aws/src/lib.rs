@@ -39,6 +39,7 @@ mod snapshots;
 mod stacks;
 mod subnets;
 mod tags;
+mod target_groups;
 mod trace;
 mod volumes;
 

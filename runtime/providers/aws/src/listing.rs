@@ -40,6 +40,8 @@ pub(crate) struct Resource {
     pub(crate) adopted: bool,
     /// True for the security group of a load balancer.
     pub(crate) is_load_balancer: bool,
+    /// The ARN of the existing target group that this security group represents.
+    pub(crate) target_group: Option<String>,
 }
 
 pub(crate) fn filter(name: &str, values: impl IntoIterator<Item = impl Into<String>>) -> Filter {
@@ -113,13 +115,16 @@ impl Connection {
         let describe = |resource: Resource| {
             let connection = self.clone();
             async move {
-                let load_balancer = match resource.is_load_balancer && resource.ready {
-                    true => Some(connection.read_load_balancer(&resource.id).await),
+                // Requests for an existing target group name its ARN.
+                let id = resource.target_group.as_ref().unwrap_or(&resource.id);
+                let has_targets = resource.is_load_balancer || resource.target_group.is_some();
+                let load_balancer = match has_targets && resource.ready {
+                    true => Some(connection.read_load_balancer(id).await),
                     false => None,
                 };
                 CloudResource {
                     name: ResourceId::new(&resource.id),
-                    id: resource.id,
+                    id: id.clone(),
                     labels: labels::from_ownership(&resource.owner, &resource.owner.content),
                     subnet: None,
                     load_balancer,
@@ -236,6 +241,7 @@ impl Connection {
                     tags::READY,
                     tags::ADOPTED,
                     tags::LOAD_BALANCER,
+                    tags::TARGET_GROUP,
                 ],
             ),
             filter("value", [format!("{uid}*")]),
@@ -243,12 +249,17 @@ impl Connection {
         let request = self.reader.describe_tags().set_filters(Some(filters));
         let pages = request.into_paginator().page_size(PAGE).items().send();
         let (mut owners, mut flags) = (BTreeMap::new(), BTreeSet::new());
+        let mut arns = BTreeMap::new();
         for tag in pages.try_collect().await? {
             let (Some(key), Some(value), Some(id)) = (tag.key, tag.value, tag.resource_id) else {
                 continue;
             };
             if value == uid.as_str() {
                 flags.insert((id, key));
+            } else if key == tags::TARGET_GROUP {
+                arns.extend(
+                    tags::read_target_group_tag(&value, uid).map(|arn| (id, arn.to_owned())),
+                );
             } else if let Some(owner) = tags::read_resource_tag(&value, uid) {
                 owners.insert(id, owner);
             }
@@ -258,6 +269,7 @@ impl Connection {
             ready: has_flag(&id, tags::READY),
             adopted: has_flag(&id, tags::ADOPTED),
             is_load_balancer: has_flag(&id, tags::LOAD_BALANCER),
+            target_group: arns.get(&id).cloned(),
             id,
             owner,
         };

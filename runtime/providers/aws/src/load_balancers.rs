@@ -27,6 +27,7 @@ use crate::references::{int, list, of_network, text};
 use crate::requests::{done, sent};
 use crate::resources::{ResourceCreation, id_of};
 use crate::tags;
+use crate::target_groups::name_in;
 
 /// The resource type.
 pub(crate) const LOAD_BALANCER: &str = "aws.LoadBalancer";
@@ -407,7 +408,14 @@ impl Connection {
     }
 
     /// Returns the DNS name of a load balancer, and the ARNs of Kit's target groups that it uses.
+    /// `group` is its security group, or the ARN of an existing target group, which has no DNS name.
     async fn target_groups(&self, group: &str) -> Result<(String, Vec<String>), Failure> {
+        if group.starts_with("arn:") {
+            return Ok((
+                format!("target group {}", name_in(group)),
+                vec![group.to_owned()],
+            ));
+        }
         let name = name_of(group);
         let deleted = || {
             Failure::Silent(format!(

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_graph::{Graph, Properties, Value as Field};
-use kit_model::Spec;
+use kit_model::{ContentHash, Spec};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
@@ -20,6 +20,7 @@ use crate::machines::{has_root_disk, is_spot};
 use crate::references::{list, of_network, security_groups, text};
 use crate::secrets;
 use crate::tags::{ADOPTED, CLUSTER, FORMED, RETIRED, SNAPSHOT, TOKEN};
+use crate::target_groups::{TARGET_GROUP, arn_of};
 
 /// Trust policy of the managers' role: EC2 assumes it for machines with its instance profile.
 pub(crate) const TRUST: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole"}]}"#;
@@ -175,6 +176,27 @@ pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> V
             region,
             &[],
             &["DeregisterTargets", "RegisterTargets"],
+        ));
+    }
+    let target_groups = BTreeSet::from_iter(spec.resources.iter().filter_map(arn_of));
+    if !target_groups.is_empty() {
+        statements.push(allow(
+            "ReadTargetGroups",
+            elb(&["DescribeTargetHealth"]),
+            "*",
+        ));
+    }
+    for arn in target_groups {
+        // A statement of its own stays when the file drops the target group, so that the managers
+        // can still deregister their machines.
+        let sid = format!(
+            "ChangeTargets{}",
+            &ContentHash::of(&[arn.as_bytes()]).as_str()[..8]
+        );
+        statements.push(allow(
+            &sid,
+            elb(&["DeregisterTargets", "RegisterTargets"]),
+            arn,
         ));
     }
     if !spec.fingerprints.is_empty() {
@@ -639,7 +661,7 @@ pub fn of_operator(graph: &Graph) -> Value {
         .iter()
         .map(|resource| resource.kind.as_str())
         .collect();
-    if kinds.contains(LOAD_BALANCER) {
+    if kinds.contains(LOAD_BALANCER) || kinds.contains(TARGET_GROUP) {
         kinds.insert("aws.SecurityGroup");
     }
     let ec2 = |names: BTreeSet<&str>| actions("ec2", names);
@@ -797,6 +819,13 @@ fn optional_statements(
     optional.extend(reads_stacks(&graph.lookups));
     if kinds.contains(LOAD_BALANCER) {
         optional.extend(of_load_balancer_operator(cluster));
+    }
+    if kinds.contains(TARGET_GROUP) {
+        optional.push(allow(
+            "ReadTargetGroups",
+            elb(&["DescribeTargetGroups", "DescribeTargetHealth"]),
+            "*",
+        ));
     }
     if kinds.contains("aws.NatGateway") {
         optional.push(of_service_linked_role(

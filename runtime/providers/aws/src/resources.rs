@@ -16,6 +16,7 @@ use crate::load_balancers::LOAD_BALANCER;
 use crate::references::{list, of_network, text};
 use crate::requests::{done, send_request, sent};
 use crate::tags;
+use crate::target_groups::TARGET_GROUP;
 
 /// Inputs for creating a resource.
 pub(crate) struct ResourceCreation<'a> {
@@ -81,6 +82,12 @@ impl ResourceCreation<'_> {
                     .await?;
             }
             "aws.RouteTable" => self.finish_routes(id).await?,
+            // A name that the file has dropped may return with another ARN.
+            TARGET_GROUP => {
+                for tag in tags::of_resource(self.cluster, self.owner, self.kind, self.fields) {
+                    self.connection.add_tag(id, tag).await?;
+                }
+            }
             // Only its security groups can change.
             "aws.Interface" if self.has_addresses(id).await? => {
                 let groups = self
@@ -170,7 +177,9 @@ impl ResourceCreation<'_> {
                         .and_then(|gateway| gateway.nat_gateway_id),
                 )
             }
-            "aws.SecurityGroup" | LOAD_BALANCER => self.create_security_group().await,
+            "aws.SecurityGroup" | LOAD_BALANCER | TARGET_GROUP => {
+                self.create_security_group().await
+            }
             "aws.Interface" => self.create_interface().await,
             other => {
                 let why = format!("this version of kitc cannot create a resource of type {other}");
@@ -410,7 +419,7 @@ impl ResourceCreation<'_> {
     }
 
     fn is_created_atomically(&self) -> bool {
-        matches!(self.kind, "aws.Vpc" | "aws.Subnet")
+        matches!(self.kind, "aws.Vpc" | "aws.Subnet" | TARGET_GROUP)
     }
 
     /// Returns the tag with the address and the configuration.
@@ -426,13 +435,7 @@ impl ResourceCreation<'_> {
     }
 
     fn tags(&self, kind: ResourceType) -> CloudResult<TagSpecification> {
-        let mut tags = tags::of_part(self.cluster, &self.owner.address);
-        if !tags::has_machines(self.fields) {
-            tags.push(tags::tag(tags::NO_MACHINES, "true"));
-        }
-        if self.kind == LOAD_BALANCER {
-            tags.push(tags::tag(tags::LOAD_BALANCER, self.owner.uid.as_str()));
-        }
+        let mut tags = tags::of_resource(self.cluster, self.owner, self.kind, self.fields);
         tags.push(self.mark(&self.owner.content)?);
         if self.is_created_atomically() {
             tags.push(tags::tag(tags::READY, self.owner.uid.as_str()));

@@ -8,6 +8,9 @@ use kit_model::{
 };
 use kit_provider::labels::{self, Labels};
 
+use crate::references::text;
+use crate::{load_balancers, target_groups};
+
 /// The cluster's name, for people and for the conditions of IAM policies.
 pub(crate) const CLUSTER: &str = "kit:cluster";
 /// The cluster's random ID, by which machines and volumes are listed.
@@ -35,6 +38,9 @@ pub(crate) const READY: &str = "kit:ready";
 pub(crate) const ADOPTED: &str = "kit:adopted";
 /// On a security group: it belongs to a load balancer. Its value is the cluster's ID.
 pub(crate) const LOAD_BALANCER: &str = "kit:load-balancer";
+/// On a security group: it represents an existing target group. Its value is `ID|ARN`, with the
+/// cluster's ID.
+pub(crate) const TARGET_GROUP: &str = "kit:target-group";
 /// On a subnet: Kit creates no machines in it.
 pub(crate) const NO_MACHINES: &str = "kit:no-machines";
 
@@ -80,6 +86,32 @@ pub(crate) fn of_listed_part(cluster: &str, uid: &ClusterUid, address: &Address)
     let mut tags = of_part(cluster, address);
     tags.push(tag(UID, uid.as_str()));
     tags
+}
+
+/// Returns the tags of a new declared resource, without [`RESOURCE`] and [`READY`].
+pub(crate) fn of_resource(
+    cluster: &str,
+    owner: &OwnershipTags,
+    kind: &str,
+    fields: &Properties,
+) -> Vec<Tag> {
+    let (uid, mut tags) = (&owner.uid, of_part(cluster, &owner.address));
+    if !has_machines(fields) {
+        tags.push(tag(NO_MACHINES, "true"));
+    }
+    match (kind, text(fields, "arn")) {
+        (load_balancers::LOAD_BALANCER, _) => tags.push(tag(LOAD_BALANCER, uid.as_str())),
+        (target_groups::TARGET_GROUP, Some(arn)) => {
+            tags.push(tag(TARGET_GROUP, format!("{uid}{BETWEEN}{arn}")))
+        }
+        _ => {}
+    }
+    tags
+}
+
+/// Returns the ARN in the value of the tag [`TARGET_GROUP`]. None if it is not that of `uid`.
+pub(crate) fn read_target_group_tag<'v>(value: &'v str, uid: &ClusterUid) -> Option<&'v str> {
+    value.strip_prefix(uid.as_str())?.strip_prefix(BETWEEN)
 }
 
 /// False for the fields of a subnet that is not for machines.
