@@ -62,6 +62,15 @@ pub(super) fn changes(
         }),
     };
     let mut changes = Vec::new();
+    // The provider's settings that can change are those of the managers' role.
+    if let Some((before, managers)) = committed.zip(spec.leader.as_deref())
+        && kit_model::changes_in_place(&before.provider, &spec.provider)
+            .next()
+            .is_some()
+    {
+        let fields = changed_fields(&before.provider.properties, &spec.provider.properties);
+        changes.push(planned(&managers.into(), Update, fields));
+    }
     for ResourceSpec {
         address,
         instance,

@@ -45,8 +45,8 @@ fn same_value(what: &str, [committed, new]: [&str; 2]) -> Result<(), ChangeRefus
     })
 }
 
-/// Refuses other provider settings. With another account, region or Docker host, listings would be
-/// complete but empty, and every machine would seem to be gone.
+/// Refuses other provider settings, unless they are `mutable`. With another account, region or
+/// Docker host, listings would be complete but empty, and every machine would seem to be gone.
 pub(super) fn same_provider(committed: &Instance, new: &Instance) -> Result<(), ChangeRefused> {
     let describe = |value: Option<&Value>| match value {
         None | Some(Value::Null) => "none".to_owned(),
@@ -56,7 +56,14 @@ pub(super) fn same_provider(committed: &Instance, new: &Instance) -> Result<(), 
         // It may contain a secret.
         Some(_) => "another value".to_owned(),
     };
-    let Some(name) = differing(&committed.properties, &new.properties) else {
+    let [committed_fields, new_fields] = [committed, new].map(|provider| {
+        let mut fields = provider.properties.clone();
+        for name in kit_model::changes_in_place(committed, new) {
+            fields.remove(name);
+        }
+        fields
+    });
+    let Some(name) = differing(&committed_fields, &new_fields) else {
         return Ok(());
     };
     Err(ChangeRefused::OtherCluster {

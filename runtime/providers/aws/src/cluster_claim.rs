@@ -4,11 +4,12 @@
 //! IAM roles belong to the account, but machines are listed for one region. A request from another
 //! region would find the cluster without machines, so the region is checked.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_sdk_iam::types::{Role, Tag};
-use kit_model::{ClusterUid, ContentHash, Permissions, ProviderError, Spec};
+use kit_model::{ClusterUid, ContentHash, Difference, Permissions, ProviderError, Setting, Spec};
 use tokio::time::{Instant, sleep};
 
 use crate::cloud::Account;
@@ -304,18 +305,76 @@ impl Connection {
         uid: &ClusterUid,
     ) -> Result<Option<String>, ProviderError> {
         let name = name(&spec.cluster);
-        let is_limited = self.set_boundary(&name, spec).await?;
-        let Some(policy) = self.completed_policy(spec, uid).await? else {
-            return Ok(is_limited.then(|| format!("IAM role {name}")));
+        let mut has_changed = self.set_boundary(&name, spec).await?;
+        if let Some(policy) = self.completed_policy(spec, uid).await? {
+            let put = self
+                .iam
+                .put_role_policy()
+                .role_name(&name)
+                .policy_name(POLICY)
+                .policy_document(policy);
+            sent!(put).map_err(|failure| needs_administrator(failure, "change"))?;
+            has_changed = true;
+        }
+        // Last, because repairs need only the policy above.
+        if let Some(wanted) = policy::managed_policies(&spec.provider.properties) {
+            has_changed |= self.set_managed_policies(&name, &wanted).await?;
+        }
+        Ok(has_changed.then(|| format!("IAM role {name}")))
+    }
+
+    /// Returns the ARNs of the managed policies of a role.
+    async fn attached_policies(&self, role: &str) -> Result<BTreeSet<String>, Failure> {
+        let request = self.iam.list_attached_role_policies().role_name(role);
+        let policies = request
+            .into_paginator()
+            .items()
+            .send()
+            .try_collect()
+            .await?;
+        Ok(policies
+            .into_iter()
+            .filter_map(|it| it.policy_arn)
+            .collect())
+    }
+
+    /// Gives a role exactly these managed policies. Returns false if it had them already.
+    async fn set_managed_policies(
+        &self,
+        role: &str,
+        wanted: &BTreeSet<String>,
+    ) -> Result<bool, ProviderError> {
+        let attached = self.attached_policies(role).await?;
+        // In this order, a refused policy does not cost the role the one that it replaces.
+        for arn in wanted.difference(&attached) {
+            let attach = self
+                .iam
+                .attach_role_policy()
+                .role_name(role)
+                .policy_arn(arn);
+            sent!(attach).map_err(|failure| needs_administrator(failure, "change"))?;
+        }
+        for arn in attached.difference(wanted) {
+            let detach = self
+                .iam
+                .detach_role_policy()
+                .role_name(role)
+                .policy_arn(arn);
+            if_found(sent!(detach)).map_err(|failure| needs_administrator(failure, "change"))?;
+        }
+        Ok(attached != *wanted)
+    }
+
+    /// Compares the managed policies of the managers' role with the file, if that lists them.
+    pub(crate) async fn compare_policies(&self, spec: &Spec) -> Result<Vec<Difference>, Failure> {
+        let wanted = policy::managed_policies(&spec.provider.properties);
+        let Some((wanted, managers)) = wanted.zip(spec.leader.as_deref()) else {
+            return Ok(Vec::new());
         };
-        let put = self
-            .iam
-            .put_role_policy()
-            .role_name(&name)
-            .policy_name(POLICY)
-            .policy_document(policy);
-        sent!(put).map_err(|failure| needs_administrator(failure, "change"))?;
-        Ok(Some(format!("IAM role {name}")))
+        let setting = |arn| Setting::Other(format!("the IAM policy {arn}"));
+        let [wanted, attached] = [wanted, self.attached_policies(&name(&spec.cluster)).await?]
+            .map(|arns| arns.into_iter().map(setting));
+        Ok(Difference::between(&managers.into(), wanted, attached))
     }
 
     /// Returns the next policy of the managers' role, if it lacks a permission for `spec`.
@@ -380,7 +439,16 @@ impl Connection {
             iam.delete_role_policy().role_name(name).policy_name(POLICY)
         ))?;
         // The role is deleted last: an interrupted deletion finds the rest by it.
-        if_found(sent!(iam.delete_role().role_name(name)))?;
+        let result = if_found(sent!(iam.delete_role().role_name(name)));
+        if result
+            .as_ref()
+            .is_err_and(|failure| failure.is("DeleteConflict"))
+        {
+            // The caller tries again. Only the operator of a file with `manager_policies` has the
+            // right to detach them, and others get the conflict.
+            let _ = self.set_managed_policies(name, &BTreeSet::new()).await;
+        }
+        result?;
         Ok(())
     }
 }

@@ -51,7 +51,7 @@ impl Connection {
         spec: &Spec,
         machines: &[(Address, CloudMachine)],
     ) -> CloudResult<Vec<Difference>> {
-        let mut differences = Vec::new();
+        let mut differences = self.compare_policies(spec).await?;
         let resources = self.resources(uid).await?;
         self.known.learn(uid, &resources);
         for live in resources {

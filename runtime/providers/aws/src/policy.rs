@@ -842,6 +842,10 @@ fn optional_statements(
             "*",
         ));
     }
+    if managed_policies(&graph.cluster.provider.properties).is_some() {
+        // IAM deletes no role that has a policy.
+        optional.push(allow_detaching(cluster));
+    }
     if used.tags {
         optional.push(allow_if(
             "RemoveTagsOfMachines",
@@ -903,6 +907,21 @@ pub(crate) fn boundary_of(provider: &Properties) -> Option<&str> {
     text(provider, "permissions_boundary")
 }
 
+/// Returns the ARNs in the field `manager_policies` of a provider. None without that field.
+pub(crate) fn managed_policies(provider: &Properties) -> Option<BTreeSet<String>> {
+    let arns = list(Some(provider.get("manager_policies")?)).iter();
+    Some(arns.filter_map(Field::as_str).map(str::to_owned).collect())
+}
+
+/// Returns the statement for listing and detaching the managed policies of the managers' role.
+fn allow_detaching(cluster: &str) -> Value {
+    allow(
+        "DetachPolicies",
+        ["iam:DetachRolePolicy", "iam:ListAttachedRolePolicies"],
+        role_arn(cluster),
+    )
+}
+
 /// Returns the policy of the administrator, who creates the managers' role, and changes its rights
 /// when the file has new instance types. With a permissions boundary, it allows no role without
 /// that boundary. The command compiles the file, so it also allows the graph's `lookups`.
@@ -932,6 +951,18 @@ pub fn of_administrator(spec: &Spec, lookups: &BTreeMap<String, Field>) -> Value
         ),
         allow_passing("GiveManagersTheirRole", role),
     ];
+    if let Some(arns) = managed_policies(&spec.provider.properties) {
+        statements.push(allow_detaching(&spec.cluster));
+        if !arns.is_empty() {
+            let only_these = json!({ "ArnEquals": { "iam:PolicyARN": arns } });
+            statements.push(allow_if(
+                "AttachPolicies",
+                "iam:AttachRolePolicy",
+                role_arn(&spec.cluster),
+                only_these,
+            ));
+        }
+    }
     statements.extend(reads_stacks(lookups));
     document(statements)
 }

@@ -108,6 +108,8 @@ def iam_permissions(action, params):
     role = next((role for role in iam_backends[ACCOUNT]["aws"].roles.values() if role.name == name), None)
     boundary = params.get("PermissionsBoundary") or role and role.permissions_boundary_arn
     resources = [resource("role", role_arn(name), **({"iam:PermissionsBoundary": boundary} if boundary else {}))] if name else []
+    if name and "PolicyArn" in params:
+        resources[0]["context"]["iam:PolicyARN"] = params["PolicyArn"]
     if profile:
         resources.append(resource("instance-profile", "arn:aws:iam::%s:instance-profile/%s" % (ACCOUNT, profile)))
     implied = [pass_role(name)] if action == "AddRoleToInstanceProfile" else []

@@ -368,6 +368,62 @@ print(iam.create_policy(PolicyName='kit-boundary', PolicyDocument=json.dumps(doc
     iam(&format!("iam.delete_policy(PolicyArn='{boundary}')"));
 }
 
+#[tokio::test]
+async fn managed_policies_follow_the_file_and_end_with_the_role() {
+    let (world, _turn) = turn().await;
+    let (provider, cluster) = (&world.provider, &world.cluster);
+    let arns = by_hand(&format!(
+        "import json
+document = json.dumps(dict(Version='2012-10-17', Statement=[dict(Effect='Allow', Action='logs:*', Resource='*')]))
+for name in 'ab': print(boto3.client('iam').create_policy(PolicyName='{cluster}' + name, PolicyDocument=document)['Policy']['Arn'])"
+    ));
+    provider
+        .claim_cluster(cluster, world.uid.clone())
+        .await
+        .expect("claimed");
+    iam(&format!(
+        "iam.attach_role_policy(RoleName='kit-{cluster}', PolicyArn='{}')",
+        arns[1]
+    ));
+    let mut spec = world::spec(&world);
+    spec.leader = Some("managers".to_owned());
+    let differences = async |spec: &kit_model::Spec| {
+        let found = provider
+            .differences(&world.uid, spec)
+            .await
+            .expect("compared");
+        Vec::from_iter(found.iter().map(ToString::to_string))
+    };
+    provider
+        .account
+        .update_permissions(&spec)
+        .await
+        .expect("updated");
+    assert_eq!(differences(&spec).await, [""; 0], "the file lists none");
+
+    let wanted = kit_graph::Value::List(vec![arns[0].as_str().into()]);
+    spec.provider
+        .properties
+        .insert("manager_policies".to_owned(), wanted);
+    assert_eq!(
+        differences(&spec).await,
+        [
+            format!("add the IAM policy {}", arns[0]),
+            format!("remove the IAM policy {}", arns[1])
+        ]
+    );
+    provider
+        .account
+        .update_permissions(&spec)
+        .await
+        .expect("updated");
+    assert_eq!(differences(&spec).await, [""; 0]);
+    provider
+        .release_cluster(cluster, &world.uid)
+        .await
+        .expect("released");
+}
+
 /// Runs IAM calls outside of Kit.
 fn iam(calls: &str) {
     by_hand(&format!("iam = boto3.client('iam')\n{calls}"));
