@@ -75,7 +75,7 @@ pub(crate) enum Command {
     /// Browse the data sources, or write a snapshot of them
     Metadata(Deferred<commands::metadata::Metadata>),
 
-    /// Print the IAM policies of a cluster on EC2
+    /// Print IAM policies, or export a CloudFormation template
     Aws(Deferred<commands::aws::Aws>),
 
     /// Show the changes that applying a file would make

@@ -3,6 +3,8 @@
 mod controller;
 mod firewall;
 mod manager_tasks;
+#[cfg(feature = "aws")]
+mod stack;
 mod watch;
 
 use std::io::Write as _;

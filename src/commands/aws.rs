@@ -1,5 +1,6 @@
 //! `kitc aws`: commands that only clusters on EC2 have.
 
+mod export;
 pub(crate) mod iam;
 
 use std::fmt::Display;
@@ -8,7 +9,7 @@ use clap::{Args, Subcommand};
 
 use crate::{Console, Exit, Failure};
 
-/// Print the IAM policies of a cluster on EC2
+/// Print IAM policies, or export a CloudFormation template
 #[derive(Args)]
 pub(crate) struct Aws {
     #[command(subcommand)]
@@ -19,6 +20,8 @@ pub(crate) struct Aws {
 enum AwsCommand {
     /// Print the IAM policies that a cluster needs, or create its managers' role
     Iam(iam::Iam),
+    /// Print a CloudFormation template that creates the cluster
+    Export(export::Export),
 }
 
 /// Returns the error of a command that cannot do its work on EC2.
@@ -30,6 +33,7 @@ impl Aws {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         match self.command {
             AwsCommand::Iam(command) => command.run(console).await,
+            AwsCommand::Export(command) => command.run(console).await,
         }
     }
 }

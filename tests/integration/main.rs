@@ -4,6 +4,8 @@
 use std::path::Path;
 
 mod cli;
+#[cfg(feature = "aws")]
+mod cloudformation;
 mod clusters;
 mod dependency_rules;
 mod docker;

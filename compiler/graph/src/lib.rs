@@ -11,6 +11,7 @@
 //! assert_eq!(kit_graph::parse_bytes("20GiB"), Ok(20 << 30));
 //! ```
 
+mod binding;
 mod canonical;
 mod error;
 mod explain;
@@ -25,6 +26,7 @@ mod value;
 /// JSON Schema of the graph format.
 pub const SCHEMA: &str = include_str!("../graph.schema.json");
 
+pub use binding::{Binding, BindingError};
 pub use canonical::{MAX_GRAPH_BYTES, sha256_hex};
 pub use error::GraphError;
 pub use explain::Explained;

@@ -26,6 +26,9 @@ const HEAD: &str = "#!/bin/sh
 # Written by Kit: see /var/lib/kit/boot.json
 ";
 
+/// Last lines of each script, which install `kitc` and boot. All files are written before them.
+pub const START: &str = "kit_program\nkit_boot\n";
+
 const PRELUDE: &str = include_str!("user_data/prelude.sh");
 
 /// Shell code that moves sshd to the port `$KIT_SSH_PORT`.
@@ -161,8 +164,7 @@ impl UserData<'_> {
             quoted(url),
             quoted(sha256)
         );
-        script.push_str("kit_program\n");
-        script.push_str("kit_boot\n");
+        script.push_str(START);
         script
     }
 }

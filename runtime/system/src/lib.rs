@@ -34,6 +34,7 @@ pub mod process;
 pub mod random;
 pub mod slow;
 pub mod ssh;
+pub mod stack;
 pub mod tls;
 
 pub use error::{AnyError, OperatorError, PathError, ResultExt, root_cause};

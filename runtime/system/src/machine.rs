@@ -6,6 +6,7 @@ use std::path::Path;
 use kit_graph::Graph;
 use kit_model::{Address, BootDocument, RevisionId};
 
+use crate::stack::{StackValues, UNKNOWN_UID};
 use crate::{OperatorError, ResultExt as _, atomic_file, codes};
 
 /// Path of a machine's boot document.
@@ -77,18 +78,40 @@ pub fn read_boot_document(
 /// the boot document.
 #[must_use]
 pub fn boot_revision(document: &Path, revision: &RevisionId) -> Option<Graph> {
-    let path = document.with_file_name(REVISION);
-    let bytes = atomic_file::read_limited(&path, MAX_REVISION_BYTES).ok()??;
-    let graph = Graph::from_bytes(&bytes).ok()?;
+    let graph = first_revision(document).ok()?;
     (graph.hash == revision.as_str()).then_some(graph)
 }
 
-/// Reads the boot document at `path`. None if it does not exist.
+/// Reads the first revision, with the parameters of a stack.
+fn first_revision(document: &Path) -> io::Result<Graph> {
+    let bytes = atomic_file::read_limited(&document.with_file_name(REVISION), MAX_REVISION_BYTES)?;
+    let graph =
+        Graph::from_bytes(&bytes.ok_or(io::ErrorKind::NotFound)?).map_err(io::Error::other)?;
+    match StackValues::read(document)? {
+        Some(stack) => stack.apply_to(graph),
+        None => Ok(graph),
+    }
+}
+
+/// Reads the boot document at `path`, with the values of a stack. None if it does not exist.
 ///
 /// # Errors
 /// If it cannot be read, or is invalid.
 pub fn boot_document_at(path: &Path) -> io::Result<Option<BootDocument>> {
-    atomic_file::read_json(path, MAX_DOCUMENT_BYTES)
+    let mut document: Option<BootDocument> = atomic_file::read_json(path, MAX_DOCUMENT_BYTES)?;
+    if let Some(document) = document
+        .as_mut()
+        .filter(|it| it.uid.as_str() == UNKNOWN_UID)
+    {
+        let stack = StackValues::read(path)?
+            .ok_or_else(|| io::Error::other("the values of its stack are missing"))?;
+        document.uid = stack.record.uid;
+        document.revision = RevisionId::new(first_revision(path)?.hash);
+        if let Some(disk) = &mut document.disk {
+            disk.serial = stack.record.serial;
+        }
+    }
+    Ok(document)
 }
 
 #[cfg(test)]

@@ -41,6 +41,8 @@ pub(super) fn start(
     tasks.spawn(join_service.run());
     // It fails only without a boot document, which this process has read.
     tasks.spawn(async { drop(facts.await) });
+    #[cfg(feature = "aws")]
+    tasks.spawn(super::stack::complete(manager.clone()));
     tasks.spawn(serve_metrics(manager));
     Ok(tasks)
 }

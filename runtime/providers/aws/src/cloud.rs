@@ -42,7 +42,7 @@ const CLAIM_CACHE_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub struct Account {
     pub(crate) cluster: String,
-    region: String,
+    pub(crate) region: String,
     /// The permissions boundary of the managers' role.
     boundary: Option<String>,
     connection: Arc<OnceCell<Connection>>,

@@ -25,7 +25,7 @@ const NO_SUCH_ENTITY: &str = "NoSuchEntity";
 const MAX_NAME_CHARACTERS: usize = 64;
 
 /// The name of the role's inline policy.
-const POLICY: &str = "kit";
+pub(crate) const POLICY: &str = "kit";
 
 /// Returns the name of the role and of its instance profile.
 pub(crate) fn name(cluster: &str) -> String {

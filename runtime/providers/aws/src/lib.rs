@@ -16,6 +16,7 @@
 mod account;
 mod addresses;
 mod cloud;
+pub mod cloudformation;
 mod cluster_claim;
 mod connection;
 mod definition;

@@ -33,11 +33,16 @@ use crate::target_groups::name_in;
 pub(crate) const LOAD_BALANCER: &str = "aws.LoadBalancer";
 
 /// Security policy with TLS 1.2 and 1.3. The API's default also accepts TLS 1.0.
-const TLS_POLICY: &str = "ELBSecurityPolicy-TLS13-1-2-2021-06";
+pub(crate) const TLS_POLICY: &str = "ELBSecurityPolicy-TLS13-1-2-2021-06";
 
 /// Seconds for open connections of a deregistered target. The default of 300 is longer than the
 /// notice of a spot interruption.
 const DRAIN_S: &str = "30";
+
+/// Health checks of targets. With the defaults, a failed machine gets connections for a minute.
+pub(crate) const CHECK_INTERVAL_S: i32 = 10;
+pub(crate) const CHECK_TIMEOUT_S: i32 = 5;
+pub(crate) const CHECK_THRESHOLD: i32 = 2;
 
 /// Timeout for reading one load balancer. Repairs wait for the listing.
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
@@ -46,6 +51,25 @@ const READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// of the 32 possible characters.
 fn name_of(group: &str) -> String {
     group.replacen("sg", "kit", 1)
+}
+
+pub(crate) fn is_internal(fields: &Properties) -> bool {
+    fields.get("internal") == Some(&Value::Bool(true))
+}
+
+/// Returns the attributes of the target groups of a load balancer with these fields.
+pub(crate) fn target_attributes(fields: &Properties) -> [(&'static str, &'static str); 3] {
+    [
+        ("deregistration_delay.timeout_seconds", DRAIN_S),
+        // A zone has no target while its only machine is replaced.
+        ("load_balancing.cross_zone.enabled", "true"),
+        // With the client's address, a target cannot connect to itself through an internal load
+        // balancer.
+        (
+            "preserve_client_ip.enabled",
+            if is_internal(fields) { "false" } else { "true" },
+        ),
+    ]
 }
 
 impl ResourceCreation<'_> {
@@ -129,7 +153,7 @@ impl ResourceCreation<'_> {
     async fn ensure_load_balancer_subnets(&self, group: &str) -> CloudResult<String> {
         let elb = &self.connection.elb;
         let subnets = self.load_balancer_subnets().await?;
-        let scheme = if self.is_internal() {
+        let scheme = if is_internal(self.fields) {
             LoadBalancerSchemeEnum::Internal
         } else {
             LoadBalancerSchemeEnum::InternetFacing
@@ -267,11 +291,10 @@ impl ResourceCreation<'_> {
                     .port(port)
                     .health_check_protocol(check)
                     .set_health_check_path(path)
-                    // With the defaults, a failed machine gets connections for a minute.
-                    .health_check_interval_seconds(10)
-                    .health_check_timeout_seconds(5)
-                    .healthy_threshold_count(2)
-                    .unhealthy_threshold_count(2)
+                    .health_check_interval_seconds(CHECK_INTERVAL_S)
+                    .health_check_timeout_seconds(CHECK_TIMEOUT_S)
+                    .healthy_threshold_count(CHECK_THRESHOLD)
+                    .unhealthy_threshold_count(CHECK_THRESHOLD)
                     .tags(self.cluster_tag());
                 sent(request.send())
                     .await?
@@ -280,18 +303,7 @@ impl ResourceCreation<'_> {
                     .and_then(|it| it.target_group_arn.clone())
             };
         let arn = id_of(arn)?;
-        let attributes = [
-            ("deregistration_delay.timeout_seconds", DRAIN_S),
-            // A zone has no target while its only machine is replaced.
-            ("load_balancing.cross_zone.enabled", "true"),
-            // With the client's address, a target cannot connect to itself through an internal load
-            // balancer.
-            (
-                "preserve_client_ip.enabled",
-                if self.is_internal() { "false" } else { "true" },
-            ),
-        ];
-        let attributes = attributes.map(|(key, value)| {
+        let attributes = target_attributes(self.fields).map(|(key, value)| {
             TargetGroupAttribute::builder()
                 .key(key)
                 .value(value)
@@ -300,10 +312,6 @@ impl ResourceCreation<'_> {
         let request = elb.modify_target_group_attributes().target_group_arn(&arn);
         done(request.set_attributes(Some(attributes.into())).send()).await?;
         Ok(arn)
-    }
-
-    fn is_internal(&self) -> bool {
-        self.fields.get("internal") == Some(&Value::Bool(true))
     }
 
     fn cluster_tag(&self) -> elb::Tag {

@@ -45,7 +45,7 @@ const MACHINE: &str = "aws.Machine";
 const MAX_ADDRESSES: usize = 4;
 
 /// Default hop limit of the metadata service: containers on the machine get no token.
-const HOP_LIMIT: i32 = 1;
+pub(crate) const HOP_LIMIT: i32 = 1;
 
 /// Inputs for creating a machine.
 pub(crate) struct InstanceLaunch<'a> {

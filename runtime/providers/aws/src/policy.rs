@@ -31,7 +31,7 @@ pub(crate) const TRUST: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect"
 const NETWORK: [&str; 3] = ["subnet", "security-group", "network-interface"];
 
 /// Returns the ARNs of all resources of these kinds in a region.
-fn arns(region: &str, kinds: &[&str]) -> Vec<String> {
+pub(crate) fn arns(region: &str, kinds: &[&str]) -> Vec<String> {
     kinds
         .iter()
         .map(|kind| format!("arn:aws:ec2:{region}:*:{kind}/*"))
@@ -39,17 +39,17 @@ fn arns(region: &str, kinds: &[&str]) -> Vec<String> {
 }
 
 /// Returns a policy with these statements.
-fn document(statements: Vec<Value>) -> Value {
+pub(crate) fn document(statements: Vec<Value>) -> Value {
     json!({ "Version": "2012-10-17", "Statement": statements })
 }
 
 /// Returns a statement. `action` and `resource` are a string or a list of strings.
-fn allow(sid: &str, action: impl Into<Value>, resource: impl Into<Value>) -> Value {
+pub(crate) fn allow(sid: &str, action: impl Into<Value>, resource: impl Into<Value>) -> Value {
     json!({ "Sid": sid, "Effect": "Allow", "Action": action.into(), "Resource": resource.into() })
 }
 
 /// Returns a statement with a condition.
-fn allow_if(
+pub(crate) fn allow_if(
     sid: &str,
     action: impl Into<Value>,
     resource: impl Into<Value>,
@@ -67,12 +67,12 @@ fn allow_passing(sid: &str, roles: impl Into<Value>) -> Value {
 }
 
 /// Returns the condition that `key` has this value, or one of these values.
-fn equals(key: &str, value: impl Into<Value>) -> Value {
+pub(crate) fn equals(key: &str, value: impl Into<Value>) -> Value {
     json!({ "StringEquals": { key: value.into() } })
 }
 
 /// Returns the condition that a resource has the cluster's tag.
-fn has_tag(cluster: &str) -> Value {
+pub(crate) fn has_tag(cluster: &str) -> Value {
     equals(&format!("aws:ResourceTag/{CLUSTER}"), cluster)
 }
 

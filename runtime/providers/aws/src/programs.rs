@@ -57,7 +57,10 @@ impl Account {
 
 impl Connection {
     /// Returns the `kitc` for a machine's image, or the default one if EC2 does not show the image.
-    async fn program_for(&self, machine: &Instance) -> Result<MachineProgram, ProgramError> {
+    pub(crate) async fn program_for(
+        &self,
+        machine: &Instance,
+    ) -> Result<MachineProgram, ProgramError> {
         match self.architecture(machine).await {
             Some(architecture) => MachineProgram::find(&architecture),
             None => MachineProgram::find_default(),

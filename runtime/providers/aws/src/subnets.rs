@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use aws_sdk_ec2::types as ec2;
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::{Properties, Value};
-use kit_model::{ClusterUid, Spec};
+use kit_model::{ClusterUid, ResourceSpec, Spec};
 use kit_provider::{CloudError, CloudResult};
 
 use crate::connection::Connection;
@@ -107,38 +107,45 @@ impl Connection {
         machine: &Properties,
         ip: Option<IpAddr>,
     ) -> Option<String> {
-        let has_ip = |cidr: Option<&str>| {
-            let range = cidr.and_then(|cidr| cidr.parse::<IpNet>().ok());
-            ip.is_none_or(|ip| range.is_some_and(|range| range.contains(&ip)))
-        };
         if let Some(Value::Map(existing)) = of_network(machine, "subnets") {
             let ids: Vec<&str> = existing
                 .iter()
-                .filter(|(_, cidr)| has_ip(cidr.as_str()))
+                .filter(|(_, cidr)| has_ip(cidr.as_str(), ip))
                 .map(|(id, _)| id.as_str())
                 .collect();
             let [id] = ids[..] else { return None };
             let answer = self.reader.describe_subnets().subnet_ids(id).send().await;
             return answer.ok()?.subnets?.pop()?.availability_zone;
         }
-        let Value::Ref(network) = of_network(machine, "id")? else {
-            return None;
-        };
-        let vpc = Value::Ref(network.strip_suffix(".id")?.to_owned());
-        let subnets: Vec<&Properties> = spec
-            .resources
-            .iter()
-            .filter(|resource| resource.instance.kind == "aws.Subnet")
-            .map(|subnet| &subnet.instance.properties)
-            .filter(|subnet| {
-                subnet.get("vpc") == Some(&vpc)
-                    && tags::has_machines(subnet)
-                    && has_ip(text(subnet, "cidr"))
-            })
-            .collect();
-        let [subnet] = subnets[..] else { return None };
-        text(subnet, "zone").map(str::to_owned)
+        let subnet = declared_subnet(spec, machine, ip)?;
+        text(&subnet.instance.properties, "zone").map(str::to_owned)
     }
+}
+
+/// True if a machine with this fixed IP address, or with none, fits into a subnet.
+fn has_ip(cidr: Option<&str>, ip: Option<IpAddr>) -> bool {
+    let range = cidr.and_then(|cidr| cidr.parse::<IpNet>().ok());
+    ip.is_none_or(|ip| range.is_some_and(|range| range.contains(&ip)))
+}
+
+/// Returns the subnet that Kit creates for a machine or interface, if exactly one fits.
+pub(crate) fn declared_subnet<'s>(
+    spec: &'s Spec,
+    machine: &Properties,
+    ip: Option<IpAddr>,
+) -> Option<&'s ResourceSpec> {
+    let Value::Ref(network) = of_network(machine, "id")? else {
+        return None;
+    };
+    let vpc = Value::Ref(network.strip_suffix(".id")?.to_owned());
+    let mut subnets = spec.resources.iter().filter(|resource| {
+        let fields = &resource.instance.properties;
+        resource.instance.kind == "aws.Subnet"
+            && fields.get("vpc") == Some(&vpc)
+            && tags::has_machines(fields)
+            && has_ip(text(fields, "cidr"), ip)
+    });
+    subnets.next().filter(|_| subnets.next().is_none())
 }
 
 /// Converts a subnet. None without IPv4 addresses, or if it is not for machines.

@@ -20,6 +20,8 @@ pub(crate) const UID: &str = "kit:uid";
 pub(crate) const REGION: &str = "kit:region";
 /// Its address in the file.
 pub(crate) const ADDRESS: &str = "kit:address";
+/// The hash of its configuration.
+pub(crate) const CONTENT: &str = "kit:content";
 /// The idempotency token of its creation.
 pub(crate) const TOKEN: &str = "kit:token";
 /// The hash of the request that created it.

@@ -24,6 +24,7 @@ class Account:
         self.instances_by_key = {}  # by the access key of their role
         self.public_keys = {}  # by the name of the key pair
         self.vcpu_quota = 100_000
+        self.signals = {}  # of the wait conditions of CloudFormation
         self.sold_out = set()  # zones and instance types
         self.faults = Faults(self.lock)
         self.call_log = CallLog()

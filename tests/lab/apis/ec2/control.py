@@ -33,6 +33,8 @@ def run_verb(account, verb, argument, body):
         return {"ami": AMI, "run": account.options.run_id, "machines": machines}
     if verb == "calls":
         return account.call_log.calls
+    if verb == "signal":  # the presigned URL of a wait condition or a custom resource
+        return account.signals.setdefault(argument, json.loads(body)) if body else account.signals.get(argument)
     if verb == "denied":
         return account.call_log.denials()
     if verb == "calls-clear":
