@@ -243,6 +243,23 @@ print(*tagged(ec2.describe_vpcs()['Vpcs'] + ec2.describe_volumes()['Volumes'] + 
     );
 }
 
+#[test]
+#[ignore = "needs an EC2 endpoint"]
+fn plan_refuses_a_source_that_is_no_security_group() {
+    let account = Account::of("source");
+    for source in ["net.id", "\"web\""] {
+        let file = format!(
+            "{EXAMPLE}resource web = aws.SecurityGroup {{ vpc_id = net.id, allow = [{{ port = 80, from_group = {source} }}] }}\n"
+        );
+        std::fs::write(account.directory.path().join("cluster.kit"), file).expect("written");
+        let error = account.error_of(&["apply", "cluster.kit", "--yes"]);
+        assert!(
+            error.contains("expected the ID of a security group"),
+            "{error}"
+        );
+    }
+}
+
 /// The role of a cluster that an older `kitc` created can lack new permissions.
 #[test]
 #[ignore = "needs an EC2 endpoint"]

@@ -29,7 +29,7 @@ use crate::policy::{boundary_of, types_in};
 use crate::references::text;
 use crate::requests::done;
 use crate::resources::ResourceCreation;
-use crate::{account, cluster_claim, errors, tags};
+use crate::{account, cluster_claim, errors, security_groups, tags};
 
 /// The provider type of this crate.
 pub const PROVIDER: &str = "aws.Provider";
@@ -311,6 +311,7 @@ impl Cloud for Account {
     }
 
     async fn check_resource(&self, resource: &ResourceSpec, spec: &Spec) -> CloudResult {
+        security_groups::check_sources(resource, spec)?;
         if !resource.is_target_group() {
             return Ok(());
         }

@@ -2,12 +2,12 @@
 
 use aws_sdk_ec2::types::{IpPermission, IpRange, Ipv6Range, PrefixListId, UserIdGroupPair};
 use kit_graph::{Properties, Value};
-use kit_model::{ClusterUid, Difference, ResourceSpec, Setting};
-use kit_provider::CloudResult;
+use kit_model::{ClusterUid, Difference, ResourceSpec, Setting, Spec};
+use kit_provider::{CloudError, CloudResult};
 
 use crate::connection::Connection;
 use crate::errors::not_sent;
-use crate::references::{int, list};
+use crate::references::{int, list, referenced};
 use crate::requests::{done, send_request};
 
 /// Returns the rules of the security group `id` in the file. `id_of` returns the ID of the group in
@@ -44,6 +44,22 @@ pub(crate) fn rules_of(
         }
     }
     rules
+}
+
+/// Checks that each `from_group` of a resource refers to a security group. The schema checks only
+/// literal IDs.
+pub(crate) fn check_sources(resource: &ResourceSpec, spec: &Spec) -> CloudResult {
+    for rule in list(resource.instance.properties.get("allow")) {
+        if let Some(Value::Ref(field)) = rule.get("from_group")
+            && spec
+                .resource(&referenced(field))
+                .is_none_or(|it| it.instance.kind != "aws.SecurityGroup")
+        {
+            let why = format!("`from_group`: expected the ID of a security group, found {field}");
+            return Err(CloudError::fatal("InvalidGroupId", why));
+        }
+    }
+    Ok(())
 }
 
 impl Connection {
