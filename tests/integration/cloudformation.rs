@@ -126,3 +126,14 @@ fn export_is_refused_if_two_names_become_one() {
     let error = error_of(EXPORT, &file);
     assert!(error.contains("the name NetVpc"), "{error}");
 }
+
+#[test]
+fn another_setup_changes_the_guard_and_keeps_the_template_in_ascii() {
+    let file = EXAMPLE.replace(
+        "  network = net\n",
+        "  network = net\n  setup = sh\"\"\"echo grüß\"\"\"\n",
+    );
+    let [before, after] = [EXAMPLE, &file].map(|file| json_of(EXPORT, file)["Resources"].take());
+    assert_ne!(before["KitUpdateGuard"], after["KitUpdateGuard"]);
+    assert!(after.to_string().is_ascii());
+}

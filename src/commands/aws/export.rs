@@ -30,8 +30,8 @@ const MAX_BODY_BYTES: usize = 51_200;
   kitc aws export cluster.kit --image-has-kitc -o stack.json
 
 The stack creates the role, the network, the managers' volumes and the first manager, which creates
-the rest. It asks for each parameter that sets only a number of workers, an instance type, a key pair
-or an image. The values of the export are the defaults.")]
+the rest. It asks for each parameter that sets only a number of workers, an instance type, a key
+pair or an image. The values of the export are the defaults.")]
 pub(crate) struct Export {
     #[command(flatten)]
     input: Input,
@@ -120,6 +120,9 @@ impl Export {
             parameters: &parameters,
         };
         let template = stack.template().await.map_err(cannot)?;
+        for warning in stack.warnings() {
+            console.warn(&warning);
+        }
         let mut text = format!("{template:#}\n");
         if text.len() > MAX_BODY_BYTES {
             text = format!("{template}\n");

@@ -26,6 +26,8 @@ pub use self::completion::{StackResult, signal};
 pub use self::first_manager::ProgramSource;
 pub use self::parameters::{Compile, FileParameter, StackParameter, stack_parameters};
 use self::template::{Template, attribute, logical_id, reference, tag_list};
+use crate::account::firewall_warning;
+use crate::security_groups::check_sources;
 use crate::subnets::declared_subnet;
 use crate::{Account, cluster_claim, policy, tags};
 
@@ -41,7 +43,7 @@ pub fn time_limit(spec: &Spec) -> Duration {
 /// Inputs of a template.
 #[derive(Debug, Clone, Copy)]
 pub struct Stack<'a> {
-    /// It is asked only about existing subnets, and about the image of a root disk.
+    /// It is asked only about existing subnets and target groups, and about the image of a root disk.
     pub account: &'a Account,
     /// The graph with the defaults of `parameters`.
     pub graph: &'a Graph,
@@ -60,6 +62,8 @@ pub enum TemplateError {
         "two parameters or resources would have the name {0} in the template: rename one in the file"
     )]
     NameTaken(String),
+    #[error("{0}: {1}")]
+    Resource(Address, CloudError),
     #[error("address {0} is too long for an EC2 tag")]
     AddressTooLong(Address),
     #[error("a template cannot have a resource of type {0}: create the cluster with `kitc apply`")]
@@ -114,19 +118,30 @@ impl Stack<'_> {
         if let Some(secret) = self.graph.secrets().first() {
             return Err(TemplateError::Secret(secret.to_string()));
         }
+        for resource in &self.spec.resources {
+            let refused = |error| TemplateError::Resource(resource.address.clone(), error);
+            check_sources(resource, self.spec).map_err(refused)?;
+            if resource.is_target_group() {
+                let connection = self.account.connection().await;
+                connection
+                    .check_target_group(None, resource, self.spec)
+                    .await
+                    .map_err(refused)?;
+            }
+        }
         let (cluster, region) = (&self.spec.cluster, &self.account.region);
         let mut template = Template::default();
         for parameter in self.parameters {
             template.add_parameter(&parameter.id, json!(parameter.definition))?;
         }
         self.add_zone_parameter(&mut template)?;
-        self.add_update_guard(&mut template)?;
         // The role's name is unique, so a second stack for the cluster fails before it has a network.
         self.add_role(&mut template)?;
         self.add_resources(&mut template).await?;
         self.add_volumes(&mut template).await?;
         self.add_teardown(&mut template)?;
         self.add_first_manager(&mut template).await?;
+        self.add_update_guard(&mut template)?;
         Ok(json!({
             "AWSTemplateFormatVersion": "2010-09-09",
             "Description": format!(
@@ -148,6 +163,17 @@ impl Stack<'_> {
                 },
             },
         }))
+    }
+
+    /// Returns the problems that a stack would have, although it succeeds.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let has_credentials = self.program.is_some_and(|it| it.url().contains(['?', '@']));
+        let of_url = has_credentials.then(|| "the URL of kitc seems to have credentials, which each reader of the template or of the first manager's user data gets".to_owned());
+        firewall_warning(self.spec)
+            .into_iter()
+            .chain(of_url)
+            .collect()
     }
 
     /// Adds the managers' role, which is the cluster's claim, and so stays as long as its volumes.

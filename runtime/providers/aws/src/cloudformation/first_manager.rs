@@ -312,7 +312,12 @@ impl Stack<'_> {
             + 2 * UNKNOWN_UID.len()
             + MAX_URL_BYTES
             + self.parameters.len() * MAX_VALUE_BYTES;
-        let script = user_data.render(MAX_USER_DATA_BYTES.saturating_sub(room))?;
+        let mut script = user_data.render(MAX_USER_DATA_BYTES.saturating_sub(room))?;
+        if !script.is_ascii() {
+            // A tool that changes the template's encoding would break the revision's hash. With less
+            // room, the files are compressed and encoded.
+            script = user_data.render(script.len() - 1)?;
+        }
         // `${!` is how `Fn::Sub` writes the `${` of a shell.
         let script = script.trim_end_matches(START).replace("${", "${!") + &file + START;
         Ok(json!({ "Fn::Sub": [script, { "KitUid": cluster_uid(), "KitSerial": serial }] }))

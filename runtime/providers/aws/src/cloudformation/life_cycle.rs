@@ -24,8 +24,10 @@ const FUNCTION_ROLE: &str = "KitFunctionRole";
 const TIMEOUT_S: u32 = 900;
 
 impl Stack<'_> {
-    /// Adds the function and the guard. The template must have all its parameters.
+    /// Adds the function and the guard. The template must be complete otherwise: the guard has a hash
+    /// of it and all parameters, so that each update begins there.
     pub(super) fn add_update_guard(&self, template: &mut Template) -> Result {
+        let resources = kit_graph::sha256_hex(json!(template.resources).to_string().as_bytes());
         let of_this_stack = equals(&format!("aws:ResourceTag/{}", tags::UID), cluster_uid());
         let instances = arns(&self.account.region, &["instance"]);
         let permissions = policy::document(vec![
@@ -53,12 +55,9 @@ impl Stack<'_> {
             "Code": { "ZipFile": include_str!("life_cycle.py") },
         });
         template.add(FUNCTION, "AWS::Lambda::Function", function)?;
-        // Each input of the template is a property, so that each update begins here.
         let guard = json!({
             "ServiceToken": attribute(FUNCTION, "Arn"),
-            "Revision": self.graph.hash,
-            "Version": env!("CARGO_PKG_VERSION"),
-            "Program": self.program.map(|it| [it.url(), it.sha256()]),
+            "Resources": resources,
             "Parameters": Value::from_iter(template.parameters.keys().map(|id| reference(id))),
         });
         template
