@@ -220,7 +220,7 @@ impl Report {
     }
 }
 
-/// The candidate that is most similar to `text`, and true if the difference is certainly a typing
+/// The candidate that is most similar to `text`, and true if the difference is probably a typing
 /// error.
 pub(crate) fn nearest<'c>(
     text: &str,
@@ -244,11 +244,23 @@ pub(crate) fn nearest<'c>(
     let (name, distance) = *best.first().filter(|(_, distance)| *distance <= limit)?;
     // The first letter is rarely wrong: `xlarge` is not `large` misspelt.
     let same_first = name.chars().next() == text.chars().next();
-    let is_safe = best.iter().all_equal()
+    let is_typo = best.iter().all_equal()
         && same_first
         && length > 3
         && distance <= if length < 8 { 1 } else { 2 };
-    Some((name, is_safe))
+    Some((name, is_typo))
+}
+
+/// True if two similar names differ only in the order or the doubling of letters. Other differences
+/// can have a meaning, as in `min_size` and `max_size`, or in `m6g` and `m6i`.
+fn is_slip(text: &str, name: &str) -> bool {
+    let [text, name] = [text, name].map(str::to_lowercase);
+    let is_swap = text.chars().sorted().eq(name.chars().sorted())
+        && strsim::damerau_levenshtein(&text, &name) <= 1;
+    // `xxlarge` is not `xlarge`.
+    let is_doubled = text.chars().dedup().eq(name.chars().dedup())
+        && text.matches('x').count() == name.matches('x').count();
+    (is_swap || is_doubled) && !text.contains(|letter: char| letter.is_ascii_digit())
 }
 
 /// True if `short` is the beginning or the last word of `long`: `net` of `network`, `type` of
@@ -275,6 +287,7 @@ pub(crate) fn suggest<'c>(
         .iter()
         .filter(|other| is_part(text, other) || is_part(other, text));
     let suggestion = nearest(text, candidates.iter().copied())
+        .map(|(name, is_typo)| (name, is_typo && is_slip(text, name)))
         .or_else(|| Some((*related.exactly_one().ok()?, false)));
     let Some((name, is_safe)) = suggestion else {
         let has_list = !list.is_empty() && !candidates.is_empty();

@@ -250,3 +250,23 @@ let setup = sh"""printf %s "$CONFIG"""" with { CONFIG = config }"#,
     let config: serde_json::Value = serde_json::from_str(&printed).expect("JSON");
     assert_eq!(config, expected);
 }
+
+#[test]
+fn fix_chooses_no_other_name_or_value() {
+    let text = r#"use std/sim
+cluster { name = "demo", provider = sim.Provider {} }
+let min_size = 1
+let subnet_a = 10.0.1.0/24
+let kind: "m6i.large" | "t3.small" = "m6g.large"
+output all = "${min_size} ${max_size} ${subnet_a} ${subnet_b} ${kind}"
+"#;
+    let file = tempfile::NamedTempFile::with_suffix(".kit").expect("a file");
+    std::fs::write(&file, text).expect("written");
+    let mut kitc = std::process::Command::new(env!("CARGO_BIN_EXE_kitc"));
+    let output = kitc.args(["check", "--fix"]).arg(file.path()).output();
+    assert_eq!(
+        std::fs::read_to_string(&file).expect("read"),
+        text,
+        "{output:?}"
+    );
+}
