@@ -56,14 +56,7 @@ pub(super) fn same_provider(committed: &Instance, new: &Instance) -> Result<(), 
         // It may contain a secret.
         Some(_) => "another value".to_owned(),
     };
-    let [committed_fields, new_fields] = [committed, new].map(|provider| {
-        let mut fields = provider.properties.clone();
-        for name in kit_model::changes_in_place(committed, new) {
-            fields.remove(name);
-        }
-        fields
-    });
-    let Some(name) = differing(&committed_fields, &new_fields) else {
+    let Some(name) = differing_fixed(committed, new) else {
         return Ok(());
     };
     Err(ChangeRefused::OtherCluster {
@@ -80,6 +73,16 @@ fn differing<'a>(committed: &'a Properties, new: &'a Properties) -> Option<&'a S
         .keys()
         .merge(new.keys())
         .find(|name| value(committed, name) != value(new, name))
+}
+
+/// Returns the first field with different values that its schema does not mark as `mutable`.
+fn differing_fixed<'a>(committed: &'a Instance, new: &'a Instance) -> Option<&'a String> {
+    let value = |of: &'a Instance, name: &String| of.properties.get(name).unwrap_or(&Value::Null);
+    let mut names = committed.properties.keys().merge(new.properties.keys());
+    names.find(|name| {
+        value(committed, name) != value(new, name)
+            && kit_model::changes_in_place(committed, new).all(|it| it != *name)
+    })
 }
 
 /// Network of a machine, from its field `network`.
@@ -185,7 +188,9 @@ fn check_resources(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
         if known.content == resource.content || known.can_become(resource) {
             continue;
         }
-        let field = differing(&known.instance.properties, &resource.instance.properties)
+        let field = differing_fixed(&known.instance, &resource.instance)
+            .or_else(|| differing(&known.instance.properties, &resource.instance.properties))
+            .filter(|_| known.instance.kind == resource.instance.kind)
             .map_or("type", String::as_str);
         return Err(ChangeRefused::Resource {
             address: resource.address.clone(),
