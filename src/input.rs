@@ -77,6 +77,12 @@ impl Input {
         let built = self.read(&mut findings).and_then(|(root, mut inputs)| {
             findings.compile(root, &mut inputs, |lookups| resolver.answer(lookups))
         });
+        if built.is_some() && !resolver.placeholders.is_empty() {
+            // The real answer may meet the rule.
+            findings
+                .diagnostics
+                .retain(|warning| !warning.message.contains("placeholder for "));
+        }
         findings.show(console);
         built.ok_or(Failure::Reported)
     }

@@ -270,3 +270,21 @@ output all = "${min_size} ${max_size} ${subnet_a} ${subnet_b} ${kind}"
         "{output:?}"
     );
 }
+
+#[test]
+fn placeholder_of_a_data_source_causes_no_warning() {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_kitc"))
+        .args([
+            "explain",
+            "size",
+            "examples/swarm-aws.kit",
+            "--set=ssh_key=ops",
+            "--set=admins=10.0.0.0/8",
+        ])
+        .output()
+        .expect("kitc starts");
+    assert!(
+        output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("KIT6006"),
+        "{output:?}"
+    );
+}
