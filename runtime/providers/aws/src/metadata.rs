@@ -64,12 +64,14 @@ pub(crate) fn cannot(what: &str, error: impl Into<Failure>) -> MetadataError {
         .with_help("to see the credentials that are used, run `aws sts get-caller-identity`")
 }
 
-/// Returns the region of the cluster.
-pub(crate) fn region_of(question: &MetadataQuery) -> Result<&str, MetadataError> {
-    let provider = question.provider.as_ref();
-    provider
-        .and_then(|provider| text(&provider.properties, "region"))
-        .ok_or_else(|| MetadataError::new("the provider has no region"))
+/// Returns the region of the cluster. `kitc metadata cat` may have none, and uses that of the
+/// environment.
+pub(crate) async fn region_of(question: &MetadataQuery) -> Result<String, MetadataError> {
+    let region = match &question.provider {
+        Some(provider) => text(&provider.properties, "region").map(str::to_owned),
+        None => ambient_region().await,
+    };
+    region.ok_or_else(|| MetadataError::new("no AWS region found"))
 }
 
 async fn region() -> Result<MetadataAnswer, MetadataError> {
@@ -88,7 +90,7 @@ async fn region() -> Result<MetadataAnswer, MetadataError> {
 /// parts by ID.
 async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
     let (name, tag) = (argument(question, "name")?, argument(question, "tag")?);
-    let region = region_of(question)?;
+    let region = &region_of(question).await?;
     let ec2 = Connection::to(region).await.reader;
     let by_tag = of_tag(tag, name);
     let search = format!("search {region}");
@@ -168,7 +170,7 @@ async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataErr
 
 async fn image(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
     let (name, owner) = (argument(question, "name")?, argument(question, "owner")?);
-    let region = region_of(question)?;
+    let region = &region_of(question).await?;
     let connection = Connection::to(region).await;
     let request = connection.reader.describe_images().owners(owner);
     let request = request

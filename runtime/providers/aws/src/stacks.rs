@@ -16,7 +16,7 @@ pub(crate) async fn look_up(
     question: &MetadataQuery,
 ) -> Result<MetadataAnswer, MetadataError> {
     let (stack, name) = (argument(question, "stack")?, argument(question, "name")?);
-    let region = region_of(question)?;
+    let region = &region_of(question).await?;
     let client = Connection::to(region).await.stacks;
     let by = format!("CloudFormation stack {stack} in {region}");
     let response = client.describe_stacks().stack_name(stack).send().await;
