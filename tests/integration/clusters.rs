@@ -2,6 +2,7 @@
 //! is a process that can be killed at any time. Nothing may be created twice or lost.
 
 mod conventions;
+mod identity;
 mod watch;
 
 use std::io::{BufRead as _, BufReader};

@@ -50,7 +50,12 @@ impl Operator {
             .map(|text| parse_recipient(text))
             .collect::<Result<Vec<_>>>()?;
         let member = match self.provider().hosts().and_then(|it| it.named_manager()) {
-            Some(manager) => self.reach(&[manager]).await?.via,
+            Some(manager) => {
+                let managers = self.candidates(None, None).await?;
+                let reached = self.reach(&managers.only(|it| *it == manager)).await?;
+                self.state_at(&reached).await?;
+                reached.via
+            }
             None => self.reach_for(None).await?.via,
         };
         let archive = within(TRANSFER_TIMEOUT, self.backup_archive(&member))

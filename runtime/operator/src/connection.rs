@@ -1,5 +1,6 @@
 //! An operator's connection to one cluster: its provider, and the route to its Swarm.
 
+mod candidates;
 pub(crate) mod clusters;
 pub(crate) mod credentials;
 mod logins;

@@ -46,7 +46,7 @@ impl Operator {
         let mut poller = self.poller(time_limit);
         let mut lost_since = None;
         loop {
-            let error = match self.reach_for(Some(spec)).await {
+            let error = match self.reach_unverified(Some(spec)).await {
                 Ok(reached) => match reached.cluster_state {
                     Some(state) if restarts && state.value.destroying => {
                         not_converged("the leader has not taken over the restarted cluster yet")

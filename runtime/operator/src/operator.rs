@@ -33,6 +33,8 @@ pub struct Operator {
     /// and Docker starts six processes for those. In each round of a wait, that overloads a slow
     /// manager.
     pub(crate) engines: Arc<Mutex<EnginesBySocket>>,
+    /// The group of the managers, once a listing has shown it.
+    pub(crate) manager_group: Arc<Mutex<Option<String>>>,
 }
 
 type EnginesBySocket = BTreeMap<(PathBuf, ClusterUid), Arc<ManagerEngine>>;
@@ -78,6 +80,7 @@ impl Operator {
             endpoints: Arc::new(endpoints),
             listing: Arc::default(),
             engines: Arc::default(),
+            manager_group: Arc::default(),
         }
     }
 

@@ -116,7 +116,7 @@ impl Operator {
         if let Some(destroyed) = self.if_destroyed(Some(spec)).await {
             return Err(destroyed);
         }
-        let mut answers = match self.reach_for(Some(spec)).await {
+        let mut answers = match self.reach_unverified(Some(spec)).await {
             Ok(reached) if reached.cluster_state.is_none() => return Err(self.state_lost()),
             reached => reached.ok().map(|reached| reached.via),
         };
@@ -223,7 +223,7 @@ impl<'a> RecoveryRun<'a> {
         let Driver { operator, spec, .. } = self.driver;
         self.force_new_cluster(member).await?;
         let mut poller = operator.poller(operator.time_limit());
-        while operator.reach_for(Some(spec)).await.is_err() && poller.wait().await {}
+        while operator.reach_unverified(Some(spec)).await.is_err() && poller.wait().await {}
         Ok(Recovered::StartedAgain(lost))
     }
 }

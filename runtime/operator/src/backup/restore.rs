@@ -103,7 +103,7 @@ impl Operator {
             }
             let refusal = match Managers::new(self, spec, None).read_state(member).await {
                 Ok(Some(state)) if state.has_leader => {
-                    let reached = self.reach_for(Some(spec)).await;
+                    let reached = self.reach_unverified(Some(spec)).await;
                     if reached.is_ok_and(|reached| reached.cluster_state.is_none()) {
                         return Err(self.state_lost());
                     }

@@ -1,4 +1,5 @@
-//! Search for a manager through which the cluster state can be read.
+//! Search for a manager through which the cluster state can be read. Commands use
+//! [`Operator::reach_for`].
 
 use std::error::Error as _;
 use std::path::PathBuf;
@@ -7,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use kit_model::{
-    Address, ClusterState, ClusterUid, HostState, Inventory, LeaderDetector, Leadership, Spec,
-    StateStore, StoreError, SwarmControl, Versioned,
+    Address, ClusterState, HostState, Inventory, LeaderDetector, Leadership, Spec, StateStore,
+    StoreError, SwarmControl, Versioned,
 };
 use kit_provider::AccessError;
 use kit_swarm::{Engine, ManagerEngine, is_no_leader_error};
@@ -16,6 +17,7 @@ use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::time::{Instant, timeout};
 
 use super::Endpoints;
+use super::candidates::Candidates;
 use super::search::NOT_CONNECTED;
 use crate::{Operator, Result, Route};
 
@@ -145,31 +147,16 @@ impl Operator {
     }
 }
 
-/// Returns the members that may be managers: those of the managers' group, and all machines of
-/// members.
-pub(crate) fn candidates(spec: Option<&Spec>, inventory: Option<&Inventory>) -> Vec<Address> {
-    let mut found = spec.map(Spec::managers).unwrap_or_default().to_vec();
-    for machine in inventory.into_iter().flat_map(Inventory::live_machines) {
-        let address = &machine.ownership.address;
-        // Slots are workers, which do not have the cluster state.
-        if address.slot().is_none() && !found.contains(address) {
-            found.push(address.clone());
-        }
-    }
-    found
-}
-
 impl Operator {
     /// Finds a manager through which the cluster state can be read. Prefers the Swarm leader: a
-    /// follower that lost its connection may return an old state.
+    /// follower that lost its connection may return an old state. A Swarm without the cluster state
+    /// is the last choice.
     ///
     /// # Errors
     /// If none answers; with the error of each.
-    pub(crate) async fn reach(&self, candidates: &[Address]) -> Result<Reached> {
-        let only = self.manager().map(std::slice::from_ref);
-        let candidates = only.unwrap_or(candidates);
+    pub(crate) async fn reach(&self, candidates: &Candidates) -> Result<Reached> {
         let mut errors = Vec::new();
-        let mut following = None;
+        let (mut following, mut without_state) = (None, None);
         // All at once, so that a manager that hangs delays nothing.
         let ask = |via: Address| async move { (self.in_time(self.ask(&via)).await, via) };
         let mut answers = stream::iter(candidates.to_vec())
@@ -184,6 +171,9 @@ impl Operator {
                 None => answers.next().await,
             };
             match next {
+                Some((Ok(reached), _)) if reached.cluster_state.is_none() => {
+                    without_state.get_or_insert(reached);
+                }
                 Some((Ok(reached), via)) if reached.leader.as_ref() == Some(&via) => {
                     return Ok(reached);
                 }
@@ -193,7 +183,7 @@ impl Operator {
             }
         }
         errors.sort_by_key(|(via, _)| candidates.iter().position(|other| other == via));
-        following.ok_or_else(|| {
+        following.or(without_state).ok_or_else(|| {
             let message = if errors.is_empty() {
                 format!("cluster {} has no manager yet", self.cluster())
             } else {
@@ -232,19 +222,30 @@ impl Operator {
         Ok((operator, engine.engine().socket().to_owned()))
     }
 
-    /// Like [`Self::reach`]. If none of `candidates` answers, tries the other machines with the
-    /// volume of a manager: the file may have renamed or replaced all managers.
-    pub(crate) async fn reach_any_manager(&self, candidates: &[Address]) -> Result<Reached> {
-        let error = match self.reach(candidates).await {
-            Err(error) if self.manager().is_none() && self.route() != Route::ProviderOnly => error,
-            result => return result,
+    /// Like [`Self::reach`], and also returns who was asked. If no manager of `spec` answers, tries
+    /// those that the provider lists: the file may have renamed or replaced all managers. `listed`
+    /// saves a listing.
+    pub(crate) async fn search(
+        &self,
+        spec: Option<&Spec>,
+        listed: Option<&Inventory>,
+    ) -> (Candidates, Result<Reached>) {
+        let first = match self.candidates(spec, listed).await {
+            Ok(first) => first,
+            Err(error) => return (Candidates::default(), Err(error)),
         };
-        let Some(inventory) = self.try_list(None).await else {
-            return Err(error);
-        };
-        let mut others = self::candidates(None, Some(&inventory));
-        others.retain(|member| !candidates.contains(member) && inventory.has_joined(member));
-        self.reach(&others).await.map_err(|_| error)
+        let result = self.reach(&first).await;
+        if result.is_err()
+            && spec.is_some()
+            && self.route() != Route::ProviderOnly
+            && let Ok(all) = self.candidates(None, listed).await
+        {
+            let second = self.reach(&all.only(|it| !first.contains(it))).await;
+            if second.is_ok() || first.is_empty() {
+                return (all, second);
+            }
+        }
+        (first, result)
     }
 
     async fn ask(&self, via: &Address) -> Result<Reached, AccessError> {
@@ -276,41 +277,25 @@ impl Operator {
             .unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
     }
 
-    /// Finds a manager that answers. The managers come from `spec`, or else from the provider.
+    /// Finds a manager of this cluster's Swarm: one that has the cluster state under the cluster's
+    /// ID. Only then may a command send it anything. The managers of `spec` are asked first.
     ///
     /// # Errors
-    /// If none answers.
+    /// If none answers, or its Swarm does not have the cluster state.
     pub(crate) async fn reach_for(&self, spec: Option<&Spec>) -> Result<Reached> {
-        let members = match spec {
-            Some(spec) => spec.managers().to_vec(),
-            None if self.manager().is_some() => Vec::new(),
-            None => {
-                let uid = self.existing_uid().await?;
-                let inventory = self.list(&uid, None).await?;
-                self.candidates(&uid, None, Some(&inventory)).await
-            }
-        };
-        match self.reach_any_manager(&members).await {
+        let reached = self.reach_unverified(spec).await?;
+        self.state_at(&reached).await?;
+        Ok(reached)
+    }
+
+    /// Like [`Self::reach_for`], but the Swarm may be another one. For a command that sends
+    /// nothing: it waits for the first cluster state, or reports its loss.
+    pub(crate) async fn reach_unverified(&self, spec: Option<&Spec>) -> Result<Reached> {
+        match Box::pin(self.search(spec, None)).await.1 {
             Ok(reached) => Ok(reached),
             // A destroyed cluster has no manager.
             Err(error) => Err(self.if_destroyed(spec).await.unwrap_or(error)),
         }
-    }
-
-    /// Returns the members that may be managers. Without `spec` and machines, those of the last
-    /// committed revision that this machine knows.
-    pub(crate) async fn candidates(
-        &self,
-        uid: &ClusterUid,
-        spec: Option<&Spec>,
-        inventory: Option<&Inventory>,
-    ) -> Vec<Address> {
-        let listed = candidates(spec, inventory);
-        if !listed.is_empty() || spec.is_some() {
-            return listed;
-        }
-        let cached = self.cached(uid).await;
-        candidates(cached.as_ref().map(|(_, spec)| &**spec), None)
     }
 }
 

@@ -16,7 +16,6 @@ use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
 use super::Endpoints;
-use super::reach::candidates;
 use crate::state::cache::open_cache;
 use crate::{Operator, Result};
 
@@ -76,10 +75,7 @@ impl Operator {
     /// # Errors
     /// The last error of a copy.
     pub async fn copy_events(&self, copies: &Path) -> Result<(), AccessError> {
-        let members = match self.manager() {
-            Some(only) => vec![only.clone()],
-            None => candidates(None, self.try_list(None).await.as_ref()),
-        };
+        let members = self.candidates(None, None).await.unwrap_or_default();
         let mut directories = vec![String::new()];
         if let Endpoints::ThroughManager(remote) = &*self.endpoints {
             let others = remote
@@ -89,7 +85,8 @@ impl Operator {
             directories.extend(others.map(|peer| format!("{PEERS}/{peer}/")));
         }
         let mut outcome = Ok(());
-        for (member, directory, name) in iproduct!(&members, &directories, [EVENTS, FORMER_EVENTS])
+        for (member, directory, name) in
+            iproduct!(members.iter(), &directories, [EVENTS, FORMER_EVENTS])
         {
             outcome = self
                 .copy_file(copies, member, &format!("{directory}{name}"))

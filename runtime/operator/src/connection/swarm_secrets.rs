@@ -1,7 +1,7 @@
 //! The cluster's key and its secrets, which are stored in the Swarm.
 
 use kit_graph::ClusterKey;
-use kit_model::StoreError;
+use kit_model::{Condition, StoreError};
 use kit_provider::Transport as _;
 use kit_swarm::ManagerEngine;
 use kit_system::process::RootCommand;
@@ -18,7 +18,7 @@ impl Operator {
     pub async fn swarm_key(&self) -> Result<Option<ClusterKey>> {
         if self.route() == Route::OnManager || self.is_swarm_key_sealed().await? != Some(true) {
             let key = self.ask_a_manager(async |manager| manager.key().await);
-            return Ok(key.await?.flatten());
+            return if_stored(key.await);
         }
         let manager = self.reach_for(None).await?.via;
         let bytes = self.run(&manager, RootCommand::boot("--key")).await;
@@ -39,7 +39,7 @@ impl Operator {
     /// If the Swarm does not answer.
     pub async fn is_swarm_key_sealed(&self) -> Result<Option<bool>> {
         let is_sealed = self.ask_a_manager(async |manager| manager.is_key_sealed().await);
-        Ok(is_sealed.await?.flatten())
+        if_stored(is_sealed.await)
     }
 
     /// Stores the cluster's key in its Swarm, if this route leads there.
@@ -84,5 +84,14 @@ impl Operator {
             .await
             .map(Some)
             .context(codes::NO_MANAGER_ANSWERS, manager)
+    }
+}
+
+/// Returns what was read from the Swarm. One without the cluster state has nothing of this cluster:
+/// its file must still compile, for `kitc destroy` and `kitc restore`.
+fn if_stored<T>(answer: Result<Option<Option<T>>>) -> Result<Option<T>> {
+    match answer {
+        Err(error) if error.code == Condition::StoreLost.code() => Ok(None),
+        answer => answer.map(Option::flatten),
     }
 }

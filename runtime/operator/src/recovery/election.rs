@@ -32,7 +32,9 @@ impl RecoveryRun<'_> {
         // The first check of the managers' certificates.
         let mut first_check: Option<Instant> = None;
         loop {
-            if let Ok(reached) = operator.reach(spec.managers()).await {
+            if let Ok(managers) = operator.candidates(Some(spec), None).await
+                && let Ok(reached) = operator.reach(&managers).await
+            {
                 enough_since = None;
                 // The first leader commits that the destruction is over.
                 if !self.restarts

@@ -146,8 +146,7 @@ impl Operator {
             (None, None) => self.list(&claimed.uid, None).await.ok().map(Arc::new),
             (None, recent) => recent,
         };
-        let candidates = self.candidates(&claimed.uid, spec, first.as_deref()).await;
-        let reached = self.reach_any_manager(&candidates).await;
+        let (candidates, reached) = self.search(spec, first.as_deref()).await;
         match &reached {
             Ok(reached) => self.read_swarm(reached, &mut view).await,
             Err(error) => view.swarm = Err(error.in_one_line().into()),

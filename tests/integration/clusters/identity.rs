@@ -1,0 +1,44 @@
+//! Commands reach the cluster that they name, and only its managers.
+
+use std::fs;
+
+use super::{Cluster, FILE};
+
+impl Cluster {
+    /// Returns both output streams of a command, which may fail.
+    fn printed(&self, arguments: &[&str]) -> String {
+        let output = self.run(arguments);
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    }
+}
+
+#[test]
+fn worker_is_never_asked_as_a_manager() {
+    let cluster = Cluster::applied();
+    let example = fs::read_to_string(FILE).expect("the example");
+    let group = "group data: swarm.Worker {
+        machine = node
+        member w1 { ip = 172.31.16.121, volume = { size = 20GiB } }
+    }";
+    fs::write(cluster.path("own.kit"), format!("{example}{group}")).expect("a file");
+    let swapped = example.replace("swarm.Manager", "swarm.Worker")
+        + &group.replace("swarm.Worker", "swarm.Manager");
+    fs::write(cluster.path("swapped.kit"), swapped).expect("a file");
+    cluster.ok(&["apply", "own.kit", "--yes"]);
+    assert!(
+        cluster
+            .printed(&["plan", "swapped.kit"])
+            .contains("Refused")
+    );
+
+    cluster.ok(&["simulate", "kill", "managers.m1"]);
+    cluster.ok(&["simulate", "kill", "managers.m2"]);
+    // The error names each member that was asked.
+    for command in [&["rollback"][..], &["pause"], &["plan", "swapped.kit"]] {
+        let printed = cluster.printed(command);
+        assert!(
+            printed.contains("managers.m3") && !printed.contains("data.w1"),
+            "{printed}"
+        );
+    }
+}
