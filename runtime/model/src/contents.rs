@@ -106,8 +106,8 @@ fn limit_size<T: Serialize>(items: &mut Vec<T>) {
 }
 
 impl SwarmView {
-    /// Adds the containers of the nodes, and corrects the data of the services: a mount is no data
-    /// if none of the service's nodes that report has it on a local disk.
+    /// Adds the containers of each node, and the places of the services' data on it. A report counts
+    /// only for its sender.
     pub fn add_contents(&mut self, mut reports: BTreeMap<NodeId, NodeContents>) {
         let Workload::Services(services) = &mut self.workload else {
             return;
@@ -134,16 +134,14 @@ impl SwarmView {
                     .map(|node| node.id.clone()),
             );
             service.used_nodes.extend(found);
-            let own = Vec::from_iter(
-                service
-                    .used_nodes
-                    .iter()
-                    .filter_map(|node| reports.get(node)),
-            );
-            if !own.is_empty() {
-                let places = |data| own.iter().filter_map(move |report| report.locate(data));
-                let places = BTreeSet::from_iter(service.data.iter().flat_map(places).cloned());
-                service.data = Vec::from_iter(places);
+            for (node, report) in &reports {
+                let places = || service.data.iter().filter_map(|data| report.locate(data));
+                if !places().eq(&service.data) {
+                    let places = BTreeSet::from_iter(places().cloned());
+                    service
+                        .reported_data
+                        .insert(node.clone(), Vec::from_iter(places));
+                }
             }
         }
         let containers = reports

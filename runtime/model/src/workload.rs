@@ -62,8 +62,11 @@ pub struct SwarmService {
     pub eligible: Option<BTreeSet<NodeId>>,
     /// Its own placement constraints, such as `node.labels.disk == ssd`.
     pub constraints: Vec<String>,
-    /// Places of its data on each of [`Self::used_nodes`].
+    /// Places of its data, as its mounts declare them. See [`Self::data_on`].
     pub data: Vec<LocalData>,
+    /// The real places on each node that has reported others.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reported_data: BTreeMap<NodeId, Vec<LocalData>>,
     /// Value of [`crate::DATA_LABEL`], as its owner wrote it.
     pub data_label: Option<String>,
     /// Nodes on which a task of it has started, as far as Docker remembers, or that have its volume.
@@ -229,6 +232,23 @@ impl SwarmService {
         }
     }
 
+    /// Returns the places of its data on the disks of `node`. Only the report of that node changes
+    /// them.
+    #[must_use]
+    pub fn data_on(&self, node: &NodeId) -> &[LocalData] {
+        self.reported_data.get(node).unwrap_or(&self.data)
+    }
+
+    /// True if it has data on a node on which it runs or for which it waits. Without such a node,
+    /// its mounts decide.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        let pinned = self.pin.iter().flat_map(|pin| pin.nodes.values());
+        let mut homes = self.task_nodes().chain(pinned).peekable();
+        !self.data.is_empty()
+            && (homes.peek().is_none() || homes.any(|node| !self.data_on(node).is_empty()))
+    }
+
     /// True if each replica has a volume of its own. Only one may wait for its node at a time, because
     /// two could swap their nodes.
     #[must_use]
@@ -236,7 +256,9 @@ impl SwarmService {
         let is_per_slot = |(LocalData::Volume(name) | LocalData::Path(name)): &LocalData| {
             name.contains(".Task.Slot")
         };
-        matches!(self.mode, ServiceMode::Replicated(2..)) && self.data.iter().any(is_per_slot)
+        matches!(self.mode, ServiceMode::Replicated(2..))
+            && self.data.iter().any(is_per_slot)
+            && self.has_data()
     }
 
     /// Returns the disruption budget: that of its label, or a quarter.
@@ -265,7 +287,7 @@ impl SwarmService {
     pub fn starts_first(&self) -> bool {
         self.order_label.as_deref() == Some(START_FIRST)
             && matches!(self.mode, ServiceMode::Replicated(_))
-            && self.data.is_empty()
+            && !self.has_data()
             && self.hazard != Some(DrainHazard::PausedUpdate)
     }
 

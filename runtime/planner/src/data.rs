@@ -211,7 +211,7 @@ impl<'a> DataView<'a> {
         {
             let is_home = lives_on(service, node);
             if (is_home || service.used_nodes.contains(&node.id))
-                && let Some(mut effect) = worst_effect(&service.name, &service.data)
+                && let Some(mut effect) = worst_effect(&service.name, service.data_on(&node.id))
             {
                 effect.is_container = false;
                 effect.is_old_copy = !is_home && service.mode != ServiceMode::Global;

@@ -161,7 +161,7 @@ pub fn stranded_services<'a>(
 
 /// True if a replicated service with data has a task on `node`.
 pub(crate) fn runs_with_data_on(service: &SwarmService, node: &Node) -> bool {
-    !service.data.is_empty()
+    !service.data_on(&node.id).is_empty()
         && matches!(service.mode, ServiceMode::Replicated(_))
         && service.has_task_on(&node.id)
 }

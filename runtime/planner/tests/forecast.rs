@@ -196,6 +196,42 @@ fn report_of_a_node_adds_stopped_services_and_removes_network_file_systems() {
 }
 
 #[test]
+fn report_of_a_node_changes_no_data_of_another_one() {
+    let volume = |place| NodeContents {
+        volumes: vec![("db".into(), place)],
+        ..NodeContents::default()
+    };
+    let about_home = |reports: &[(&str, &NodeContents)]| {
+        let mut cluster = cluster(&format!(
+            "{UPDATE}; swarm-service db 1 volume=db bind=/srv running@workers.1"
+        ));
+        let reports = reports
+            .iter()
+            .map(|&(node, report)| (node.into(), report.clone()));
+        cluster.swarm.add_contents(reports.collect());
+        let mut lines = lines_of(&cluster, None);
+        lines.retain(|line| line.starts_with("Data:") && line.contains("workers.1"));
+        lines
+    };
+    let (expected, own) = (
+        about_home(&[]),
+        volume(Some(LocalData::Volume("db".into()))),
+    );
+    assert!(
+        expected.concat().contains("volume db and /srv"),
+        "{expected:?}"
+    );
+    let all_shared = NodeContents {
+        shared_paths: vec!["/".into()],
+        ..volume(None)
+    };
+    for other in [volume(Some(LocalData::Path("/marker".into()))), all_shared] {
+        assert_eq!(about_home(&[("n-w2", &other)]), expected);
+        assert_eq!(about_home(&[("n-w1", &own), ("n-w2", &other)]), expected);
+    }
+}
+
+#[test]
 fn removed_label_leaves_a_service_without_a_node() {
     let cluster = cluster(
         "label workers.1 db from-file; swarm-service app 1 requires=node.labels.db running@workers.1",

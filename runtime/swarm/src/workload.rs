@@ -186,6 +186,7 @@ fn service_of(
         eligible: (eligible.len() < nodes.len()).then(|| ids.collect()),
         constraints: own,
         data: LocalData::from_mounts(&mounts, data_label.as_deref()),
+        reported_data: Default::default(),
         data_label,
         // Docker forgets the tasks of a removed node.
         was_placed: !used_nodes.is_empty()

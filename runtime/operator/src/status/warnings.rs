@@ -135,6 +135,7 @@ fn service_warnings(swarm: &SwarmView) -> Vec<String> {
             warnings.extend(invalid.map(|value| format!("service {name} has the label {label}={value}: expected {expected}. Kit {fallback}")));
         }
         if service.order_label.as_deref() == Some(START_FIRST)
+            && service.has_data()
             && let Some(data) = service.data.first()
         {
             warnings.push(format!("service {name} has data in {data}, so Kit ignores its label {ORDER_LABEL}: the new task would start empty"));

@@ -87,7 +87,7 @@ impl<'s> Planner<'s> {
         let has_work = if state.guard.pinning {
             input.services().is_ok()
         } else {
-            is_open && services.iter().any(|service| !service.data.is_empty())
+            is_open && services.iter().any(SwarmService::has_data)
         };
         if !has_work {
             return;
@@ -152,8 +152,7 @@ impl<'s> Planner<'s> {
     /// Corrects a pin, or removes it once all tasks are back, unless an update `continues`.
     fn update_pin(&mut self, service: &SwarmService, pin: &Pin, continues: bool) {
         let input = self.input;
-        let is_protected =
-            !service.data.is_empty() && !input.state.guard.may_lose_data_of(&service.name);
+        let is_protected = service.has_data() && !input.state.guard.may_lose_data_of(&service.name);
         // A member was removed while its node was down, or no longer fits.
         let never_returning = pin.nodes.iter().find_map(|(key, id)| {
             let Some(node) = input.swarm.node(id) else {
@@ -200,7 +199,7 @@ impl<'s> Planner<'s> {
         // Each change of a service continues its paused rollout, and prevents a rollback.
         let has_rollout = service.hazard == Some(DrainHazard::PausedUpdate)
             || (service.is_updating && service.tasks.iter().all(|task| task.node.is_some()));
-        let is_void = nodes.is_empty() || service.data.is_empty();
+        let is_void = nodes.is_empty() || !service.has_data();
         if !is_void && nodes != pin.nodes {
             self.pin(
                 service,
