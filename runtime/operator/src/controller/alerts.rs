@@ -28,6 +28,7 @@ const NOT_READY: &str = "not-ready";
 const REPAIR: &str = "repair";
 const DISK_FILLING: &str = "disk-filling";
 const HOST_BUSY: &str = "host-busy";
+const NO_STANDBY: &str = "no-standby";
 const MTU: &str = "mtu";
 const NO_FACTS: &str = "no-facts";
 const NO_LEADER: &str = "no-leader";
@@ -40,6 +41,10 @@ const FAILURE_DELAY: Duration = Duration::from_secs(25);
 
 /// The same for a host with a script or a package manager, for which Kit waits without a limit.
 const BUSY_DELAY: Duration = Duration::from_hours(1);
+
+/// The same for a change that waits for another node to take a floating IP. A new node installs
+/// keepalived in less.
+const STANDBY_DELAY: Duration = Duration::from_mins(10);
 
 /// The same for a missing leader. An election takes up to half a minute.
 const LEADER_DELAY: Duration = Duration::from_secs(45);
@@ -111,6 +116,7 @@ impl AlertChange {
                 NO_LEADER => LEADER_DELAY,
                 NO_CONTROLLER | NOT_OBSERVED => OBSERVATION_DELAY,
                 HOST_BUSY => BUSY_DELAY,
+                NO_STANDBY => STANDBY_DELAY,
                 _ => FAILURE_DELAY,
             },
         }
@@ -283,11 +289,26 @@ fn alerts_of_report(report: &Report) -> Vec<AlertChange> {
                 format!("{address} is busy for an hour: {}", busy.message).into(),
             );
         }
+        // Only its own report says that a peer can take the address, so one can wait forever.
+        let is_changing_peer = |peer: &MemberReport| {
+            peer.group == member.group && peer.operation.is_some() && standby_wait(peer).is_none()
+        };
+        if let Some(wait) = standby_wait(member)
+            && !report.members.iter().any(is_changing_peer)
+        {
+            let problem = format!("The change of {address} is on hold: {}", wait.message);
+            let advice = "Run: kitc status --all".to_owned();
+            add(NO_STANDBY, Finding { problem, advice });
+        }
         if let Some(warning) = member.disk_warning() {
             add(DISK_FILLING, warning);
         }
     }
     alerts
+}
+
+fn standby_wait(member: &MemberReport) -> Option<&ConditionReport> {
+    member.condition(|reason| matches!(reason, Condition::NoStandby { .. }))
 }
 
 fn alert_of_condition(condition: &ConditionReport) -> AlertChange {

@@ -335,3 +335,20 @@ fn alert_for_an_outage_has_no_placeholder() {
     let message = alert_of_condition(&condition).message;
     assert!(message.ends_with("--allow-outage") && !message.contains("FILE"));
 }
+
+#[test]
+fn wait_for_a_standby_is_reported_unless_kit_is_changing_the_peer() {
+    let (mut sender, mut members) = (Sender::new(), [MemberState::Ready; 2].map(worker));
+    let reason = Condition::NoStandby {
+        ip: [10, 0, 0, 9].into(),
+    };
+    members[0].conditions = vec![ConditionReport::new(None, &reason, Wording::Machines)];
+    members[1].address = "workers.w2".into();
+    members[1].operation = Some(OperationKind::Update);
+    assert_eq!(sender.sees(&members, 3600), NOTHING);
+    members[1].operation = None;
+    assert_eq!(sender.sees(&members, 590), NOTHING);
+    assert!(sender.sees(&members, 30)[0].contains("floating IP 10.0.0.9"));
+    members[0].conditions.clear();
+    assert!(sender.sees(&members, 30)[0].starts_with("Resolved"));
+}
