@@ -37,6 +37,7 @@ mod metadata;
 mod monitoring;
 mod network;
 mod operation;
+mod plain_text;
 mod plan;
 mod policy;
 mod resources;
@@ -106,6 +107,7 @@ pub use network::{
     SwarmPort, SwarmSettings, describe_closed_port,
 };
 pub use operation::{Batch, Operation, OperationKind, Phase};
+pub use plain_text::plain_text;
 pub use plan::{BlockedCondition, Condition, Plan, Step, short_duration};
 pub use policy::Policy;
 pub use resources::Resources;

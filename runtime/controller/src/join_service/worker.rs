@@ -697,8 +697,8 @@ fn is_listed(inventory: &Inventory, address: &Address, generation: Generation) -
         .any(|machine| machine.ownership.generation == generation && !machine.state.is_terminal())
 }
 
-/// Shortens a machine's error message, and removes control characters. It is untrusted, and shown
-/// on terminals.
+/// Shortens a machine's error message, and removes its markup. It is untrusted, and shown on
+/// terminals and in chats.
 fn presentable(mut found: BootReport) -> BootReport {
     let message = match &mut found {
         BootReport::Refused(why)
@@ -713,8 +713,7 @@ fn presentable(mut found: BootReport) -> BootReport {
         | BootReport::Stage(..) => None,
     };
     if let Some(message) = message {
-        let plain = message.replace(char::is_control, " ");
-        *message = plain.chars().take(MAX_FINDING_LETTERS).collect();
+        *message = kit_model::plain_text(message, MAX_FINDING_LETTERS);
     }
     found
 }

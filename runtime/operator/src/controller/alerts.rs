@@ -98,12 +98,7 @@ pub(crate) struct AlertChange {
 impl AlertChange {
     fn start(kind: &str, subject: Option<&Address>, finding: Finding) -> Self {
         // Messages quote machines and providers.
-        let plain = |text: &str| {
-            text.replace(char::is_control, " ")
-                .chars()
-                .take(MAX_MESSAGE_CHARS)
-                .collect()
-        };
+        let plain = |text: &str| kit_model::plain_text(text, MAX_MESSAGE_CHARS);
 
         Self {
             key: subject.map_or(kind.to_owned(), |subject| format!("{kind} {subject}")),

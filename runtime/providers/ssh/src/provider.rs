@@ -611,7 +611,13 @@ fn add_report(
     let problem = report
         .problem
         .clone()
-        .filter(|problem| !matches!(problem, HostProblem::Unreachable { .. }));
+        .filter(|problem| !matches!(problem, HostProblem::Unreachable { .. }))
+        .map(|problem| match problem {
+            HostProblem::BootFailed(why) => {
+                HostProblem::BootFailed(kit_model::plain_text(&why, usize::MAX))
+            }
+            other => other,
+        });
     inventory
         .problems
         .extend(problem.map(|problem| (id.clone(), problem)));

@@ -352,3 +352,13 @@ fn wait_for_a_standby_is_reported_unless_kit_is_changing_the_peer() {
     members[0].conditions.clear();
     assert!(sender.sees(&members, 30)[0].starts_with("Resolved"));
 }
+
+#[test]
+fn text_of_a_machine_mentions_nobody() {
+    let mut member = worker(MemberState::NotReady);
+    member.drift = Some("@marker".to_owned());
+    assert_eq!(
+        Sender::new().sees(&[member], 60),
+        ["workers.w1 is NotReady: (at)marker"]
+    );
+}
