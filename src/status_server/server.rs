@@ -13,9 +13,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use kit_model::{Address, Spec};
 use kit_operator::Operator;
+use kit_system::limiter::{Limiter, Limits, Place, Stage};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::listener::{Listener, cannot};
 use super::page::Page;
@@ -24,8 +25,11 @@ use super::status_cache::StatusCache;
 use crate::Failure;
 use crate::output::progress::write_line;
 
-/// Maximum number of concurrent connections. Further ones wait in the kernel's queue.
-const MAX_CONNECTIONS: usize = 32;
+/// Open connections. A browser has up to six.
+const LIMITS: Limits = Limits {
+    total: 64,
+    per_address: 32,
+};
 
 /// Maximum time for a client to send the request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,9 +43,6 @@ const MAX_STATE_BYTES: usize = 8 * 1024;
 
 /// Maximum number of request headers: several times what a browser sends.
 const MAX_HEADERS: usize = 64;
-
-/// Pause after a failed accept, for example because the process has no free file descriptors.
-const AFTER_FAILURE: Duration = Duration::from_millis(500);
 
 /// Number of threads. An observation reads files, which blocks one of them.
 const THREADS: usize = 2;
@@ -109,25 +110,18 @@ impl Server {
 
 async fn serve(listener: Listener, state: Arc<ServerState>) -> io::Result<()> {
     let socket = TcpListener::from_std(listener.socket)?;
-    let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    loop {
-        let permit = Arc::clone(&free).acquire_owned().await;
-        let permit = permit.map_err(io::Error::other)?;
-        match socket.accept().await {
-            Ok((stream, _)) => {
-                tokio::spawn(answer(stream, Arc::clone(&state), permit));
-            }
-            Err(_) => sleep(AFTER_FAILURE).await,
-        }
-    }
+    let answer = |stream, place| answer(stream, Arc::clone(&state), place);
+    Limiter::new(LIMITS).serve(socket, answer).await;
+    Ok(())
 }
 
 /// Answers one request per connection. Errors of the client are ignored.
-async fn answer(stream: TcpStream, state: Arc<ServerState>, _permit: OwnedSemaphorePermit) {
+async fn answer(stream: TcpStream, state: Arc<ServerState>, place: Place) {
     let Ok(local) = stream.local_addr() else {
         return;
     };
     let service = service_fn(move |request: Request<Incoming>| {
+        place.advance(Stage::Active);
         let (state, request) = (Arc::clone(&state), request.map(drop));
         async move { Ok::<_, Infallible>(state.answer(request, local.ip()).await) }
     });

@@ -580,6 +580,12 @@ fn invalid_and_slow_clients_are_harmless() {
             stream
         })
         .collect();
+    let begun = Instant::now();
+    assert_eq!(watch.get("/").status, 200);
+    assert!(
+        begun.elapsed() < Duration::from_secs(5),
+        "it waited for their timeout"
+    );
     let leader = cluster.status()["leader"]
         .as_str()
         .expect("a leader")

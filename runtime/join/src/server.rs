@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kit_system::limiter::{Limiter, Limits, Place, Stage, accept};
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::NoServerSessionStorage;
@@ -15,9 +16,8 @@ use serde::Serialize;
 use thiserror::Error;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use super::certificate::{CertificateError, KnownCas, NodeCertificate};
@@ -25,23 +25,25 @@ use super::node::{NodeAnswer, NodeIdentity, NodeRequest, client_verifier};
 use super::program;
 use super::wire::{Answer, ReadError, Request, read, read_request, write};
 
-/// Maximum number of open connections, with those that wait for a place: half of the usual limit of
-/// file descriptors.
-pub(super) const MAX_OPEN: usize = 512;
+/// Open connections, except downloads. Both together get half of the usual limit of file
+/// descriptors. An address has enough for a handshake to end while other processes connect.
+pub(super) const REQUESTS: Limits = Limits {
+    total: 256,
+    per_address: 32,
+};
 
-/// Maximum number of requests that are answered at once: three times the number of machines that
-/// may join at once.
-pub(super) const MAX_REQUESTS: usize = 64;
+/// Downloads, with those that wait. Each may take minutes, so they have places of their own. A
+/// machine needs one, and a second after a timeout.
+pub(super) const DOWNLOADS: Limits = Limits {
+    total: 256,
+    per_address: 4,
+};
 
-/// Maximum number of downloads at once. Each may take minutes, so they have places of their own.
+/// Maximum number of downloads that are sent at once.
 pub(super) const MAX_DOWNLOADS: usize = 64;
 
-/// Time for which a connection waits for a place. Its client has given up by then.
-const PLACE_WITHIN: Duration = Duration::from_secs(300);
-
-/// Maximum number of connections from one IP address. A machine needs one, and a second after a
-/// timeout.
-pub(super) const MAX_PER_IP: usize = 4;
+/// Time for which a download waits for its turn. Its client has given up by then.
+const TURN_WITHIN: Duration = Duration::from_secs(300);
 
 /// Timeout for the TLS handshake and the request.
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);
@@ -55,14 +57,16 @@ const SENT_WITHIN: Duration = Duration::from_secs(5);
 /// Interval for reading the Swarm's CA without requests.
 const CA_EVERY: Duration = Duration::from_secs(60);
 
-/// Pause after a failed `accept`, for example without free file descriptors.
-const AFTER_FAILURE: Duration = Duration::from_millis(500);
-
 /// Decides about requests.
 #[async_trait]
 pub trait JoinHandler: Send + Sync {
     /// Answers a request from the IP address `from`.
     async fn answer(&self, request: Request, from: IpAddr) -> Answer;
+
+    /// True if the ticket of a request is known to be valid. Its connection then yields last.
+    fn has_valid_ticket(&self, _request: &Request) -> bool {
+        false
+    }
 
     /// Answers a request of a node of this Swarm, which has proved its identity.
     fn answer_node(
@@ -110,64 +114,33 @@ pub enum Rejected {
     #[error("invalid request: {0}")]
     #[strum(serialize = "garbage")]
     Invalid(String),
-    /// The client's address has used its share of connections.
-    #[error("more than {MAX_PER_IP} open requests")]
+    /// The connection has yielded to a new one.
+    #[error("too many connections are open, so Kit closed one of this address")]
     #[strum(serialize = "too-many-connections")]
     TooMany,
-    /// Addresses without a reserved place have used all shared connections.
-    #[error("other machines have {MAX_OPEN} open connections")]
-    Full,
 }
 
 /// Serves requests on `listener` with the node's certificate in `certificates`. `handler` decides
 /// about them. Runs until it is dropped.
 pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dyn JoinHandler>) {
-    let open = Arc::new(Semaphore::new(MAX_OPEN));
     let server = Arc::new(Server {
         certificates,
         cas: KnownCas::default(),
         handler,
-        requests: Semaphore::new(MAX_REQUESTS),
-        downloads: Semaphore::new(MAX_DOWNLOADS),
+        downloads: Mutex::new(Limiter::new(DOWNLOADS)),
+        turns: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
     });
-    let handler = &server.handler;
-    let mut connections = Vec::new();
-    let mut answering = tokio::task::JoinSet::new();
+    let mut limiter = Limiter::new(REQUESTS);
     loop {
-        while answering.try_join_next().is_some() {}
         // The next request reports an error.
         let _ = server.cas.update(&server.certificates);
-        let Ok(accepted) = timeout(CA_EVERY, listener.accept()).await else {
+        let Ok((stream, from)) = timeout(CA_EVERY, accept(&listener)).await else {
             continue;
         };
-        let Ok((stream, from)) = accepted else {
-            sleep(AFTER_FAILURE).await;
-            continue;
-        };
-        let from = from.ip().to_canonical();
-        if !make_room(&mut connections, from) {
-            handler.rejected(from, Rejected::TooMany);
-            continue;
+        let answer = |place| Arc::clone(&server).serve(stream, from, place);
+        if let Some(closed) = limiter.admit(from, server.handler.is_reserved(from), answer) {
+            server.handler.rejected(closed, Rejected::TooMany);
         }
-        let Ok(permit) = (!handler.is_reserved(from))
-            .then(|| Arc::clone(&open).try_acquire_owned())
-            .transpose()
-        else {
-            handler.rejected(from, Rejected::Full);
-            continue;
-        };
-        let has_asked = Arc::new(AtomicBool::new(false));
-        let task = answering.spawn(Arc::clone(&server).serve(
-            stream,
-            from,
-            permit,
-            Arc::clone(&has_asked),
-        ));
-        connections.push(Connection {
-            from,
-            task,
-            has_asked,
-        });
     }
 }
 
@@ -176,52 +149,44 @@ struct Server {
     certificates: PathBuf,
     cas: KnownCas,
     handler: Arc<dyn JoinHandler>,
-    requests: Semaphore,
-    downloads: Semaphore,
+    downloads: Mutex<Limiter>,
+    /// Permits to send a download.
+    turns: Arc<Semaphore>,
 }
 
 impl Server {
-    /// Serves one connection. That of a reserved address has no `permit`, and needs no place.
-    async fn serve(
-        self: Arc<Self>,
-        stream: TcpStream,
-        from: IpAddr,
-        permit: Option<OwnedSemaphorePermit>,
-        has_asked: Arc<AtomicBool>,
-    ) {
+    /// Serves one connection.
+    async fn serve(self: Arc<Self>, stream: TcpStream, from: IpAddr, place: Place) {
         let mut first = [0];
-        if let Ok(Ok(0) | Err(_)) = timeout(REQUEST_WITHIN, stream.peek(&mut first)).await {
+        match timeout(REQUEST_WITHIN, stream.peek(&mut first)).await {
             // A check of the port, such as Kit's own, is no request.
-            return;
+            Ok(Ok(0) | Err(_)) => return,
+            Ok(Ok(_)) => place.advance(Stage::Active),
+            Err(_) => return self.handler.rejected(from, Rejected::TooSlow),
         }
         // HTTP starts with its method, and TLS with the byte 22.
-        let is_download = first[0].is_ascii_uppercase();
-        let places = if is_download {
-            &self.downloads
-        } else {
-            &self.requests
-        };
-        let _place = if permit.is_none() {
-            None
-        } else {
-            let Ok(place) = timeout(PLACE_WITHIN, places.acquire()).await else {
-                return;
-            };
-            place.ok()
-        };
-        if is_download {
-            program::serve(stream, &self.handler).await;
-        } else if let Err(why) = self.answer(stream, from, &has_asked).await {
+        if first[0].is_ascii_uppercase() {
+            self.start_download(stream, from);
+        } else if let Err(why) = self.answer(stream, from, &place).await {
             self.handler.rejected(from, why);
         }
     }
 
-    async fn answer(
-        &self,
-        stream: TcpStream,
-        from: IpAddr,
-        has_asked: &AtomicBool,
-    ) -> Result<(), Rejected> {
+    /// Moves a connection to the downloads. That of a reserved address waits for no turn.
+    fn start_download(&self, stream: TcpStream, from: IpAddr) {
+        let (handler, turns) = (Arc::clone(&self.handler), Arc::clone(&self.turns));
+        let is_reserved = handler.is_reserved(from);
+        let download = |_| async move {
+            if is_reserved {
+                program::serve(stream, &handler).await;
+            } else if let Ok(_turn) = timeout(TURN_WITHIN, turns.acquire()).await {
+                program::serve(stream, &handler).await;
+            }
+        };
+        self.downloads.lock().admit(from, is_reserved, download);
+    }
+
+    async fn answer(&self, stream: TcpStream, from: IpAddr, place: &Place) -> Result<(), Rejected> {
         // Read for each connection, because Docker renews it.
         let (acceptor, own) = self
             .acceptor()
@@ -236,14 +201,16 @@ impl Server {
             let sender = NodeIdentity::from_chain(chain)
                 .filter(|sender| own.is_some_and(|own| own.swarm == sender.swarm))
                 .ok_or_else(|| Rejected::NoTls("not a node of this Swarm".to_owned()))?;
-            has_asked.store(true, Ordering::Relaxed);
             let request =
                 read_until(deadline, read(&mut stream, sender.max_request_bytes())).await?;
+            place.advance(Stage::Authenticated);
             send(stream, &self.handler.answer_node(request, sender, from)).await;
             return Ok(());
         }
         let request = read_until(deadline, read_request(&mut stream)).await?;
-        has_asked.store(true, Ordering::Relaxed);
+        if self.handler.has_valid_ticket(&request) {
+            place.advance(Stage::Authenticated);
+        }
         let answer = timeout(ANSWER_WITHIN, self.handler.answer(request, from))
             .await
             .unwrap_or_else(|_| Answer::try_again("no-answer", "the manager timed out"));
@@ -286,28 +253,4 @@ async fn read_until<T>(
         Ok(Err(error)) => Err(Rejected::Invalid(error.to_string())),
         Err(_) => Err(Rejected::TooSlow),
     }
-}
-
-/// An open connection.
-struct Connection {
-    from: IpAddr,
-    task: AbortHandle,
-    /// Set once it has sent a request.
-    has_asked: Arc<AtomicBool>,
-}
-
-/// Makes room for another connection from `from`, and returns false if that is impossible. Each
-/// process of a machine has its address. So the oldest connection without a request ends: downloads
-/// and idle ones cannot keep the machine's reports out.
-fn make_room(connections: &mut Vec<Connection>, from: IpAddr) -> bool {
-    connections.retain(|other| !other.task.is_finished());
-    let is_own = |other: &&Connection| other.from == from;
-    if connections.iter().filter(is_own).count() < MAX_PER_IP {
-        return true;
-    }
-    let is_idle = |other: &Connection| is_own(&other) && !other.has_asked.load(Ordering::Relaxed);
-    let oldest = connections.iter().position(is_idle);
-    oldest
-        .map(|oldest| connections.remove(oldest).task.abort())
-        .is_some()
 }

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::certificates::*;
-use super::server::{MAX_DOWNLOADS, MAX_OPEN, MAX_PER_IP};
+use super::server::{DOWNLOADS, MAX_DOWNLOADS, REQUESTS};
 use super::wire::MAX_REQUEST_BYTES;
 use super::{Answer, JoinGrant, JoinHandler, JoinRequestError, Rejected, Request, ask, serve};
 use super::{NodeAnswer, NodeIdentity, NodeRequest, ask_as_node};
@@ -398,13 +398,14 @@ async fn oldest_idle_connection_of_an_address_makes_room() {
 
     let manager = Manager::with(&ca(), &MANAGER).await;
     let mut held = Vec::new();
-    for _ in 0..MAX_PER_IP {
+    for _ in 0..REQUESTS.per_address {
         held.push(TcpStream::connect(manager.at).await.unwrap());
     }
     assert_eq!(manager.ask().await, Ok(granted()));
     assert_eq!(held[0].read(&mut [0]).await.unwrap(), 0);
-    assert!(
-        manager.handler.rejected.lock().unwrap().is_empty(),
+    assert_eq!(
+        manager.rejected(1).await,
+        ["too-many-connections"],
         "it did not wait for its timeout"
     );
 }
@@ -412,7 +413,7 @@ async fn oldest_idle_connection_of_an_address_makes_room() {
 #[tokio::test]
 async fn stalled_downloads_do_not_stop_requests_of_their_own_address() {
     let manager = Manager::with(&ca(), &MANAGER).await;
-    let _downloads = stalled_downloads(&manager, MAX_PER_IP).await;
+    let _downloads = stalled_downloads(&manager, DOWNLOADS.per_address).await;
     let from = Some([127, 0, 1, 1].into());
     assert_eq!(
         ask(manager.at, from, &manager.pin, &request()).await,
@@ -425,7 +426,12 @@ async fn stalled_downloads_do_not_stop_requests_of_their_own_address() {
 async fn stalled_downloads(manager: &Manager, count: usize) -> Vec<TcpStream> {
     let mut streams = Vec::new();
     for number in 0..count {
-        let from = Ipv4Addr::new(127, 0, 1, u8::try_from(1 + number / MAX_PER_IP).unwrap());
+        let from = Ipv4Addr::new(
+            127,
+            0,
+            1,
+            u8::try_from(1 + number / DOWNLOADS.per_address).unwrap(),
+        );
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((from, 0).into()).unwrap();
         let mut stream = socket.connect(manager.at).await.unwrap();
@@ -446,18 +452,19 @@ async fn stalled_downloads_do_not_stop_requests() {
 }
 
 #[tokio::test]
-async fn reserved_address_is_answered_while_all_places_are_taken() {
+async fn each_address_is_answered_while_all_places_are_taken() {
     // Both ends of each connection are in this process.
     let mut files = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     files.current = files.maximum;
     rustix::process::setrlimit(rustix::process::Resource::Nofile, files).unwrap();
     let manager = Manager::with(&ca(), &MANAGER).await;
-    let _downloads = stalled_downloads(&manager, MAX_OPEN).await;
-    assert!(matches!(
-        manager.ask().await,
-        Err(JoinRequestError::Broken(_))
-    ));
-    assert_eq!(manager.rejected(1).await, ["full"]);
+    let mut held = stalled_downloads(&manager, DOWNLOADS.total).await;
+    for from in (1..=16).cycle().take(REQUESTS.total) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 2, from], 0).into()).unwrap();
+        held.push(socket.connect(manager.at).await.unwrap());
+    }
+    assert_eq!(manager.ask().await, Ok(granted()));
     assert_eq!(
         ask(manager.at, Some(RESERVED), &manager.pin, &request()).await,
         Ok(granted())

@@ -24,6 +24,7 @@ mod error;
 pub mod event_log;
 pub mod file_lock;
 pub mod file_name;
+pub mod limiter;
 pub mod machine;
 pub mod machine_program;
 pub mod mounts;

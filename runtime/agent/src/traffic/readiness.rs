@@ -5,10 +5,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kit_model::Readiness;
+use kit_system::limiter::{Limiter, Limits};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// Time after which a node without an order opens the port. A Swarm without a leader still serves.
 const WITHOUT_ORDER: Duration = Duration::from_mins(1);
@@ -16,7 +17,10 @@ const WITHOUT_ORDER: Duration = Duration::from_mins(1);
 /// Limits of a check, which anybody may send: its time, its size, and the number of open ones.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_REQUEST_BYTES: u64 = 8 << 10;
-const MAX_CHECKS: usize = 128;
+const LIMITS: Limits = Limits {
+    total: 128,
+    per_address: 64,
+};
 
 const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
@@ -92,17 +96,8 @@ impl ReadinessPort {
 }
 
 async fn serve(listener: TcpListener) {
-    let mut checks = JoinSet::new();
-    loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            sleep(Duration::from_millis(100)).await;
-            continue;
-        };
-        while checks.try_join_next().is_some() {}
-        if checks.len() < MAX_CHECKS {
-            checks.spawn(timeout(CHECK_TIMEOUT, answer(stream)));
-        }
-    }
+    let check = |stream, _| async { drop(timeout(CHECK_TIMEOUT, answer(stream)).await) };
+    Limiter::new(LIMITS).serve(listener, check).await;
 }
 
 /// Answers any request after its headers. An earlier close would reset the connection.
@@ -159,5 +154,20 @@ mod tests {
         tokio::time::advance(WITHOUT_ORDER).await;
         port.follow(readiness, OWN).await.unwrap();
         assert!(!port.is_open() && port.is_withdrawn(readiness));
+    }
+
+    #[tokio::test]
+    async fn idle_connections_fail_no_check() {
+        let (mut port, readiness) = (ReadinessPort::default(), readiness());
+        port.set_wanted(Some(true));
+        port.follow(Some(readiness), OWN).await.unwrap();
+        let mut streams = Vec::new();
+        for _ in 0..=LIMITS.total {
+            streams.push(TcpStream::connect((OWN, readiness.port)).await.unwrap());
+        }
+        let (check, mut answer) = (&mut streams[LIMITS.total], Vec::new());
+        check.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+        check.read_to_end(&mut answer).await.unwrap();
+        assert_eq!(answer, ANSWER);
     }
 }
