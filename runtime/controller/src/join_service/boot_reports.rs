@@ -70,6 +70,17 @@ impl BootReports {
         is_notable
     }
 
+    /// Renews the last report of a stateful member, because Kit may have dropped a newer one. A
+    /// member that was silent before stays so.
+    pub(crate) fn excuse_silence(&self, address: &Address) {
+        if let Some(last) = self.0.lock().get_mut(address)
+            && matches!(last.found, BootReport::Service(_))
+            && last.received.elapsed() < SERVICE_REPORT_LIFETIME
+        {
+            last.received = Instant::now();
+        }
+    }
+
     /// Deletes the reports of machines for which `is_there` is false.
     pub(crate) fn retain(&self, is_there: impl Fn(&Address, Generation) -> bool) {
         let mut reports = self.0.lock();
@@ -173,5 +184,24 @@ mod tests {
         assert!(!findings.record(&address, MADE, found(1)));
         tokio::time::advance(LOG_INTERVAL).await;
         assert!(findings.record(&address, MADE, found(1)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_is_not_silent_while_kit_drops_its_connections() {
+        let (reports, address) = (BootReports::default(), Address::from("store.s1"));
+        let healthy = BootReport::Service(ServiceReport {
+            generation: MADE,
+            failure: None,
+            removed: None,
+        });
+        reports.record(&address, MADE, healthy.clone());
+        for _ in 0..10 {
+            tokio::time::advance(SERVICE_REPORT_LIFETIME / 2).await;
+            reports.excuse_silence(&address);
+        }
+        assert_eq!(reports.all()[0].1, healthy);
+        tokio::time::advance(SERVICE_REPORT_LIFETIME).await;
+        reports.excuse_silence(&address);
+        assert_ne!(reports.all()[0].1, healthy);
     }
 }

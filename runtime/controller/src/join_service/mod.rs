@@ -25,6 +25,7 @@ use kit_model::{
     Address, BootDocument, Generation, Level, NodeRole, Policy, Role, Spec, StoreError, SwarmPin,
     TicketKey,
 };
+use kit_planner::TicketRejected;
 use kit_swarm::{EngineError, ManagerEngine};
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
 use kit_system::machine::{ENGINE_STATE, MONITOR_FILE};
@@ -165,6 +166,14 @@ impl JoinService {
         self.key.get_or_try_init(|| self.tokens.ticket_key()).await
     }
 
+    /// Notes that this manager has dropped a request from `from` unread. It may have been a report.
+    fn excuse_silence(&self, from: IpAddr) {
+        let spec = self.spec();
+        if let Some(member) = spec.members.values().find(|it| it.ip == Some(from)) {
+            self.boot_reports.excuse_silence(&member.address);
+        }
+    }
+
     /// Reports an event to the controller's log and to `events`.
     fn emit(&self, level: Level, kind: &str, address: Option<&Address>, what: String) {
         let mut report = report(level, kind, what);
@@ -251,6 +260,12 @@ impl JoinHandler for JoinQueue {
         if let Some(after) = request.events_after {
             return self.service.answer_peer(&request, after, from).await;
         }
+        // In the queue, it would keep its place until the next batch.
+        if self.service.key.initialized() && !self.has_valid_ticket(&request) {
+            return self
+                .service
+                .refusal(None, from, &TicketRejected::WrongTicket, false);
+        }
         let (answer, answered) = oneshot::channel();
         // A full queue drops the request, with the sender of its answer.
         let _ = self.requests.try_send(QueuedRequest {
@@ -258,9 +273,15 @@ impl JoinHandler for JoinQueue {
             from,
             answer,
         });
-        answered
-            .await
-            .unwrap_or_else(|_| Answer::try_again("busy", "the manager is busy"))
+        answered.await.unwrap_or_else(|_| {
+            self.service.excuse_silence(from);
+            Answer::try_again("busy", "the manager is busy")
+        })
+    }
+
+    fn has_valid_ticket(&self, request: &Request) -> bool {
+        let key = self.service.key.get();
+        key.is_some_and(|key| worker::has_valid_ticket(request, key))
     }
 
     fn answer_node(&self, request: NodeRequest, sender: NodeIdentity, from: IpAddr) -> NodeAnswer {
@@ -272,6 +293,9 @@ impl JoinHandler for JoinQueue {
     }
 
     fn rejected(&self, from: IpAddr, why: Rejected) {
+        if matches!(why, Rejected::TooMany | Rejected::NoCertificate(_)) {
+            self.service.excuse_silence(from);
+        }
         self.service
             .log_refusal(None, from, (&why).into(), &why.to_string());
     }

@@ -300,6 +300,7 @@ fn ip(last: u8) -> IpAddr {
 }
 
 struct TestService {
+    service: Arc<JoinService>,
     world: Arc<World>,
     at: SocketAddr,
     pin: SwarmPin,
@@ -430,11 +431,13 @@ impl TestService {
                 service: Arc::clone(&service),
             }) as _,
         );
+        let worker = Arc::clone(&service);
         let running = vec![
-            tokio::spawn(async move { service.answer_queue(ip(101), asking).await }),
+            tokio::spawn(async move { worker.answer_queue(ip(101), asking).await }),
             tokio::spawn(serving),
         ];
         Self {
+            service,
             world,
             at,
             pin,
@@ -1060,4 +1063,27 @@ async fn health_report_needs_the_listed_address_and_one_listing() {
     assert_eq!(service.ask(7, &report).await, Answer::Stored {});
     assert_eq!(service.world.listed.load(Ordering::SeqCst), listings);
     assert_eq!(service.findings.all(), [], "no update waits for it");
+}
+
+impl TestService {
+    /// Returns a handler whose queue takes no request.
+    fn without_queue(&self) -> JoinQueue {
+        JoinQueue {
+            requests: mpsc::channel(1).0,
+            service: Arc::clone(&self.service),
+        }
+    }
+}
+
+#[tokio::test]
+async fn wrong_ticket_is_refused_before_the_queue() {
+    let handler = TestService::begin().await.without_queue();
+    handler.service.key().await.unwrap();
+    for (member, expected) in [("managers.m3", "wrong-ticket"), ("managers.m2", "busy")] {
+        let answer = handler.answer(request(member, M2, 1), ip(102)).await;
+        assert!(
+            matches!(&answer, Answer::Refused { code, .. } if code == expected),
+            "{answer:?}"
+        );
+    }
 }

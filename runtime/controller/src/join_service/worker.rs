@@ -483,8 +483,19 @@ impl JoinService {
     fn refuse(&self, queued: &QueuedRequest, why: &TicketRejected, passes: bool) -> Answer {
         // Without a valid ticket, the member in the request is not logged.
         let proven = Some(&queued.request.address).filter(|_| *why != TicketRejected::WrongTicket);
+        self.refusal(proven, queued.from, why, passes)
+    }
+
+    /// The same for a request from `from`, whose ticket is that of the member `proven`.
+    pub(super) fn refusal(
+        &self,
+        proven: Option<&Address>,
+        from: IpAddr,
+        why: &TicketRejected,
+        passes: bool,
+    ) -> Answer {
         let (code, message) = (why.code().to_owned(), why.to_string());
-        self.log_refusal(proven, queued.from, &code, &message);
+        self.log_refusal(proven, from, &code, &message);
         Answer::Refused {
             code,
             message,
@@ -668,12 +679,14 @@ fn unlisted_refusal(inventory: &Inventory, request: &JoinRequest) -> Option<Tick
     }
 }
 
+pub(super) fn has_valid_ticket(request: &Request, key: &TicketKey) -> bool {
+    request
+        .ticket
+        .is_of(key, &request.uid, &request.address, request.generation)
+}
+
 fn join_request_of(queued: &QueuedRequest, key: &TicketKey) -> JoinRequest {
     let request = &queued.request;
-    let has_valid_ticket =
-        request
-            .ticket
-            .is_of(key, &request.uid, &request.address, request.generation);
     let purpose = if request.secrets {
         JoinPurpose::Secrets
     } else {
@@ -683,7 +696,7 @@ fn join_request_of(queued: &QueuedRequest, key: &TicketKey) -> JoinRequest {
         uid: request.uid.clone(),
         address: request.address.clone(),
         generation: request.generation,
-        has_valid_ticket,
+        has_valid_ticket: has_valid_ticket(request, key),
         nonce: request.nonce.hash(),
         from: queued.from,
         purpose,
