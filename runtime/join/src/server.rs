@@ -69,7 +69,7 @@ pub trait JoinHandler: Send + Sync {
     }
 
     /// Answers a request of a node of this Swarm, which has proved its identity.
-    fn answer_node(
+    async fn answer_node(
         &self,
         _request: NodeRequest,
         _sender: NodeIdentity,
@@ -204,7 +204,11 @@ impl Server {
             let request =
                 read_until(deadline, read(&mut stream, sender.max_request_bytes())).await?;
             place.advance(Stage::Authenticated);
-            send(stream, &self.handler.answer_node(request, sender, from)).await;
+            send(
+                stream,
+                &self.handler.answer_node(request, sender, from).await,
+            )
+            .await;
             return Ok(());
         }
         let request = read_until(deadline, read_request(&mut stream)).await?;

@@ -45,7 +45,7 @@ impl JoinHandler for Recorder {
         granted()
     }
 
-    fn answer_node(&self, _: NodeRequest, sender: NodeIdentity, _: IpAddr) -> NodeAnswer {
+    async fn answer_node(&self, _: NodeRequest, sender: NodeIdentity, _: IpAddr) -> NodeAnswer {
         self.nodes.lock().unwrap().push(sender);
         NodeAnswer::Refused
     }

@@ -5,6 +5,7 @@
 
 mod boot_reports;
 mod error;
+mod listed_nodes;
 mod peer_events;
 mod refusals;
 mod worker;
@@ -31,6 +32,7 @@ use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
 use kit_system::machine::{ENGINE_STATE, MONITOR_FILE};
 use kit_system::own_program::{OWN_PROGRAM, own_sha256};
 use kit_system::{OperatorError, codes, own_address};
+use listed_nodes::ListedNodes;
 use parking_lot::Mutex;
 use refusals::{REFUSED, Refusals};
 use tokio::net::TcpListener;
@@ -118,6 +120,7 @@ pub struct JoinService {
     /// The last sender of a report for each slot that a listing has confirmed.
     listed_senders: Mutex<BTreeMap<Address, (Generation, IpAddr)>>,
     listing: PacedListing,
+    nodes: ListedNodes,
 }
 
 impl JoinService {
@@ -154,6 +157,7 @@ impl JoinService {
             refusals: Mutex::default(),
             listed_senders: Mutex::default(),
             listing: PacedListing::default(),
+            nodes: ListedNodes::default(),
         })
     }
 
@@ -215,6 +219,7 @@ impl JoinService {
                 Arc::new(JoinQueue { requests, service })
             ),
             self.copy_events(own),
+            self.nodes.follow(&*self.context.swarm),
             self.monitor.publish(MONITOR_FILE.as_ref())
         );
     }
@@ -284,12 +289,37 @@ impl JoinHandler for JoinQueue {
         key.is_some_and(|key| worker::has_valid_ticket(request, key))
     }
 
-    fn answer_node(&self, request: NodeRequest, sender: NodeIdentity, from: IpAddr) -> NodeAnswer {
-        let spec = self.service.spec();
+    async fn answer_node(
+        &self,
+        request: NodeRequest,
+        sender: NodeIdentity,
+        from: IpAddr,
+    ) -> NodeAnswer {
+        let (service, spec) = (&self.service, self.service.spec());
         let managers = spec.manager_ips();
-        self.service
-            .monitor
-            .answer(request, (sender, from), (&spec.monitoring, &managers))
+        // Managers must hear each other without a quorum, when the list may be old.
+        let is_listed = match sender.is_manager && managers.contains(&from) {
+            true => Some(true),
+            false => {
+                service
+                    .nodes
+                    .has(&sender.node, &*service.context.swarm)
+                    .await
+            }
+        };
+        if is_listed == Some(false) {
+            return NodeAnswer::Refused;
+        }
+        let mut answer =
+            service
+                .monitor
+                .answer(request, (sender, from), (&spec.monitoring, &managers));
+        match (&mut answer, is_listed) {
+            (NodeAnswer::Facts { probes, .. }, None) => *probes = None,
+            (NodeAnswer::Traffic(order), None) => order.authorized_keys = None,
+            _ => {}
+        }
+        answer
     }
 
     fn rejected(&self, from: IpAddr, why: Rejected) {

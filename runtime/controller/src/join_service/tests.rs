@@ -419,6 +419,7 @@ impl TestService {
             refusals: Default::default(),
             listed_senders: Default::default(),
             listing: PacedListing::default(),
+            nodes: ListedNodes::default(),
         });
         let (asked, asking) = mpsc::channel(MAX_WAITING);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
@@ -1086,4 +1087,37 @@ async fn wrong_ticket_is_refused_before_the_queue() {
             "{answer:?}"
         );
     }
+}
+
+#[tokio::test]
+async fn only_a_listed_node_gets_the_keys_of_the_operators() {
+    let test = TestService::begin().await;
+    let handler = test.without_queue();
+    let gets_keys = async || {
+        let sender = NodeIdentity {
+            node: "n".into(),
+            is_manager: false,
+            swarm: "s".to_owned(),
+        };
+        let report = kit_model::TrafficReport {
+            generation: Generation(4),
+            serves: false,
+            is_withdrawn: false,
+            runs_keepalived: false,
+            ports: BTreeMap::new(),
+        };
+        let group = "workers".to_owned();
+        let request = NodeRequest::Traffic { group, report };
+        match handler.answer_node(request, sender, ip(7)).await {
+            NodeAnswer::Traffic(order) => Some(order.authorized_keys.is_some()),
+            _ => None,
+        }
+    };
+    assert_eq!(gets_keys().await, Some(false), "before the first listing");
+    test.service.nodes.refresh(&*test.world).await;
+    test.world.nodes.lock().unwrap().nodes = vec![node("workers.1")];
+    assert_eq!(gets_keys().await, Some(true), "it has just joined");
+    test.world.nodes.lock().unwrap().nodes.clear();
+    test.service.nodes.refresh(&*test.world).await;
+    assert_eq!(gets_keys().await, None, "it was removed");
 }
