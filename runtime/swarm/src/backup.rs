@@ -11,13 +11,16 @@ use std::fs::{DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::time::Duration;
 
 use kit_graph::{Graph, Secrets, sha256_hex};
 use kit_model::{Address, ClusterUid, Epoch, NodeId, Spec, StoreError, Timestamp};
 use kit_system::PathError;
+use rustls::RootCertStore;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -42,11 +45,14 @@ const SETUP_SECRETS: &str = "setup-secrets.json";
 /// The node's private key. Its headers have the key of the Raft log.
 pub(crate) const NODE_KEY: &str = "swarm/certificates/swarm-node.key";
 
+/// The certificate of the Swarm's CA.
+const ROOT_CA: &str = "swarm/certificates/swarm-root-ca.crt";
+
 /// Files of Docker's data directory that each backup has.
 const NODE_FILES: [&str; 5] = [
     CERTIFICATE,
     NODE_KEY,
-    "swarm/certificates/swarm-root-ca.crt",
+    ROOT_CA,
     "swarm/docker-state.json",
     "swarm/state.json",
 ];
@@ -96,6 +102,18 @@ pub enum BackupError {
     /// This file does not match its checksum or the manifest.
     #[error("its file {0} is damaged")]
     Damaged(String),
+    /// The node's key file has no Raft key, or another one.
+    #[error("its file {NODE_KEY} does not have the key of its Raft state")]
+    NoRaftKey,
+    /// Docker would refuse the node's certificate.
+    #[error("the CA in its file {ROOT_CA} did not issue the certificate of its node")]
+    OtherCa,
+    /// The certificate does not have the Swarm's ID from the manifest.
+    #[error("its manifest names the Swarm {0:?}, but its node belongs to another one")]
+    OtherSwarm(String),
+    /// The Raft state does not have the cluster's ID from the manifest.
+    #[error("its manifest and its Raft state are from different clusters")]
+    OtherCluster,
     /// Docker could not start from the Raft state, or would lose changes.
     #[error(transparent)]
     Raft(#[from] RaftError),
@@ -163,9 +181,32 @@ fn key_of(certificate: &[u8], key: &[u8]) -> Option<CertifiedKey> {
     .ok()
 }
 
+/// Returns the Swarm's ID in a node's `certificate`, if `ca` has issued that. Both are PEM. An old
+/// backup is not damaged, so the certificate may have expired since `taken_at`.
+fn swarm_of(certificate: &[u8], ca: &[u8], taken_at: Timestamp) -> Option<String> {
+    let chain = Vec::from_iter(CertificateDer::pem_slice_iter(certificate).map_while(Result::ok));
+    let (own, intermediates) = chain.split_first()?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(own).ok()?;
+    let validity = parsed.validity();
+    let [first, last] = [validity.not_before, validity.not_after]
+        .map(|time| Duration::from_secs(time.timestamp().try_into().unwrap_or(0)));
+    let at = UnixTime::since_unix_epoch(taken_at.since_epoch().max(first).min(last));
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca).map_while(Result::ok));
+    let provider = ring::default_provider().into();
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
+    verifier
+        .build()
+        .ok()?
+        .verify_client_cert(own, intermediates, at)
+        .ok()?;
+    let swarm = parsed.subject().iter_organization().next()?;
+    swarm.as_str().ok().map(str::to_owned)
+}
+
 impl Backup {
     /// Verifies `files`: the checksums and the completeness of the Raft state, the node's
-    /// certificate with its key, and the revision.
+    /// certificate with its keys and its CA, the IDs in `origin`, and the revision.
     fn new(origin: BackupOrigin, files: Files) -> Result<Self, BackupError> {
         if let Some(name) = files.keys().find(|name| !is_expected(name)) {
             return Err(BackupError::Unexpected(name.clone()));
@@ -194,6 +235,10 @@ impl Backup {
             .filter(|found| found.is_manager && found.node == origin.node)
             .ok_or_else(|| damaged(CERTIFICATE))?;
         key_of(file(CERTIFICATE)?, file(NODE_KEY)?).ok_or_else(|| damaged(NODE_KEY))?;
+        let swarm = swarm_of(file(CERTIFICATE)?, file(ROOT_CA)?, origin.taken_at);
+        if swarm.ok_or(BackupError::OtherCa)? != origin.swarm {
+            return Err(BackupError::OtherSwarm(origin.swarm));
+        }
         let in_directory = |directory: &'static str| {
             let found = files.iter().filter(move |it| it.0.starts_with(directory));
             found.map(|(_, bytes)| bytes.as_slice())
@@ -203,6 +248,7 @@ impl Backup {
             in_directory(LOG),
             origin.raft_index,
         )?;
+        crate::raft_data::verify(&files, origin.uid.as_str())?;
         let has_manager = |spec: Spec| spec.managers().contains(&origin.member);
         let graph = Graph::from_bytes(file(REVISION)?)
             .ok()

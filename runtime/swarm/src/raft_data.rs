@@ -11,11 +11,14 @@ use crypto_secretbox::aead::Aead as _;
 use crypto_secretbox::{KeyInit as _, XSalsa20Poly1305};
 use zeroize::Zeroizing;
 
-use crate::backup::{BackupError, NODE_KEY, copy_files};
-use crate::raft_log::{LOG, bytes_field, entries};
+use crate::backup::{BackupError, Files, NODE_KEY, copy_files};
+use crate::raft_log::{LOG, bytes_field, entries, number_field};
 
 /// Attempts to read files that Docker is replacing.
 const MAX_TRIES: usize = 5;
+
+/// Number of secretbox among the algorithms of a record.
+const SECRETBOX: u64 = 1;
 
 /// Reason why the data in the Raft files cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -40,18 +43,48 @@ pub(crate) fn find_map<T>(
         .find(|copy| !matches!(copy, Err(BackupError::Changed)))
         .unwrap_or(Err(BackupError::Changed))?;
     let ciphers = ciphers(&String::from_utf8_lossy(&files[NODE_KEY]));
-    let records = files.iter().flat_map(|(name, bytes)| match name {
-        _ if name.starts_with(LOG) => entries(bytes).collect(),
-        _ if name.ends_with(".snap") => Vec::from_iter(snapshot_data(bytes)),
-        _ => Vec::new(),
-    });
-    let mut decrypted = records
+    let mut decrypted = snapshots(&files)
+        .chain(log(&files))
         .filter_map(|record| decrypt(&ciphers, record))
         .peekable();
     match decrypted.peek() {
         Some(_) => Ok(decrypted.find_map(|data| find(&data))),
         None => Err(RaftDataError::Undecryptable),
     }
+}
+
+/// Checks that the node's key file decrypts the Raft state in `files`, and that this is the state of
+/// the cluster `uid`. Early entries may have a former key. Of a Swarm in FIPS mode, which has
+/// another cipher, only the presence of a key is checked.
+pub(crate) fn verify(files: &Files, uid: &str) -> Result<(), BackupError> {
+    let ciphers = ciphers(&String::from_utf8_lossy(&files[NODE_KEY]));
+    if ciphers.is_empty() {
+        return Err(BackupError::NoRaftKey);
+    }
+    for record in snapshots(files).last().into_iter().chain(log(files).last()) {
+        if number_field(record, 1) != Some(SECRETBOX) {
+            return Ok(());
+        }
+        decrypt(&ciphers, record).ok_or(BackupError::NoRaftKey)?;
+    }
+    let records = log(files).chain(snapshots(files));
+    let mut decrypted = records.filter_map(|record| decrypt(&ciphers, record));
+    match decrypted.any(|data| memchr::memmem::find(&data, uid.as_bytes()).is_some()) {
+        true => Ok(()),
+        false => Err(BackupError::OtherCluster),
+    }
+}
+
+/// Returns the encrypted snapshots, the oldest first.
+fn snapshots(files: &Files) -> impl Iterator<Item = &[u8]> {
+    let files = files.iter().filter(|(name, _)| name.ends_with(".snap"));
+    files.filter_map(|(_, bytes)| snapshot_data(bytes))
+}
+
+/// Returns the encrypted entries of the log, the oldest first.
+fn log(files: &Files) -> impl Iterator<Item = &[u8]> {
+    let files = files.iter().filter(|(name, _)| name.starts_with(LOG));
+    files.flat_map(|(_, bytes)| entries(bytes))
 }
 
 /// Returns the ciphers for the keys in a node's key file. There are two during a rotation.

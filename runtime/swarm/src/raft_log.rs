@@ -161,7 +161,7 @@ enum Field<'a> {
 }
 
 /// Returns a number in a Protocol Buffers message.
-fn number_field(message: &[u8], wanted: u64) -> Option<u64> {
+pub(crate) fn number_field(message: &[u8], wanted: u64) -> Option<u64> {
     match field(message, wanted)? {
         Field::Number(number) => Some(number),
         Field::Bytes(_) => None,

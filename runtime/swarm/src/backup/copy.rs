@@ -77,7 +77,12 @@ impl ManagerEngine {
             });
             tries += 1;
             match backup {
-                Err(BackupError::Changed | BackupError::Raft(_)) if tries < MAX_TRIES => {}
+                Err(
+                    BackupError::Changed
+                    | BackupError::Raft(_)
+                    | BackupError::NoRaftKey
+                    | BackupError::OtherCa,
+                ) if tries < MAX_TRIES => {}
                 result => return result,
             }
             self.write_marker(Labels::new()).await?;

@@ -1,12 +1,33 @@
 use std::fs;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use crypto_secretbox::aead::Aead as _;
+use crypto_secretbox::{KeyInit as _, XSalsa20Poly1305};
+
 use super::copy::copy_files;
 use super::*;
 use crate::on_disk::tests::certificate_and_key;
-use crate::raft_log::tests::log_of_docker;
+use crate::raft_log::tests::{log_with_entry, with_number};
 
 const GRAPH: &str = include_str!("../../../../tests/goldens/swarm-sim.graph.json");
 const WAL: &str = "swarm/raft/wal-v3-encrypted/0000000000000000-0000000000000000.wal";
+
+const RAFT_KEY: [u8; 32] = [1; 32];
+
+/// Returns a log whose last entry names a config of the cluster `u`.
+fn log() -> Vec<u8> {
+    let (cipher, nonce) = (XSalsa20Poly1305::new(&RAFT_KEY.into()), [2; 24]);
+    let data = cipher.encrypt(&nonce.into(), &b"kit-u-head"[..]).unwrap();
+    log_with_entry(&[vec![0x08, 1], with_number(2, &data), with_number(3, &nonce)].concat())
+}
+
+fn header_of(raft_key: [u8; 32]) -> String {
+    format!(
+        "\nraft-dek: {}\n\n",
+        STANDARD.encode(with_number(2, &raft_key))
+    )
+}
 
 fn backup() -> Backup {
     let mut files = Files::from(NODE_FILES.map(|name| (name.to_owned(), b"{}".to_vec())));
@@ -16,16 +37,16 @@ fn backup() -> Backup {
         (CERTIFICATE, certificate.into_bytes()),
         (
             NODE_KEY,
-            key.replacen('\n', "\nraft-dek: AAAA\n\n", 1).into_bytes(),
+            key.replacen('\n', &header_of(RAFT_KEY), 1).into_bytes(),
         ),
-        (WAL, log_of_docker()),
+        (WAL, log()),
         (REVISION, GRAPH.into()),
         (SETUP_SECRETS, br#"{"password":"word"}"#.into()),
     ];
     files.extend(contents.map(|(name, bytes)| (name.to_owned(), bytes)));
     let origin = BackupOrigin {
         uid: "u".into(),
-        swarm: "s".to_owned(),
+        swarm: "the Swarm".to_owned(),
         member: "managers.m1".into(),
         host_name: None,
         node: "n1".into(),
@@ -122,13 +143,39 @@ fn copy_leaves_out_preallocated_space_and_temporary_files() {
     let directory = directory.path();
     backup.unpack(directory).unwrap();
     assert!(backup.unpack(directory).is_err(), "no file is replaced");
-    fs::write(
-        directory.join(WAL),
-        [log_of_docker(), vec![0; 4096]].concat(),
-    )
-    .unwrap();
+    fs::write(directory.join(WAL), [log(), vec![0; 4096]].concat()).unwrap();
     fs::write(directory.join(LOG).join("0.tmp"), [0; 4096]).unwrap();
     let mut expected = backup.files;
     expected.retain(|name, _| name.starts_with("swarm/"));
     assert_eq!(copy_files(directory).unwrap(), expected);
+}
+
+#[test]
+fn missing_or_wrong_raft_key_is_refused() {
+    for header in ["\n".to_owned(), header_of([3; 32])] {
+        let error = error_after(|backup| {
+            let key = backup.files.get_mut(NODE_KEY).unwrap();
+            *key = String::from_utf8_lossy(key)
+                .replace(&header_of(RAFT_KEY), &header)
+                .into();
+        });
+        assert_eq!(error, BackupError::NoRaftKey.to_string());
+    }
+}
+
+#[test]
+fn parts_of_another_swarm_are_refused() {
+    let (ca, _) = certificate_and_key("swarm-manager", "n1");
+    assert_eq!(
+        error_after(|backup| drop(backup.files.insert(ROOT_CA.to_owned(), ca.into()))),
+        BackupError::OtherCa.to_string()
+    );
+    assert_eq!(
+        error_after(|backup| backup.origin.swarm = "other".to_owned()),
+        BackupError::OtherSwarm("other".to_owned()).to_string()
+    );
+    assert_eq!(
+        error_after(|backup| backup.origin.uid = "other".into()),
+        BackupError::OtherCluster.to_string()
+    );
 }

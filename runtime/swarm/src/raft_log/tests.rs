@@ -16,12 +16,37 @@ pub(crate) fn log_of_docker() -> Vec<u8> {
     STANDARD.decode(LOG_OF_DOCKER).unwrap()
 }
 
+/// Returns that log with another entry, which has up to 100 bytes of `data`.
+pub(crate) fn log_with_entry(data: &[u8]) -> Vec<u8> {
+    let log = log_of_docker();
+    let (mut rest, mut checksum) = (log.as_slice(), None);
+    while next_valid(&mut rest, &mut checksum).is_some() {}
+    let entry = with_number(4, data);
+    let checksum = digits(crc32c_append(checksum.unwrap(), &entry));
+    let record = [
+        vec![0x08, ENTRY as u8, 0x10],
+        checksum,
+        with_number(3, &entry),
+    ]
+    .concat();
+    [log, (record.len() as u64).to_le_bytes().into(), record].concat()
+}
+
+/// Returns a field of Protocol Buffers with up to 127 bytes.
+pub(crate) fn with_number(number: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[number << 3 | 2, bytes.len() as u8], bytes].concat()
+}
+
+fn digits(checksum: u32) -> Vec<u8> {
+    let digits = (0..5).map(|at| (checksum >> (7 * at)) as u8 & 0x7f | u8::from(at < 4) << 7);
+    digits.collect()
+}
+
 /// Returns a snapshot file up to the entry `index`.
 fn snapshot_at(index: u8) -> Vec<u8> {
     let snapshot = [0x12, 2, 0x10, index];
-    let checksum = crc32c(&snapshot);
-    let digits = (0..5).map(|at| (checksum >> (7 * at)) as u8 & 0x7f | u8::from(at < 4) << 7);
-    [vec![0x08], digits.collect(), vec![0x12, 4], snapshot.into()].concat()
+    let checksum = digits(crc32c(&snapshot));
+    [vec![0x08], checksum, vec![0x12, 4], snapshot.into()].concat()
 }
 
 #[test]
