@@ -224,6 +224,18 @@ impl DryRun {
     }
 }
 
+/// Returns a warning for each SSH key that `new` adds. An earlier revision, or an old copy of the
+/// file, may have that of an operator who was removed since.
+fn new_key_warnings(committed: &Spec, new: &Spec) -> Vec<String> {
+    // Type and data identify a key. Its comment is any text.
+    let key_of = |line: &String| line.split_whitespace().take(2).join(" ");
+    let known = BTreeSet::from_iter(committed.monitoring.authorized_keys.iter().map(key_of));
+    let keys = new.monitoring.authorized_keys.iter();
+    keys.filter(|line| !known.contains(&key_of(line)))
+        .map(|line| format!("this revision gives root on all nodes to a key that `authorized_keys` does not have now: {line}"))
+        .collect()
+}
+
 impl Operator {
     /// Plans the commit of `new`. Changes nothing.
     ///
@@ -276,6 +288,7 @@ impl Operator {
         let of_network = self.network_warnings(&view, committed, &new.spec).await;
         let of_provider = self.provider().warnings(&new.spec, Some(committed)).await;
         plan.warnings.extend(chain!(
+            new_key_warnings(committed, &new.spec),
             view.warnings(&after),
             repair,
             of_network,

@@ -42,3 +42,25 @@ fn worker_is_never_asked_as_a_manager() {
         );
     }
 }
+
+#[test]
+fn rollback_warns_of_a_key_that_was_removed() {
+    let cluster = Cluster::applied();
+    let key = format!("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA{:042} bob", 0);
+    let example = fs::read_to_string(FILE).expect("the example");
+    let field = format!("swarm.Manager {{\nauthorized_keys = [\"{key}\"]");
+    fs::write(
+        cluster.path("bob.kit"),
+        example.replace("swarm.Manager {", &field),
+    )
+    .expect("a file");
+    cluster.ok(&["apply", "bob.kit", "--yes", "--no-wait"]);
+    assert!(
+        !cluster
+            .ok(&["apply", FILE, "--yes", "--no-wait"])
+            .contains("gives root")
+    );
+    let plan = cluster.ok(&["rollback", "--dry-run"]);
+    let is_warning = |line: &str| line.starts_with("Warning: ") && line.ends_with(&key);
+    assert!(plan.lines().any(is_warning), "{plan}");
+}
