@@ -414,6 +414,14 @@ impl ClusterArgs {
             return Ok(Ok(operator));
         }
         match self.clusters().find(name) {
+            // The cluster of a manager has no directory here.
+            Ok(simulated)
+                if simulated.is_simulated()
+                    && Path::new(BOOT_DOCUMENT).exists()
+                    && let Ok(Some(real)) = self.manager().await =>
+            {
+                Ok(Ok(real))
+            }
             Ok(operator) => Ok(Ok(self.operator_of(operator).await)),
             Err(error) if error.code == NO_CLUSTER => Ok(self.manager().await?.ok_or(error)),
             Err(error) => Err(error.into()),
@@ -609,7 +617,19 @@ impl<const IS_FIRST: bool> AnyCluster<IS_FIRST> {
     /// Like [`Self::operator`], and prints the cluster's name, for output that lacks it.
     pub(crate) async fn announced(&self, console: &mut Console) -> Result<Operator, Failure> {
         let operator = self.operator(console).await?;
-        writeln!(console.err(), "Cluster {}", operator.cluster())?;
+        writeln!(console.err(), "Cluster {}", operator.title())?;
+        Ok(operator)
+    }
+
+    /// Like [`Self::announced`], but prints nothing for a real cluster.
+    pub(crate) async fn announced_if_simulated(
+        &self,
+        console: &mut Console,
+    ) -> Result<Operator, Failure> {
+        let operator = self.operator(console).await?;
+        if operator.is_simulated() {
+            writeln!(console.err(), "Cluster {}", operator.title())?;
+        }
         Ok(operator)
     }
 

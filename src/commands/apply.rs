@@ -195,9 +195,10 @@ impl Apply {
             compiled = self.compile(console).await?;
         }
         let revision = Revision::of(&compiled.graph)?;
+        // Before the confirmation prompt.
+        let clusters = self.cluster_args.clusters();
+        clusters.check_name(&compiled.graph.cluster)?;
         if let Some(pace) = self.pace {
-            // Before the confirmation prompt.
-            let clusters = self.cluster_args.clusters();
             clusters.check_pace(&revision.spec.cluster, pace)?;
         }
         match &self.controller {
@@ -732,7 +733,7 @@ impl Apply {
         };
         console.print(&format!(
             "cluster {} {state} (revision {revision}, {seconds:.1} s)",
-            report.cluster
+            operator.title()
         ))?;
         plan::write_outputs(&outputs, console)?;
         if let Some(login) = operator.found_login() {

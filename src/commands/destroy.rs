@@ -64,7 +64,7 @@ impl Destroy {
         console.moves.clone_from(&spec.moves);
         let volumes = BTreeSet::from_iter(self.volumes);
         let planned = operator.plan_destruction(spec, &volumes).await?;
-        write(name, &planned, &operator, console)?;
+        write(&operator.title(), &planned, &operator, console)?;
         confirm::confirm_by_name(
             console,
             &format!("Destroy {}?", printable(name)),
@@ -77,7 +77,7 @@ impl Destroy {
         .await?;
         let summary = format!(
             "{} is destroyed: {}, {} deleted, {} kept",
-            printable(name),
+            printable(&operator.title()),
             operator.wording().choose(
                 format!("{} terminated", counted(destroyed.machines, "machine")),
                 format!("Docker stopped on {}", counted(destroyed.machines, "host"))

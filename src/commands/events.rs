@@ -49,7 +49,11 @@ const REMOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 impl Events {
     /// Prints the events.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?.for_display();
+        let operator = self
+            .cluster
+            .announced_if_simulated(console)
+            .await?
+            .for_display();
         let elsewhere = operator.route().reaches_other_machines();
         if operator.route() == Route::ProviderOnly {
             let why = "only the managers have the events, and this machine cannot reach one";

@@ -43,7 +43,11 @@ pub(crate) struct History {
 impl History {
     /// Prints the list.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.cluster.operator(console).await?.for_display();
+        let operator = self
+            .cluster
+            .announced_if_simulated(console)
+            .await?
+            .for_display();
         if let Some(name) = &self.source {
             return write_source(&operator, name, console).await;
         }

@@ -41,7 +41,7 @@ impl Recover {
             "add the cluster's file to the command: a Swarm without a leader cannot return it";
         let operator = self
             .cluster
-            .operator(console)
+            .announced_if_simulated(console)
             .await
             .map_err(|failure| match tunnel {
                 Some(_) => failure.with_help_for(kit_system::codes::NO_CLUSTER, help),

@@ -121,6 +121,7 @@ impl Restore {
 fn open(cluster: &ClusterOfCommand, graph: &Graph) -> Result<Operator, Failure> {
     let clusters = cluster.cluster_args.clusters();
     clusters.check_provider(&graph.cluster.provider.kind)?;
+    clusters.check_name(&graph.cluster)?;
     let operator = clusters.of_graph(graph)?;
     let why = "a simulated cluster has no backups";
     operator.ok_or_else(|| Failure::new(codes::BAD_BACKUP, why))

@@ -125,7 +125,8 @@ pub(crate) fn write_moves(moves: &[Move], out: &mut impl Write) -> Result<(), Fa
 }
 
 fn write_heading(plan: &DryRun, out: &mut impl Write) -> Result<(), Failure> {
-    let (cluster, new) = (printable_line(&plan.cluster), plan.revision.short());
+    let title = kit_operator::cluster_title(&plan.cluster, plan.simulated);
+    let (cluster, new) = (printable_line(&title), plan.revision.short());
     match &plan.base {
         Some(base) if *base == plan.revision => {
             writeln!(out, "Cluster {cluster}, revision {new} (committed)")?

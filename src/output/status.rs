@@ -35,7 +35,7 @@ pub(crate) fn write(report: &Report, all: bool, console: &mut Console) -> Result
     };
     line(&format!(
         "Cluster {}   {}",
-        report.cluster,
+        kit_operator::cluster_title(&report.cluster, report.simulated),
         report.headline()
     ))?;
     let quorum = report.quorum.map(|quorum| quorum.to_string());

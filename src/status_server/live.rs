@@ -20,7 +20,7 @@ const OLD_AFTER: Duration = Duration::from_secs(10);
 /// Answer of `/live.json`.
 #[derive(Serialize)]
 pub(super) struct Live<'a> {
-    /// The cluster's name.
+    /// The cluster's name, marked if it is simulated.
     cluster: &'a str,
     /// Controllers of this process.
     controllers: &'a [ControllerStatus],

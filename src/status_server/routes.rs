@@ -129,7 +129,7 @@ impl ServerState {
         let error = error.filter(|_| !self.members.is_empty());
         json(
             StatusCode::OK,
-            &Live::of(self.operator.cluster(), &status, &controllers, error),
+            &Live::of(&self.operator.title(), &status, &controllers, error),
         )
     }
 

@@ -833,7 +833,7 @@ fn commands_that_need_only_a_name_take_any_file() {
         for verb in ["status", "history", "events", "pause"] {
             let printed = cluster.run(&[verb, file]);
             assert!(
-                matches!(&printed.stderr[..], b"" | b"Cluster demo\n"),
+                matches!(&printed.stderr[..], b"" | b"Cluster demo (simulated)\n"),
                 "{verb} {file}: {}",
                 String::from_utf8_lossy(&printed.stderr)
             );
@@ -853,7 +853,7 @@ fn commands_that_need_only_a_name_take_any_file() {
     assert!(
         cluster
             .ok(&["destroy", "wrong.kit", "--yes", "demo"])
-            .contains("demo is destroyed")
+            .contains("demo (simulated) is destroyed")
     );
 }
 
@@ -1025,7 +1025,7 @@ fn apply_after_destroy_reuses_volumes() {
     let printed = String::from_utf8_lossy(&status.stdout).into_owned();
     assert_eq!(status.status.code(), Some(3), "{printed}");
     assert!(
-        printed.contains("Cluster demo   Destroyed")
+        printed.contains("Cluster demo (simulated)   Destroyed")
             && volumes.iter().all(|id| printed.contains(id)),
         "{printed}"
     );

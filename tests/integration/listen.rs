@@ -665,11 +665,7 @@ fn remote_access_warns_and_serves_all_addresses() {
         until("an answer", || {
             (watch.get("/healthz").status == 200).then_some(())
         });
-        assert_eq!(
-            watch.live()["cluster"],
-            cluster.status()["cluster"],
-            "at {ip}"
-        );
+        assert_eq!(watch.live()["cluster"], "demo (simulated)", "at {ip}");
         // Protects against DNS rebinding: other host names are rejected.
         let other = watch.raw(&format!(
             "GET /live.json HTTP/1.1\r\nHost: kit.example:{port}\r\n\r\n"
@@ -787,7 +783,7 @@ fn status_page_follows_the_cluster() {
         "no violations of the policy and no script errors"
     );
     assert!(
-        dom.contains("<title>✓ demo: Healthy: 4 nodes ready and up to date</title>"),
+        dom.contains("<title>✓ demo (simulated): Healthy: 4 nodes ready and up to date</title>"),
         "{dom}"
     );
     let status = cluster.status();
@@ -843,18 +839,18 @@ fn status_page_follows_the_cluster() {
         })
     };
     title("a healthy cluster in the title", &|title| {
-        title.starts_with("✓ demo: Healthy")
+        title.starts_with("✓ demo (simulated): Healthy")
     });
     cluster.ok(&["simulate", "kill", "leader"]);
     title("an unhealthy cluster in the title", &|title| {
-        title.starts_with("✕ demo: ")
+        title.starts_with("✕ demo (simulated): ")
     });
     title("a repaired cluster in the title", &|title| {
-        title.starts_with("✓ demo: Healthy")
+        title.starts_with("✓ demo (simulated): Healthy")
     });
     drop(watch.process);
     title("a lost connection in the title", &|title| {
-        title == "? demo: connection lost"
+        title == "? demo (simulated): connection lost"
     });
 }
 

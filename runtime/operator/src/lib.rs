@@ -36,7 +36,7 @@ pub use backup::{EncryptedBackup, backup_file_name};
 pub use connection::clusters::Clusters;
 
 pub use connection::Route;
-pub use connection::simulated::{MAX_PACE, SimulatedCloud, is_simulated};
+pub use connection::simulated::{MAX_PACE, SimulatedCloud, cluster_title, is_simulated};
 pub use controller::ControllerSet;
 pub use controller::this_manager::ThisManager;
 pub use hosts::evict::check_eviction;

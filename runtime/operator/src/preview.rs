@@ -38,6 +38,8 @@ pub(crate) const NOT_COMPARED: &str =
 pub struct DryRun {
     /// The cluster's name.
     pub cluster: String,
+    /// True if it has no real machines.
+    pub simulated: bool,
     /// True once the Swarm was initialized.
     pub formed: bool,
     /// True if the cluster was destroyed, and would start again on the volumes that were kept.
@@ -95,6 +97,7 @@ impl DryRun {
         let (state, committed) = committed.unzip();
         Self {
             cluster: new.cluster.clone(),
+            simulated: crate::is_simulated(&new.provider.kind),
             formed: state.is_some(),
             restarts: false,
             base: state.map(|state| state.revision.clone()),

@@ -41,6 +41,8 @@ use crate::{
 pub struct Report {
     /// The cluster's name.
     pub cluster: String,
+    /// True if it has no real machines.
+    pub simulated: bool,
     /// Its health, from the fields below.
     pub health: Health,
     /// True if everything is ready and up to date, and no operation is open.
@@ -377,6 +379,7 @@ impl Operator {
             view.is_leader_hidden() && !members.iter().all(MemberReport::is_ready);
         let mut report = Report {
             cluster: self.cluster().to_owned(),
+            simulated: self.is_simulated(),
             converged,
             uid: view
                 .cluster_claim

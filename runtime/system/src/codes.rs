@@ -50,6 +50,7 @@ codes! {
     NOT_UPGRADED = "KIT8026", "kitc was not upgraded on a manager";
     HOST_REFUSED = "KIT8027", "a host cannot be set up";
     MANAGERS_LOST = "KIT8028", "too few managers are left for a quorum";
+    NAME_IN_USE = "KIT8029", "the name belongs to another cluster";
     NOT_REACHABLE = "KIT8030", "cannot connect to the manager";
     NOT_A_MANAGER = "KIT8031", "this Docker Engine is not a manager of a cluster";
     NO_IMAGE = "KIT8032", "image not available";

@@ -64,3 +64,31 @@ fn rollback_warns_of_a_key_that_was_removed() {
     let is_warning = |line: &str| line.starts_with("Warning: ") && line.ends_with(&key);
     assert!(plan.lines().any(is_warning), "{plan}");
 }
+
+#[test]
+fn simulated_cluster_says_so() {
+    let cluster = Cluster::applied();
+    for command in [
+        "status", "history", "events", "pause", "resume", "recover", "destroy", "plan", "apply",
+    ] {
+        let printed = cluster.printed(&[command, FILE]);
+        assert!(printed.contains("demo (simulated)"), "{command}: {printed}");
+    }
+    assert_eq!(cluster.status()["simulated"], true);
+}
+
+#[test]
+fn simulated_cluster_never_hides_a_real_one() {
+    let cluster = Cluster::applied();
+    let real = fs::read_to_string(FILE.replace("swarm-sim", "swarm-docker")).expect("the example");
+    let real = real.replace("Provider {}", r#"Provider { host = "unix:///absent" }"#);
+    fs::write(cluster.path("real.kit"), real).expect("a file");
+    assert_eq!(cluster.refused(&["apply", "real.kit", "--yes"]), "KIT8029");
+
+    let settings = r#"{"type":"docker.Provider","properties":{"host":"unix:///absent"}}"#;
+    fs::write(cluster.path(".kit/clusters/demo/docker.json"), settings).expect("a file");
+    assert_eq!(cluster.refused(&["pause"]), "KIT8004");
+    assert_eq!(cluster.refused(&["apply", FILE, "--yes"]), "KIT8029");
+    fs::write(cluster.path(".kit/clusters/demo/ssh.json"), "{}").expect("a file");
+    assert_eq!(cluster.refused(&["pause"]), "KIT8029");
+}

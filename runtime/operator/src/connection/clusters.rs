@@ -46,12 +46,36 @@ impl Clusters<'_> {
         }
     }
 
+    /// Checks that the name of `cluster` does not belong to a cluster on another provider. Both would
+    /// have one directory, and a command without a file could not tell them apart. A simulation
+    /// never holds up a real cluster that is known here.
+    ///
+    /// # Errors
+    /// If it does.
+    pub fn check_name(&self, cluster: &Cluster) -> Result<()> {
+        let (name, kind) = (&cluster.name, &cluster.provider.kind);
+        let own = self.providers.definition(kind).ok();
+        let other = match self.stored_providers(name).next() {
+            _ if own.is_some_and(|own| self.settings_file(name, own).is_file()) => return Ok(()),
+            Some(other) => format!("a cluster on the provider {}", other.name),
+            None if self.has_cloud(name) && !is_simulated(kind) => "a simulated cluster".to_owned(),
+            None => return Ok(()),
+        };
+        let why = format!("the name {name} belongs to {other}, but this one uses {kind}");
+        Err(OperatorError::new(codes::NAME_IN_USE, why).with_help(format!(
+            "choose another name, or another directory with `--state-dir DIR`. If you no longer need the other cluster, destroy it, and delete {}",
+            self.directory_of(name).display()
+        )))
+    }
+
     /// Connects to the cluster of `graph`, and stores its provider's settings. Creates a missing
     /// simulated cloud.
     ///
     /// # Errors
-    /// If the provider is not supported or has a wrong field, or the directory cannot be written.
+    /// If the provider is not supported or has a wrong field, the name is in use, or the directory
+    /// cannot be written.
     pub fn create(&self, graph: &Graph) -> Result<Operator> {
+        self.check_name(&graph.cluster)?;
         if is_simulated(&graph.cluster.provider.kind) {
             return Ok(self.create_cloud(graph)?.operator());
         }
@@ -85,6 +109,7 @@ impl Clusters<'_> {
     pub fn of_cluster(&self, cluster: &Cluster) -> Result<Option<Operator>> {
         let name = &cluster.name;
         if is_simulated(&cluster.provider.kind) {
+            self.check_name(cluster)?;
             return self
                 .has_cloud(name)
                 .then(|| Ok(self.load_cloud(name)?.operator()))
@@ -120,15 +145,22 @@ impl Clusters<'_> {
         shares_a_host() == Some(false)
     }
 
-    /// Connects to the cluster with this name, or to the only one.
+    /// Connects to the cluster with this name, or to the only one. A simulated cloud in the
+    /// directory of a real cluster is ignored: a repository may have brought it.
     ///
     /// # Errors
     /// If there is none, there are several, or its files cannot be read.
     pub fn find(&self, cluster: Option<&str>) -> Result<Operator> {
         let name = self.choose(cluster, |name| self.has(name))?;
-        match self.stored_provider(&name) {
-            Some(definition) if !self.has_cloud(&name) => self.load(&name, definition),
-            _ => Ok(self.load_cloud(&name)?.operator()),
+        match self.stored_providers(&name).at_most_one() {
+            Ok(Some(definition)) => self.load(&name, definition),
+            Ok(None) => Ok(self.load_cloud(&name)?.operator()),
+            Err(several) => {
+                let providers = several.map(|definition| definition.name).join(" and ");
+                let why = format!("the name {name} belongs to clusters on {providers}");
+                Err(OperatorError::new(codes::NAME_IN_USE, why)
+                    .with_help("add the cluster's file to the command"))
+            }
         }
     }
 
@@ -140,7 +172,7 @@ impl Clusters<'_> {
     }
 
     fn has(&self, cluster: &str) -> bool {
-        self.has_cloud(cluster) || self.stored_provider(cluster).is_some()
+        self.has_cloud(cluster) || self.stored_providers(cluster).next().is_some()
     }
 
     /// Connects to a cluster through a provider that is open already. Writes nothing.
@@ -209,11 +241,11 @@ impl Clusters<'_> {
         Err(OperatorError::new(codes::NO_CLUSTER, why).with_help(help))
     }
 
-    fn stored_provider(&self, cluster: &str) -> Option<&ProviderDefinition> {
+    fn stored_providers(&self, cluster: &str) -> impl Iterator<Item = &ProviderDefinition> {
         self.providers
             .providers
             .iter()
-            .find(|definition| self.settings_file(cluster, definition).is_file())
+            .filter(move |definition| self.settings_file(cluster, definition).is_file())
     }
 
     fn settings_file(&self, cluster: &str, definition: &ProviderDefinition) -> PathBuf {

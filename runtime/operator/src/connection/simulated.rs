@@ -41,6 +41,29 @@ pub fn is_simulated(provider: &str) -> bool {
     provider == PROVIDER
 }
 
+/// Returns the name of a cluster for people: `shop`, or `shop (simulated)`.
+#[must_use]
+pub fn cluster_title(name: &str, is_simulated: bool) -> String {
+    match is_simulated {
+        true => format!("{name} (simulated)"),
+        false => name.to_owned(),
+    }
+}
+
+impl Operator {
+    /// True if the cluster has no real machines.
+    #[must_use]
+    pub fn is_simulated(&self) -> bool {
+        self.route() == crate::Route::Simulated
+    }
+
+    /// Returns the [`cluster_title`].
+    #[must_use]
+    pub fn title(&self) -> String {
+        cluster_title(self.cluster(), self.is_simulated())
+    }
+}
+
 fn pace_in(directory: &Path) -> Result<u32> {
     let path = directory.join("pace");
 
