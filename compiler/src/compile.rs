@@ -248,6 +248,9 @@ fn lower(
         return failed(evaluator.program, std::mem::take(evaluator.report));
     }
     let graph = Lowering::new(&mut evaluator, sources).graph(expanded);
+    if let Some(graph) = &graph {
+        crate::secrecy::check_graph(graph, &mut evaluator);
+    }
     if !evaluator.all_explained() {
         return failed(evaluator.program, std::mem::take(evaluator.report));
     }

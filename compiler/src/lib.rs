@@ -42,6 +42,7 @@ mod policy_check;
 mod report;
 mod resolve;
 mod schema;
+mod secrecy;
 mod snapshot;
 mod sources;
 pub mod stdlib;
@@ -69,6 +70,7 @@ pub use parameter_checks::{analyse_parameter_file, check_inputs};
 pub use places::Places;
 pub use policy_check::check_policies;
 pub use schema::parameter_schema;
+pub use secrecy::source_of_secret;
 pub use snapshot::Snapshot;
 pub use sources::Sources;
 

@@ -332,10 +332,10 @@ impl Program {
             .any(|module| self.is_secret_entry(&module.metadata, &path))
     }
 
-    /// True for the name of a secret such as `meta.hetzner.token`. The only secrets that the standard
-    /// library reads are the operator's credentials.
+    /// True for the name of a secret such as `meta.hetzner.token`, or of one that is derived from
+    /// it. The only secrets that the standard library reads are the operator's credentials.
     pub(crate) fn is_credential(&self, secret: &str) -> bool {
-        let Some(path) = secret.strip_prefix("meta.") else {
+        let Some(path) = crate::secrecy::source_of_secret(secret).strip_prefix("meta.") else {
             return false;
         };
         let path = Vec::from_iter(path.split('.'));

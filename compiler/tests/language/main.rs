@@ -18,6 +18,7 @@ mod frame;
 mod modules;
 mod prose;
 mod scripts;
+mod secrecy;
 mod secrets;
 mod standard_rules;
 mod stored_answers;
