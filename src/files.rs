@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use kit_loader::Project;
 use kit_system::atomic_file;
 
 use crate::input::arguments::shell_word;
@@ -40,6 +41,13 @@ pub(crate) fn is_stdio(path: &Path) -> bool {
 /// Returns true if only its owner can read the file. Standard input counts as private.
 pub(crate) fn is_private(path: &Path) -> bool {
     is_stdio(path) || fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o077 == 0)
+}
+
+/// Returns true if the values in a file count as secrets: it is private, and not just by the umask
+/// of a checkout.
+pub(crate) fn has_secrets(path: &Path) -> bool {
+    is_private(path)
+        && !fs::canonicalize(path).is_ok_and(|real| Project::of(path).has_mode_of_checkout(&real))
 }
 
 /// Writes a file atomically. Keeps the permissions of an existing file, and follows symbolic links.

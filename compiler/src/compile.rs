@@ -330,6 +330,7 @@ pub(crate) fn load_into(
     for policy in &program.policies {
         policies::check_declarations(&program, *policy, report);
     }
+    program.secrecy.clone_from(&inputs.secrecy);
     crate::params_files::read(&mut program, sources, inputs, report);
     hide_inputs(&program, sources, inputs);
     let mut checker = Checker::new(&program, report);

@@ -35,5 +35,5 @@ pub(crate) fn refused(path: &str, source: &str, span: Span) -> Diagnostic {
         "the request of `meta.{path}` depends on {source}, which must not leave this machine"
     );
     Diagnostic::error(codes::LOCAL_DATA_SENT, span, message)
-        .with_help("declare a parameter for it, and give its value with --set or KIT_PARAM_NAME")
+        .with_help("declare a parameter for it, and give its value with --set")
 }

@@ -171,8 +171,8 @@ fn unknown_parameter<'n>(
     }
 }
 
-/// Checks that a secret is not exposed by the way it is given, and that a value for --secret is
-/// declared as a secret.
+/// Checks that a secret is not exposed by the way it is given, and that a value from a private
+/// source is declared as a secret.
 fn check_source(
     program: &Program,
     ty: &Ty,
@@ -201,6 +201,7 @@ fn check_source(
                 program.show(ty)
             ))
         }
+        _ if let Some(error) = program.revealed_input(name, ty, input) => error,
         _ => return true,
     };
     report.push(error.with_label(declared, "declared here"));

@@ -9,6 +9,7 @@ use kit_lang::{Diagnostic, SourceId, Span};
 use crate::codes;
 use crate::data_object::entries;
 use crate::files::Format;
+use crate::input_secrecy::Secrecy;
 use crate::places::Places;
 use crate::sources::Sources;
 
@@ -106,6 +107,7 @@ pub struct Inputs {
     pub(crate) has_snapshot: bool,
     /// True if the graph is only compared, and so needs no secrets.
     pub(crate) is_preview: bool,
+    pub(crate) secrecy: Secrecy,
 }
 
 impl Inputs {
@@ -195,6 +197,7 @@ impl Inputs {
             Places::at(span),
             InputSource::Secret,
         );
+        self.keep_secret(sources, source);
     }
 
     /// Adds a parameter of an earlier revision, unless it has a new value. `revision` is the name

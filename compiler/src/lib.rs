@@ -27,6 +27,7 @@ mod examples;
 mod files;
 mod hir;
 mod index;
+mod input_secrecy;
 mod input_values;
 mod inputs;
 mod lookups;
@@ -43,6 +44,7 @@ mod report;
 mod resolve;
 mod schema;
 mod secrecy;
+mod secret_names;
 mod snapshot;
 mod sources;
 pub mod stdlib;
@@ -70,7 +72,8 @@ pub use parameter_checks::{analyse_parameter_file, check_inputs};
 pub use places::Places;
 pub use policy_check::check_policies;
 pub use schema::parameter_schema;
-pub use secrecy::source_of_secret;
+pub use secrecy::PUBLIC_PARAMETERS;
+pub use secret_names::source_of_secret;
 pub use snapshot::Snapshot;
 pub use sources::Sources;
 
@@ -79,3 +82,6 @@ pub const NO_CLUSTER_BLOCK: kit_lang::Code = codes::CLUSTER_COUNT;
 
 /// Code of the error about a parameter that has neither a value nor a default.
 pub const MISSING_PARAMETER: kit_lang::Code = codes::PARAM_MISSING;
+
+/// Code of the error about a secret that a file does not declare as one.
+pub const NOT_DECLARED_SECRET: kit_lang::Code = codes::NO_SECRET;

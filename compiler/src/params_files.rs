@@ -10,7 +10,7 @@ use kit_lang::{Diagnostic, SourceId, Span, to_u32};
 
 use crate::error_regions::ErrorRegions;
 use crate::hir::{DefKind, DefRef, ExprId, ParamsFile, Program, Target, TextSpan, Ty};
-use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
+use crate::inputs::{InputSource, Inputs, ParamValue};
 use crate::names::words_of;
 use crate::places::Places;
 use crate::report::Report;
@@ -65,6 +65,11 @@ struct Item {
 }
 
 impl Item {
+    /// True if no diagnostic may show its value.
+    fn is_hidden(&self, program: &Program) -> bool {
+        program.may_be_secret(&self.name) || program.is_private(self.span.source, &self.name)
+    }
+
     /// True if an error in the item may be in a later line: a string that is not closed contains
     /// the lines after it.
     fn has_lines_until(&self, error: &Diagnostic, text: &str) -> bool {
@@ -150,11 +155,8 @@ pub(crate) fn read(
             hidden_from,
         );
         let mut found = found.into_sorted();
-        let is_secret = |(name, input): &(&String, &ParamInput)| {
-            input.name.source == *source && program.may_be_secret(name)
-        };
-        for (_, input) in inputs.params.iter().filter(is_secret) {
-            let secret = input.places.span;
+        for item in items.iter().filter(|item| item.is_hidden(program)) {
+            let secret = item.value.unwrap_or(item.span);
             let is_inside =
                 |one: &Diagnostic| secret.start <= one.span.start && one.span.end <= secret.end;
             let (inside, others): (Vec<_>, Vec<_>) = found.into_iter().partition(is_inside);
@@ -163,9 +165,7 @@ pub(crate) fn read(
         }
         report.extend(found);
         let rest = hidden_from.map(|start| Span::from_bytes(*source, start as usize..text.len()));
-        let secrets = items
-            .iter()
-            .filter(|item| program.may_be_secret(&item.name));
+        let secrets = items.iter().filter(|item| item.is_hidden(program));
         let values = secrets.map(|item| {
             item.value.unwrap_or(Span {
                 start: item.name_span.end,
@@ -237,9 +237,8 @@ fn report_syntax_errors(
             continue;
         }
         let owner = items.iter().rfind(|item| item.span.start <= at);
-        let is_public = owner.is_some_and(|item| {
-            !program.may_be_secret(&item.name) && !item.has_lines_until(&error, text)
-        });
+        let is_public = owner
+            .is_some_and(|item| !item.is_hidden(program) && !item.has_lines_until(&error, text));
         if hidden_from.is_none() && is_public {
             report.extend([error]);
             continue;

@@ -200,12 +200,18 @@ impl Input {
             findings.show(console);
             return Err(Failure::Reported);
         }
-        Ok(identify(
-            root,
-            &inputs,
-            &mut findings.sources,
-            &mut DataSourceResolver::for_file(&self.file),
-        ))
+        let mut resolver = DataSourceResolver::for_file(&self.file);
+        let cluster = identify(root, &inputs, &mut findings.sources, &mut resolver);
+        if cluster.name.is_none() {
+            // The user may have given the name, from a private source.
+            findings.diagnostics =
+                kit_compiler::check_with(&mut findings.sources, root, &inputs).diagnostics;
+            findings
+                .diagnostics
+                .retain(|it| it.code == kit_compiler::NOT_DECLARED_SECRET);
+            findings.fail_on_errors(console)?;
+        }
+        Ok(cluster)
     }
 
     /// Returns the names of the files that a compilation reads: modules, data files and parameters.

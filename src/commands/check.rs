@@ -252,7 +252,8 @@ impl Check {
         }
         let own_diagnostics = findings.diagnostics.len();
         if !findings.has_errors() && !input_args.is_empty() {
-            let (inputs, input_errors) = input_args.read(&mut findings.sources);
+            let (mut inputs, input_errors) = input_args.read(&mut findings.sources);
+            inputs.skip_conditions_of_secrets();
             findings.diagnostics.extend(input_errors);
             if !self.is_of_several_files() {
                 let others = self

@@ -5,7 +5,8 @@ use std::io::{ErrorKind, Read as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
+use kit_graph::SecretText;
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 
 use super::{MAX_ANSWER_BYTES, argument, without_line_break};
 
@@ -32,6 +33,10 @@ impl MetadataSource for FileSource {
         }
         let path = self.directory.join(path);
         match read(&path, MAX_ANSWER_BYTES) {
+            Ok(Some(text)) if crate::files::has_secrets(&path) => Ok(MetadataAnswer {
+                value: MetadataValue::Secret(SecretText::new(without_line_break(&text).to_owned())),
+                by: format!("the file {}, which only its owner can read", path.display()),
+            }),
             Ok(Some(text)) => Ok(MetadataAnswer::text(
                 without_line_break(&text),
                 format!("the file {}", path.display()),

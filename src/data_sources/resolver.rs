@@ -206,7 +206,7 @@ fn read(
             default_help,
         ),
         MetadataValue::Secret(_) => Err(failed(
-            "the value is sensitive",
+            &format!("the value is sensitive: it comes from {by}"),
             Some("declare its type as `secret<string>`".to_owned()),
         )),
         MetadataValue::Absent(why) if lookup.optional => Ok(data(Value::Null, why)),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use itertools::Itertools as _;
-use kit_compiler::{Inputs, ParameterValue, Sources};
+use kit_compiler::{InputSource, Inputs, PUBLIC_PARAMETERS, ParameterValue, Sources};
 use kit_lang::ast::{self, Decl};
 use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, SourceId, Span};
 
@@ -33,7 +33,8 @@ pub(crate) struct InputArgs {
     ///
     /// Precedence, highest first: --secret, --set, environment variables KIT_PARAM_NAME, --params,
     /// the environment file. Later files override earlier ones. A file with secrets must be readable only by its owner.
-    /// Environment variables for unknown parameters are ignored.
+    /// Environment variables for unknown parameters are ignored. Variables and private files set only
+    /// secrets, booleans, numbers below 1000, and the parameters in KIT_PUBLIC_PARAMS=NAME,...
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     params: Vec<PathBuf>,
 
@@ -48,7 +49,8 @@ pub(crate) struct InputArgs {
     #[arg(long, help_heading = HEADING, value_name = "SNAPSHOT.json")]
     metadata: Option<PathBuf>,
 
-    /// The only parameters that environment variables may set. None for all.
+    /// The only parameters that environment variables may set, if the inputs are for many files.
+    /// None for all.
     #[arg(skip)]
     declared: Option<BTreeSet<String>>,
 }
@@ -184,9 +186,14 @@ impl InputArgs {
             let parameter = parameters
                 .iter()
                 .find(|parameter| parameter.name == parameter_of(variable));
-            parameter.is_some_and(|parameter| !has_secret(&parameter.value))
+            parameter.is_some_and(|it| {
+                it.source == Some(InputSource::Variable) && !has_secret(&it.value)
+            })
         };
-        let mut words = Vec::new();
+        let public = std::env::var_os(PUBLIC_PARAMETERS);
+        let mut words = Vec::from_iter(
+            public.map(|names| format!("{PUBLIC_PARAMETERS}={}", shell_word(names))),
+        );
         for (variable, value) in variables().filter(|(variable, _)| is_public(variable)) {
             words.push(format!("{variable}={}", shell_word(value)));
         }
@@ -211,10 +218,17 @@ impl InputArgs {
         load: &Load<'_>,
     ) -> (Inputs, Vec<Diagnostic>) {
         let mut inputs = Inputs::new();
+        if self.declared.is_some() {
+            inputs.skip_conditions_of_secrets();
+        }
         let mut found = read_params(&self.params, &mut inputs, sources, load);
         for (variable, value) in self.variables() {
             match value.into_string() {
-                Ok(value) => inputs.variable(sources, &variable, &parameter_of(&variable), &value),
+                Ok(value) => {
+                    let source = sources.next_id();
+                    inputs.variable(sources, &variable, &parameter_of(&variable), &value);
+                    inputs.keep_secret(sources, source);
+                }
                 Err(_) => {
                     let source = sources.add(variable.as_str(), "");
                     let message = format!("environment variable {variable} is not valid UTF-8");
@@ -237,20 +251,28 @@ impl InputArgs {
     }
 }
 
-/// Reads parameter files. Later ones override earlier ones. Returns their errors.
+/// Reads the names of the public parameters, and then parameter files. Later ones override earlier
+/// ones. Returns their errors.
 pub(crate) fn read_params(
     paths: &[PathBuf],
     inputs: &mut Inputs,
     sources: &mut Sources,
     load: &Load<'_>,
 ) -> Vec<Diagnostic> {
+    inputs.declare_public(public_parameters());
     let mut found = Vec::new();
     for path in paths {
         let (source, unreadable) = load(path, sources);
         match unreadable {
-            Some(unreadable) => found.push(unreadable),
+            Some(unreadable) => {
+                sources.hide_all(source);
+                found.push(unreadable);
+            }
             None => {
                 let mut errors = parameters(inputs, sources, path, source);
+                if files::has_secrets(path) {
+                    inputs.keep_secret(sources, source);
+                }
                 // The first errors of a generated file are enough.
                 errors.truncate(MAX_DIAGNOSTICS);
                 if !errors.is_empty() {
@@ -303,6 +325,18 @@ fn variables() -> impl Iterator<Item = (String, OsString)> {
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
     ours.filter(|(name, _)| name.len() > VARIABLE_PREFIX.len() && name.starts_with(VARIABLE_PREFIX))
         .sorted()
+}
+
+/// Returns the parameters whose values may be printed, although their source is private.
+fn public_parameters() -> Vec<String> {
+    let listed = std::env::var(PUBLIC_PARAMETERS).unwrap_or_default();
+    let names = listed.split([',', ' ']).filter(|name| !name.is_empty());
+    names.map(str::to_owned).collect()
+}
+
+/// True for the name of an environment variable that sets a parameter which is not public.
+pub(crate) fn is_private_variable(variable: &str) -> bool {
+    variable.starts_with(VARIABLE_PREFIX) && !public_parameters().contains(&parameter_of(variable))
 }
 
 /// Returns the parameter of an environment variable: `KIT_PARAM_SSH_KEY` sets `ssh_key`. Names with

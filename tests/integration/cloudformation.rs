@@ -16,6 +16,7 @@ fn run(arguments: &[&str], file: &str) -> Output {
         .arg(path.path())
         .args(["--metadata", "tests/cli/aws-snapshot.json"])
         .envs([
+            ("KIT_PUBLIC_PARAMS", "ssh_key,admins"),
             ("KIT_PARAM_SSH_KEY", "ops"),
             ("KIT_PARAM_ADMINS", "10.0.0.0/8"),
             ("TOKEN", "marker"),

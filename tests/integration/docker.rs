@@ -98,7 +98,9 @@ impl Cluster {
             .current_dir(self.directory.path())
             .env_remove("KIT_STATE_DIR")
             .stdin(Stdio::null());
-        command.env("KIT_PARAM_NAME", &self.name);
+        command
+            .env("KIT_PUBLIC_PARAMS", "name")
+            .env("KIT_PARAM_NAME", &self.name);
         command
     }
 

@@ -59,6 +59,7 @@ impl Account {
             .env_remove("KIT_STATE_DIR")
             .stdin(Stdio::null());
         command
+            .env("KIT_PUBLIC_PARAMS", "name,ssh_key,admins")
             .env("KIT_PARAM_NAME", &self.name)
             .env("KIT_PARAM_SSH_KEY", &self.name);
         // The machines do not exist, so no login may leave this computer.

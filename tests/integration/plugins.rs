@@ -100,6 +100,7 @@ impl Project {
         command
             .current_dir(self.0.path())
             .env("XDG_STATE_HOME", self.path("home"))
+            .env("KIT_PUBLIC_PARAMS", "directory")
             .env("KIT_PARAM_DIRECTORY", self.0.path())
             .env_remove("KIT_ALLOW_PLUGIN")
             .stdin(Stdio::null());

@@ -1,5 +1,7 @@
 //! The commands of a pull request, in a repository with a library and two environments.
 
+mod secrecy;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -229,7 +231,13 @@ fn command_never_acts_on_the_cluster_of_another_environment() {
     let late = repository.kitc("--color never pause --reason x envs/prod.kit");
     assert_outcome(late, 1, &["cluster prod does not exist"]);
     for command in ["pause envs/prod.kit", "plan envs/prod.kit"] {
-        let renamed = outcome(repository.command(command).env("KIT_PARAM_NAME", "dev"));
+        let mut command = repository.command(command);
+        assert_outcome(
+            outcome(command.env("KIT_PARAM_NAME", "dev")),
+            1,
+            &["KIT4020"],
+        );
+        let renamed = outcome(command.env("KIT_PUBLIC_PARAMS", "name"));
         assert_outcome(renamed, 2, &["other inputs name cluster dev"]);
     }
     assert_outcome(
@@ -261,7 +269,7 @@ fn check_ignores_variables_for_other_files() {
     ] {
         assert_outcome(check("check . --deny warnings", variable, value), 0, &[]);
     }
-    assert_outcome(check("check .", "KIT_PARAM_SIZE", b"two"), 1, &["KIT4002"]);
+    assert_outcome(check("check .", "KIT_PARAM_SIZE", b"true"), 1, &["KIT4002"]);
 }
 
 /// File and options of the environment `dev`.

@@ -112,6 +112,7 @@ impl Project {
             .stdin(Stdio::null());
         command
             .env("SECRET_OF_ENV", format!("{CANARY}-env"))
+            .env("KIT_PUBLIC_PARAMS", "login.user")
             .env("RUST_BACKTRACE", "full")
             .env("TOKEN_1", format!("{CANARY}-1"))
             .env("TOKEN_2", format!("{CANARY}-2"))

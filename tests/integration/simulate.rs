@@ -62,7 +62,7 @@ fn printed_command_has_all_inputs_but_no_secret() {
     )
     .expect("a file");
     std::fs::write(directory.path().join("size.toml"), "size = 5\n").expect("a file");
-    let variables = "KIT_PARAM_A='one two' KIT_PARAM_D=hunter2 KIT_PARAM_UNKNOWN=hunter2";
+    let variables = "KIT_PUBLIC_PARAMS=a KIT_PARAM_B=hunter2 KIT_PARAM_A='one two' KIT_PARAM_D=hunter2 KIT_PARAM_UNKNOWN=hunter2";
     let inputs = "'my cluster.kit' --params size.toml --set 'b=$HOME; x' --secret c=env:TOKEN";
 
     let search =

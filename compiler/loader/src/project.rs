@@ -62,6 +62,19 @@ impl Project {
         self.is_repository
     }
 
+    /// True if the mode of a file says nothing about its secrecy: Git tracks it, in a checkout that
+    /// was made with a umask such as 077. `identity` is its canonical path.
+    #[must_use]
+    pub fn has_mode_of_checkout(&self, identity: &Path) -> bool {
+        let mut git = Self::git(&self.root);
+        git.args(["--literal-pathspecs", "ls-files", "--error-unmatch", "--"]);
+        fs::metadata(self.root.join(".git")).is_ok_and(|it| it.permissions().mode() & 0o044 == 0)
+            && git
+                .arg(identity)
+                .output()
+                .is_ok_and(|output| output.status.success())
+    }
+
     fn is_ignored(&self, path: &Path) -> bool {
         // Git ignores no tracked file, and its start would double the time of a check.
         let index = fs::read(self.root.join(".git/index")).unwrap_or_default();

@@ -10,7 +10,15 @@ impl Checker<'_> {
         for file in &program.params_files {
             self.module = file.module;
             for (name, value) in &file.values {
-                let Some((_, ty)) = program.param_named(program.names.text(*name)) else {
+                let text = program.names.text(*name);
+                let param = program.param_named(text);
+                // Such a value is never used, and an error about its type would quote it.
+                if program.is_private(program.module(file.module).source, text)
+                    && !param.is_some_and(|(_, ty)| program.holds_secret(ty))
+                {
+                    continue;
+                }
+                let Some((_, ty)) = param else {
                     // Unknown parameters are reported when the values are read.
                     self.infer(*value);
                     continue;

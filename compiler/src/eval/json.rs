@@ -7,7 +7,7 @@ use kit_graph::SecretText;
 use super::{Evaluator, MAX_TEXT_BYTES};
 use crate::hir::ExprId;
 use crate::value::{Data, Origin, RuntimeValue, Value, write_scalar};
-use crate::{codes, secrecy};
+use crate::{codes, secret_names};
 
 /// JSON text with secrets in it.
 #[derive(Default)]
@@ -159,7 +159,7 @@ impl Evaluator<'_> {
                 .try_for_each(|part| self.encode_text(part, out)),
             // The escaped text is a secret of its own. So machines only insert it, as any other.
             RuntimeValue::Secret(name) => {
-                let escaped_name = secrecy::escaped_name(name);
+                let escaped_name = secret_names::escaped_name(name);
                 if let Some(secret) = self.secrets.get(&**name) {
                     let secret = SecretText::new(escaped(secret.expose()));
                     self.secrets.insert(escaped_name.clone(), secret);

@@ -75,7 +75,10 @@ impl Evaluator<'_> {
     fn hidden(&mut self, value: Value, inner: &Ty, path: &str, site: &ErrorSite) -> Value {
         let origin = value.origin;
         let outer = std::mem::take(self.report);
-        let checked = self.convert(value, inner);
+        let checked = match self.program.secrecy.skips_conditions {
+            true => value,
+            false => self.convert(value, inner),
+        };
         let is_valid = !std::mem::replace(self.report, outer).has_errors() && !checked.is_error();
         let span = self.error_span(site, origin);
         if !is_valid {

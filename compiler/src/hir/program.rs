@@ -29,6 +29,8 @@ pub(crate) struct Program {
     pub(crate) policy_modules: Range<u16>,
     /// Parameter files.
     pub(crate) params_files: Vec<ParamsFile>,
+    /// The secrecy of the inputs.
+    pub(crate) secrecy: crate::input_secrecy::Secrecy,
     /// Instances of components. Their module numbers follow those of `modules`. They share the
     /// expressions and definitions of the component.
     instances: RefCell<Vec<InstanceName>>,
@@ -335,7 +337,7 @@ impl Program {
     /// True for the name of a secret such as `meta.hetzner.token`, or of one that is derived from
     /// it. The only secrets that the standard library reads are the operator's credentials.
     pub(crate) fn is_credential(&self, secret: &str) -> bool {
-        let Some(path) = crate::secrecy::source_of_secret(secret).strip_prefix("meta.") else {
+        let Some(path) = crate::secret_names::source_of_secret(secret).strip_prefix("meta.") else {
             return false;
         };
         let path = Vec::from_iter(path.split('.'));

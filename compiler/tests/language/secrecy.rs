@@ -98,6 +98,7 @@ fn observe(text: &str, marker: &str) -> (String, Option<Box<Compiled>>) {
     let root = sources.add("cluster.kit", text);
     let given = sources.next_id();
     inputs.variable(&mut sources, "KIT_PARAM_X", "x", marker);
+    inputs.keep_secret(&mut sources, given);
     let mut visible = String::new();
     loop {
         let step = compile(&mut sources, root, &inputs);
@@ -140,11 +141,15 @@ fn steps() -> impl Strategy<Value = Vec<&'static str>> {
 proptest! {
     #[test]
     fn nothing_visible_depends_on_a_secret(
+        ty in prop_oneof![
+            3 => Just("secret<string>"),
+            1 => select(&["string", "string?", "int", "script", "list<string>", "Unknown"][..]),
+        ],
         source in select(&["x", "meta.hetzner.token"][..]),
         steps in steps(),
         usage in select(USES),
     ) {
-        let text = file("secret<string>", source, &steps, usage);
+        let text = file(ty, source, &steps, usage);
         let [one, other] = MARKERS.map(|marker| observe(&text, marker).0);
         prop_assert_eq!(one, other, "{}", text);
     }

@@ -39,6 +39,7 @@ fn compile_all_ways(declarations: &str, name: &str, text: &str, json: &str) -> V
         let mut sources = Sources::new();
         let root = sources.add("secret.kit", framed(&format!("{declarations}\n{TYPES}")));
         let mut inputs = Inputs::new();
+        inputs.declare_public(["x.a".to_owned()]);
         give(&mut inputs, &mut sources);
         let mut printed = format!("{inputs:?}");
         let done = match compile(&mut sources, root, &inputs) {

@@ -137,3 +137,6 @@ use_policies_of() { # FILE ARGUMENT... : needs $kitc and $dir
 no_call_denied() {
   ! "$LAB_HOME/hypervisor" ctl denied | grep 'not authorized' | grep -v 'user/lab .* secretsmanager:DeleteSecret' | sort -u | grep .
 }
+
+# The parameters that drills set with KIT_PARAM_NAME, and that are no secrets.
+export KIT_PUBLIC_PARAMS=name,ssh_key,admins,image,manager_image,directory,registry,ca

@@ -1,0 +1,142 @@
+//! A pull request does not decide what is secret.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use super::{Outcome, Repository, assert_outcome, outcome};
+
+impl Repository {
+    fn set_mode(&self, name: &str, mode: u32) {
+        fs::set_permissions(self.path().join(name), fs::Permissions::from_mode(mode))
+            .expect("changed");
+    }
+
+    fn write_private(&self, name: &str, text: &str) {
+        self.write(name, text);
+        self.set_mode(name, 0o600);
+    }
+
+    /// Replaces the declaration of the secret `token`, and gives `name` a default.
+    fn declare(&self, declarations: &str) {
+        let text = super::CLUSTER.replace("param token: secret<string>", declarations);
+        self.write(
+            "cluster.kit",
+            &text.replace("name: string", "name: string = \"shop\""),
+        );
+    }
+}
+
+#[track_caller]
+fn assert_refused((code, text): Outcome, reason: &str) {
+    assert!(!text.to_uppercase().contains("CANARY"), "{text}");
+    assert_outcome((code, text), 1, &[reason]);
+}
+
+#[test]
+fn private_source_sets_no_plain_parameter() {
+    let repository = Repository::new();
+    repository.write_private("values.kit", "token = \"CANARY\"\n");
+    repository.write_private("values.toml", "token = \"CANARY\"\n");
+    repository.write_private("values.json", r#"{"token": "CANARY"}"#);
+    for declarations in [
+        "param token: string\nrequire token == \"\" else token.lower()",
+        "param token: \"a\" | \"b\"",
+    ] {
+        repository.declare(declarations);
+        for command in [
+            "check",
+            "check --format sarif",
+            "compile",
+            "diff main",
+            "explain token",
+            "plan",
+            "simulate",
+        ] {
+            let mut with_variable = repository.command(&format!("{command} cluster.kit"));
+            assert_refused(
+                outcome(with_variable.env("KIT_PARAM_TOKEN", "CANARY")),
+                "KIT4020",
+            );
+            for format in ["kit", "toml", "json"] {
+                let arguments = format!("{command} cluster.kit --params values.{format}");
+                assert_refused(repository.kitc(&arguments), "KIT4020");
+            }
+        }
+    }
+}
+
+#[test]
+fn overridden_private_value_is_not_quoted() {
+    let repository = Repository::new();
+    repository.declare("param token: \"a\" | \"b\"");
+    repository.write_private("values.kit", "token = \"CANARY\"\nsize = true\n");
+    repository.write_private("values.json", r#"{"token": "CANARY", "size": true}"#);
+    for format in ["kit", "json"] {
+        let arguments = format!("check cluster.kit --params values.{format} --set token=a");
+        assert_refused(repository.kitc(&arguments), "expected int");
+    }
+}
+
+#[test]
+fn only_the_listed_fields_of_a_record_are_public() {
+    let repository = Repository::new();
+    repository.write("login", r#"{"user": "ada", "word": "CANARY"}"#);
+    let mut command = repository.command("compile cluster.kit --secret login=@login");
+    command.env("KIT_PUBLIC_PARAMS", "login.user");
+    repository
+        .declare("param login: { user: string, word: secret<string> }\nlet token = login.word");
+    assert_outcome(outcome(&mut command), 0, &[]);
+    repository
+        .declare("param login: { user: secret<string>, word: string }\nlet token = login.word");
+    assert_refused(
+        outcome(&mut command),
+        "`login.word` is not declared as a secret",
+    );
+}
+
+#[test]
+fn data_source_reads_a_private_source_only_as_a_secret() {
+    let repository = Repository::new();
+    repository.write_private("key", "CANARY");
+    for source in [
+        "metadata env { KIT_PARAM_WORD: TYPE }\nlet token = meta.env.KIT_PARAM_WORD",
+        "metadata file { text(path: string): TYPE }\nlet token = meta.file.text(\"key\")",
+    ] {
+        let mut command = repository.command("compile cluster.kit");
+        command.env("KIT_PARAM_WORD", "CANARY");
+        repository.declare(&source.replace("TYPE", "secret<string>"));
+        assert_outcome(outcome(&mut command), 0, &[]);
+        repository.declare(&source.replace("TYPE", "string"));
+        assert_refused(outcome(&mut command), "sensitive");
+    }
+}
+
+#[test]
+fn result_of_a_review_does_not_depend_on_a_secret() {
+    let repository = Repository::new();
+    repository.declare(
+        "type Guess = string where it.starts_with(\"a\") else \"no\"\nparam token: secret<Guess>",
+    );
+    for (command, is_same) in [
+        ("check .", true),
+        ("diff main .", true),
+        ("check cluster.kit", true),
+        ("compile cluster.kit", false),
+    ] {
+        let [one, other] = ["apple", "berry"]
+            .map(|value| outcome(repository.command(command).env("KIT_PARAM_TOKEN", value)));
+        assert_eq!(one == other, is_same, "{command}: {one:?} {other:?}");
+    }
+}
+
+#[test]
+fn strict_umask_makes_no_tracked_file_private() {
+    let repository = Repository::new();
+    repository.set_mode(".git", 0o700);
+    for name in ["cluster.kit", "envs/dev.kit", "lib/base.kit"] {
+        repository.set_mode(name, 0o600);
+    }
+    assert_eq!(repository.kitc("check ."), (0, "no errors\n".to_owned()));
+    repository.write_private("own.kit", "use \"./cluster.kit\"\nname = \"canary\"\n");
+    assert_refused(repository.kitc("check ."), "KIT4020");
+}
