@@ -5,6 +5,9 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use kit_loader::Project;
+
+use crate::output::findings::Findings;
 use crate::{Console, Failure, codes, files};
 
 /// Maximum number of files in a directory tree. A repository has some hundred.
@@ -17,35 +20,49 @@ pub(crate) const MAX_DEPTH: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     pub(crate) files: Vec<PathBuf>,
-    /// Symbolic links to directories. They are not followed, because they may form a cycle.
-    pub(crate) links: Vec<PathBuf>,
+    pub(crate) skipped: Vec<Skipped>,
+}
+
+/// An entry of a directory that a search leaves out.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(crate) enum Skipped {
+    /// Such links may form a cycle.
+    #[error("`{}` is not searched: it is a symbolic link to a directory", files::display_path(.0))]
+    LinkToDirectory(PathBuf),
+    /// Errors would quote it, and a pull request can cause them through a module.
+    #[error("`{}` is skipped: only its owner may read it, so it may have secrets", files::display_path(.0))]
+    Private(PathBuf),
 }
 
 impl Found {
-    /// Returns the files, after a warning for each link.
+    /// Returns the files, after a warning for each skipped entry.
     pub(crate) fn warn(self, console: &mut Console) -> Result<Vec<PathBuf>, Failure> {
-        for link in &self.links {
-            writeln!(console.err(), "warning: {}", skipped(link))?;
+        for skipped in &self.skipped {
+            writeln!(console.err(), "warning: {skipped}")?;
         }
         Ok(self.files)
     }
 
     /// Returns the files, for a command that must skip none.
     pub(crate) fn all(self) -> Result<Vec<PathBuf>, Failure> {
-        match self.links.first() {
-            Some(link) => Err(Failure::new(codes::UNREADABLE, skipped(link)).with_help(
-                "--policy must skip nothing: replace the link, or name the other directories",
+        match self.skipped.first() {
+            Some(skipped) => Err(Failure::new(codes::UNREADABLE, skipped.to_string()).with_help(
+                "--policy must skip nothing: replace or move it, or name the other files and directories",
             )),
             None => Ok(self.files),
         }
     }
 }
 
-fn skipped(link: &Path) -> String {
-    format!(
-        "`{}` is not searched: it is a symbolic link to a directory",
-        files::display_path(link)
-    )
+/// True for a private `.kit` file in a repository, except for a parameter file, whose values the
+/// compiler hides. Without a repository, the umask may have made all files private.
+fn is_private_source(path: &Path) -> bool {
+    is_kit(path) && files::has_secrets(path) && Project::of(path).is_repository() && {
+        let mut findings = Findings::default();
+        !findings
+            .load(path)
+            .is_some_and(|source| findings.is_parameter_file(path, source))
+    }
 }
 
 /// Returns the files in `named`, in their order. Directories are replaced by the files in them
@@ -59,6 +76,13 @@ pub(crate) fn files_of(named: &[PathBuf], keep: fn(&Path) -> bool) -> Result<Fou
         }
         let found = below(path, keep)?;
         if found.files.is_empty() {
+            if let Some(skipped) = found.skipped.first() {
+                return Err(
+                    Failure::new(codes::NOTHING_THERE, skipped.to_string()).with_help(
+                        "the directory has no other `.kit` files; name this one to use it",
+                    ),
+                );
+            }
             let what = format!(
                 "directory `{}` contains no `.kit` files",
                 files::display_path(path)
@@ -67,7 +91,7 @@ pub(crate) fn files_of(named: &[PathBuf], keep: fn(&Path) -> bool) -> Result<Fou
                 .with_help("name the directory or the files of your clusters"));
         }
         all.files.extend(found.files);
-        all.links.extend(found.links);
+        all.skipped.extend(found.skipped);
     }
     Ok(all)
 }
@@ -93,7 +117,7 @@ pub(crate) fn below(directory: &Path, keep: fn(&Path) -> bool) -> Result<Found, 
     let mut left = MAX_FILES;
     walk(directory, keep, 0, &mut left, &mut found)?;
     found.files.sort();
-    found.links.sort();
+    found.skipped.sort();
     Ok(found)
 }
 
@@ -139,7 +163,9 @@ fn walk(
             }
             walk(&path, keep, depth + 1, left, found)?;
         } else if kind.is_symlink() && path.is_dir() {
-            found.links.push(path);
+            found.skipped.push(Skipped::LinkToDirectory(path));
+        } else if kind.is_file() && keep(&path) && is_private_source(&path) {
+            found.skipped.push(Skipped::Private(path));
         } else if keep(&path) && (kind.is_file() || kind.is_symlink()) {
             found.files.push(path);
         }

@@ -123,7 +123,15 @@ pub(crate) fn load_tests(
     text: Option<&str>,
     findings: &mut Findings,
 ) -> Option<Joined> {
-    let (tested, unreadable) = load(file, &mut findings.sources);
+    let (tested, unreadable) = match why_private_for(tests, file) {
+        Some(reason) => add(
+            display_path(file),
+            file,
+            Err(io::Error::other(reason)),
+            &mut findings.sources,
+        ),
+        None => load(file, &mut findings.sources),
+    };
     if let Some(unreadable) = unreadable {
         let is_missing = unreadable.code == codes::NOT_FOUND;
         let alone = || {
@@ -148,6 +156,11 @@ pub(crate) fn load_tests(
         joined.map_diagnostics(&mut findings.diagnostics);
     }
     is_whole.then_some(joined)
+}
+
+/// Returns why the file `user` may not use `file`, if that may hold a secret.
+fn why_private_for(user: &Path, file: &Path) -> Option<&'static str> {
+    Project::of(user).why_private(&file.canonicalize().ok()?)
 }
 
 /// Reads all modules that a file uses, from `files`.

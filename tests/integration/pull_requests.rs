@@ -812,8 +812,14 @@ fn diff_reads_a_submodule_without_running_git_in_it() {
         &["5 to replace"],
     );
     let calls = fs::read_to_string(trace).expect("a trace");
+    let mut directories = calls
+        .split(" -C ")
+        .skip(1)
+        .filter_map(|rest| rest.split(' ').next());
     assert!(
-        calls.contains("cat-file") && !calls.contains("shared") && !calls.contains("--filters"),
+        calls.contains("cat-file")
+            && !directories.any(|it| it.contains("shared"))
+            && !calls.contains("--filters"),
         "{calls}"
     );
 }

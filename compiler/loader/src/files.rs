@@ -23,7 +23,7 @@ pub trait Files {
     /// be incomplete.
     fn names_in(&self, directory: &Path) -> Vec<String>;
 
-    /// Returns why a file may hold a secret, so that `file("…")` must not read it.
+    /// Returns why a file may hold a secret, so that no other file may read or use it.
     fn why_private(&self, _identity: &Path) -> Option<&'static str> {
         None
     }

@@ -205,6 +205,13 @@ impl<'a> Loader<'a> {
             );
             return Err(boxed(Diagnostic::error(codes::NOT_A_FILE, span, message)));
         }
+        if let Some(reason) = self.files.why_private(&identity) {
+            let message = format!("cannot use \"{path}\" as a module: {reason}");
+            let help = "errors quote a module, and revisions store it; give secrets to `secret<string>` parameters instead. If it has none, make it readable for others, and add it to Git";
+            return Err(boxed(
+                Diagnostic::error(codes::NOT_A_FILE, span, message).with_help(help),
+            ));
+        }
         let bytes = self
             .files
             .read(&identity)

@@ -140,6 +140,9 @@ pub fn environment_of(path: &Path, files: &dyn Files) -> Option<Result<PathBuf, 
         if !has_cluster(&cluster, files) {
             return Err("it has no `cluster` block".to_owned());
         }
+        if let Some(reason) = files.why_private(&cluster) {
+            return Err(reason.to_owned());
+        }
         // The file may be a link from another directory.
         let written = path.parent().unwrap_or(Path::new(""));
         let real = files.identity(&written.join("."));

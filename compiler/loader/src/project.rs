@@ -126,11 +126,16 @@ impl Files for Project {
     }
 
     fn why_private(&self, identity: &Path) -> Option<&'static str> {
-        let is_private = |path| {
+        let is_private = |path: &Path| {
             fs::symlink_metadata(path)
                 .is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o044 == 0)
         };
-        if is_private(identity) && !is_private(&self.file) {
+        // Without Git, only the source file shows whether the umask makes all files private.
+        let is_by_umask = || match self.is_repository {
+            true => self.has_mode_of_checkout(identity),
+            false => is_private(&self.file),
+        };
+        if is_private(identity) && !is_by_umask() {
             Some("only its owner may read it")
         } else if self.is_ignored(identity) && !self.is_ignored(&self.file) {
             Some("Git ignores it")

@@ -310,7 +310,15 @@ impl Version {
         label: &str,
         console: &mut Console,
     ) -> Result<Option<Preview>, Failure> {
-        let (files, mut findings) = (self.files(), Findings::default());
+        // The command line may name a private or hidden environment file. The cluster file must not
+        // get its rights.
+        let project = Project::of(cluster);
+        let files: &dyn Files = if self.git.is_some() {
+            self.files()
+        } else {
+            &project
+        };
+        let mut findings = Findings::default();
         let (root, unreadable) = load_from(files, cluster, &mut findings.sources);
         findings.diagnostics.extend(unreadable);
         let input_args = input_args.only_variables_of(&findings.sources.parse(root).file());

@@ -30,7 +30,7 @@ pub(crate) fn units(paths: &[PathBuf]) -> Result<(Vec<Unit>, Found), Failure> {
     for path in paths {
         if !files::is_stdio(path) && path.is_dir() {
             let found = below(path, is_kit)?;
-            skipped.links.extend(found.links);
+            skipped.skipped.extend(found.skipped);
             units.extend(
                 found
                     .files

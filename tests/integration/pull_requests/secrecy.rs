@@ -140,3 +140,59 @@ fn strict_umask_makes_no_tracked_file_private() {
     repository.write_private("own.kit", "use \"./cluster.kit\"\nname = \"canary\"\n");
     assert_refused(repository.kitc("check ."), "KIT4020");
 }
+
+#[test]
+fn no_file_of_a_pull_request_reads_a_private_module() {
+    let private = "let  word = \"CANARY\"\n";
+    let private_cluster = format!("{}{private}require size < 9 else word\n", super::CLUSTER);
+    for (keys, name, text) in [
+        (
+            private,
+            "a.kit",
+            "use \"./keys.kit\"\nrequire false else keys.word\n",
+        ),
+        (
+            private,
+            "keys.test.kit",
+            "test \"a\" { require false else word }\n",
+        ),
+        (
+            &private_cluster,
+            "a.kit",
+            "use \"./keys.kit\"\nname = \"a\"\nsize = 9\n",
+        ),
+    ] {
+        let repository = Repository::new();
+        repository.write_private("keys.kit", keys);
+        repository.write(name, text);
+        assert_refused(repository.kitc(&format!("check {name}")), "only its owner");
+        for command in [
+            "check .",
+            "check . --fix",
+            "fmt --check .",
+            "test",
+            &format!("test {name}"),
+            "diff main .",
+        ] {
+            let (_, text) = repository.kitc(command);
+            assert!(!text.contains("CANARY"), "{name}: {command}: {text}");
+        }
+    }
+}
+
+#[test]
+fn private_environment_opens_no_other_file() {
+    let repository = Repository::new();
+    repository.write(".gitignore", "own.kit\nignored.key\n");
+    repository.write_private("own.kit", "use \"./cluster.kit\"\n");
+    repository.write_private("private.key", "CANARY");
+    repository.write("ignored.key", "CANARY");
+    for (key, reason) in [("private", "only its owner"), ("ignored", "Git ignores it")] {
+        repository.declare(&format!(
+            "let token = file(\"{key}.key\")\nrequire false else token"
+        ));
+        for command in ["diff main", "check", "plan"] {
+            assert_refused(repository.kitc(&format!("{command} own.kit")), reason);
+        }
+    }
+}
