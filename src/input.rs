@@ -3,6 +3,7 @@
 pub(crate) mod arguments;
 pub(crate) mod environment;
 pub(crate) mod find_files;
+pub(crate) mod former_secrets;
 pub(crate) mod load;
 pub(crate) mod policies;
 

@@ -17,6 +17,7 @@ use crate::cluster::committed::{
 };
 use crate::data_sources::DataSourceResolver;
 use crate::files::relative_path;
+use crate::input::former_secrets::FormerSecrets;
 use crate::input::load::{cluster_file, load, load_program};
 use crate::input::{Input, compile_with_lookups};
 use crate::input::{environment, policies};
@@ -133,7 +134,14 @@ impl Input {
                 committed_names.extend(text.map(|text| (text, name)));
             }
         }
-        let built = findings.compile(root, &mut inputs, |lookups| resolver.answer(lookups));
+        let former = committed
+            .as_ref()
+            .map(|it| FormerSecrets::of(&it.graph))
+            .unwrap_or_default();
+        let built = findings.compile(root, &mut inputs, |lookups| {
+            former.check_queries(lookups)?;
+            resolver.answer(lookups)
+        });
         if let Some(error) = read_error.filter(|_| !replaces_all) {
             explain_missing_parameters(findings, &error);
         }
@@ -141,6 +149,10 @@ impl Input {
             let Some(name) = committed_names.get(&found.span.source) else {
                 continue;
             };
+            // Its usual help would put the secret on the command line.
+            if found.span.start > 0 && former.explain(name, found) {
+                continue;
+            }
             // The value may be intended, and the help says how to allow it.
             if found.severity == kit_lang::Severity::Warning && found.span.start > 0 {
                 continue;
@@ -154,6 +166,7 @@ impl Input {
             });
         }
         let Some(built) = built else { return Ok(None) };
+        former.check(&built.graph, &built.parameters)?;
         plugins::add_secrets(&built.secrets);
         plugins::set_fields_of_file(kit_graph::Properties::new());
         // Also through a manager: a commit makes the managers run it.

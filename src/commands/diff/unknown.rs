@@ -14,6 +14,7 @@ use kit_loader::Files;
 
 use crate::Failure;
 use crate::data_sources::without_line_break;
+use crate::input::former_secrets::FormerSecrets;
 use crate::output::diff::{Assumption, ClusterDiff, Qualified, Verdict};
 use crate::output::findings::Findings;
 use crate::output::plan::json;
@@ -133,6 +134,15 @@ pub(super) fn compare(
     diff: &mut ClusterDiff,
 ) -> Result<(), Failure> {
     let before = old.map(|old| &old.graph);
+    let former = before.map(FormerSecrets::of).unwrap_or_default();
+    if let Err(item) = former.check(&new.graph, &new.parameters) {
+        diff.verdict = Verdict::Refused;
+        diff.refused = Some(Qualified {
+            item,
+            uncertain: false,
+        });
+        return Ok(());
+    }
     let most = kit_operator::compare(before, &new.graph, &PROVIDERS)?;
     let least = match before {
         Some(before) => {

@@ -196,3 +196,24 @@ fn private_environment_opens_no_other_file() {
         }
     }
 }
+
+#[test]
+fn committed_secret_cannot_become_plain() {
+    let repository = Repository::with_cluster();
+    repository.declare("param token: string = \"plain\"");
+    for command in [
+        "diff main envs/dev.kit",
+        "plan envs/dev.kit",
+        "plan cluster.kit --set name=dev",
+        "apply envs/dev.kit --set token=CANARY --yes",
+    ] {
+        assert_refused(repository.kitc(command), "`token` was a secret");
+    }
+
+    let mut apply = repository.command("apply envs/dev.kit --no-wait --yes");
+    apply.env("WORD", "CANARY");
+    repository.declare("metadata env { WORD: secret<string> }\nlet token = [meta.env.WORD].json()");
+    assert_outcome(outcome(&mut apply), 0, &[]);
+    repository.declare("metadata env { WORD: string }\nlet token = meta.env.WORD\nrequire token == \"\" else token");
+    assert_refused(outcome(&mut apply), "`meta.env.WORD` was a secret");
+}
