@@ -72,6 +72,7 @@ impl Diff {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let (old, new) = Version::pair(&self.old, &self.new)?;
         let input_args = InputArgs::without_secrets(self.set, self.params, self.metadata);
+        let commits = old.commits(&new);
         let are_files = !old.is_directory() && !new.is_directory();
         let mut before = old.compile(&input_args, console)?;
         let after = new.compile(&input_args, console)?;
@@ -97,7 +98,9 @@ impl Diff {
         match self.format {
             DiffFormat::Human => diff::write_text(&report, console)?,
             DiffFormat::Json => write_json(console.out(), &report)?,
-            DiffFormat::Markdown => diff::write_markdown(&report, console.out())?,
+            DiffFormat::Markdown => {
+                diff::write_markdown(&report, commits.as_deref(), console.out())?
+            }
         }
         let verdicts = || report.clusters.iter().map(|cluster| cluster.verdict);
         if verdicts().any(|verdict| matches!(verdict, Verdict::Refused | Verdict::Failed)) {

@@ -1,5 +1,7 @@
 //! The result of `kitc diff` as text, Markdown and JSON.
 
+mod markdown;
+
 use std::collections::BTreeSet;
 use std::io::Write;
 
@@ -9,15 +11,13 @@ use kit_planner::Move;
 use kit_system::OperatorError;
 use serde::Serialize;
 
+pub(crate) use self::markdown::write_markdown;
 use crate::output::plan::{
     change_line, counts, write_changed_values, write_list, write_missing_moves, write_moves,
     write_refusal,
 };
 use crate::output::printable::printable_line;
 use crate::{Console, Failure};
-
-/// Maximum size of all details in Markdown. A comment on GitHub has at most 65,536 characters.
-const MAX_DETAIL_BYTES: usize = 50_000;
 
 /// The changes of all clusters.
 #[derive(Debug, Serialize)]
@@ -163,84 +163,4 @@ fn write_skipped(report: &Report, out: &mut impl Write) -> Result<(), Failure> {
     writeln!(out, "Skipped, because they name no cluster file [KIT6025]:")?;
     let paths = Vec::from_iter(&report.skipped);
     write_list(out, &paths, |path| printable_line(path).into_owned())
-}
-
-/// Prints the report for a comment on a pull request. Text of the files appears only in code blocks,
-/// so it cannot add links or mention people.
-pub(crate) fn write_markdown(report: &Report, out: &mut impl Write) -> Result<(), Failure> {
-    writeln!(
-        out,
-        "### Changes to clusters\n\n| Cluster | Result |\n|---|---|"
-    )?;
-    for cluster in &report.clusters {
-        writeln!(out, "| `{}` | {} |", cluster.name(), cluster.summary())?;
-    }
-    let has_details =
-        |it: &&ClusterDiff| it.verdict != Verdict::Unchanged || !it.assumptions.is_empty();
-    let clusters = Vec::from_iter(report.clusters.iter().filter(has_details));
-    for cluster in &clusters {
-        let mut details = format!("Files: {}\n", cluster.files()).into_bytes();
-        cluster.write_details(false, &mut details)?;
-        let open = if cluster.verdict == Verdict::Unchanged {
-            ""
-        } else {
-            " open"
-        };
-        let block = code_block(&details, MAX_DETAIL_BYTES / clusters.len());
-        writeln!(
-            out,
-            "\n<details{open}><summary>{}</summary>\n\n{block}\n\n</details>",
-            cluster.name()
-        )?;
-    }
-    let mut skipped = Vec::new();
-    write_skipped(report, &mut skipped)?;
-    if !skipped.is_empty() {
-        writeln!(out, "\n{}", code_block(&skipped, MAX_DETAIL_BYTES / 10))?;
-    }
-    Ok(())
-}
-
-/// Returns a fenced block with the lines of `text` that fit into `max_bytes`.
-fn code_block(text: &[u8], max_bytes: usize) -> String {
-    let mut block = String::new();
-    for line in String::from_utf8_lossy(text).lines() {
-        if block.len() + line.len() > max_bytes {
-            block.push_str("… (`kitc diff` prints the rest)\n");
-            break;
-        }
-        // A line gets its colour from a sign in the first column.
-        let trimmed = line.trim_start();
-        block.push_str(if trimmed.starts_with(['+', '-', '~']) {
-            trimmed
-        } else {
-            line
-        });
-        block.push('\n');
-    }
-    let backticks = block
-        .split(|character| character != '`')
-        .map(str::len)
-        .max();
-    let fence = "`".repeat(backticks.unwrap_or(0).max(2) + 1);
-    format!("{fence}diff\n{block}{fence}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn text_cannot_end_its_code_block() {
-        assert_eq!(
-            code_block(b"  ```\n  + a\n", 100),
-            "````diff\n  ```\n+ a\n````"
-        );
-    }
-
-    #[test]
-    fn long_block_is_cut_at_a_line() {
-        let expected = "```diff\none\n… (`kitc diff` prints the rest)\n```";
-        assert_eq!(code_block(b"one\ntwo\n", 5), expected);
-    }
 }

@@ -125,6 +125,13 @@ impl GitRevision {
             .is_ok_and(|path| !path.starts_with(&self.root))
     }
 
+    /// Returns the hash of a commit of the repository. None for another object, such as a tree.
+    pub(super) fn commit(&self, name: &str) -> Option<String> {
+        let commit = format!("{name}^{{commit}}");
+        let hash = self.git(&["rev-parse", "--verify", "--end-of-options", &commit]);
+        Some(String::from_utf8_lossy(&hash.ok()?).trim().to_owned())
+    }
+
     /// Returns the revision as the user has written it.
     pub(super) fn name(&self) -> &str {
         &self.name

@@ -109,6 +109,20 @@ impl Version {
         Ok((old, new))
     }
 
+    /// Returns a sentence that names the commits of this version and of `new`. None if neither is
+    /// from Git.
+    pub(super) fn commits(&self, new: &Self) -> Option<String> {
+        let repository = self.git.as_ref().or(new.git.as_ref())?;
+        let describe = |version: &Self| match &version.git {
+            Some(git) => Some(format!("commit {}", git.commit(git.name())?)),
+            None => Some(format!(
+                "the working tree at commit {}",
+                repository.commit("HEAD")?
+            )),
+        };
+        Some(format!("From {} to {}.", describe(self)?, describe(new)?))
+    }
+
     fn files(&self) -> &dyn Files {
         match &self.git {
             Some(git) => git,
