@@ -47,22 +47,35 @@ runs:
         "$KITC" diff --format markdown $DIFF | tee "$RUNNER_TEMP/kitc-diff.md" >>"$GITHUB_STEP_SUMMARY"
     # Only this step has the token, and it reads no file of the pull request.
     - name: Post the changes
-      if: ${{ !cancelled() && inputs.token && github.event.pull_request.number }}
+      if: ${{ always() && inputs.diff && inputs.token && github.event.pull_request.number }}
       shell: bash
       working-directory: ${{ runner.temp }}
       env:
         GH_TOKEN: ${{ inputs.token }}
+        COMMIT: ${{ github.event.pull_request.head.sha }}
         PULL_REQUEST: ${{ github.event.pull_request.number }}
       run: |
-        [ -s kitc-diff.md ] || exit 0
         export MARKER="<!-- kitc diff: $GITHUB_JOB -->"
-        issues="repos/$GITHUB_REPOSITORY/issues"
+        repository="repos/$GITHUB_REPOSITORY"
+        # A slow or repeated run must not replace the comment of a later push.
+        newest=$(gh api "$repository/pulls/$PULL_REQUEST" --jq .head.sha) || newest=$COMMIT
+        [ "$newest" = "$COMMIT" ] || exit 0
+        earlier=$(gh api --paginate "$repository/issues/$PULL_REQUEST/comments" \
+          --jq '.[] | select(.user.type == "Bot" and (.body | startswith(env.MARKER))) | .id')
+        request=(--method POST "$repository/issues/$PULL_REQUEST/comments")
+        [ -z "$earlier" ] || request=(--method PATCH "$repository/issues/comments/${earlier##*$'\n'}")
         post() {
-          earlier=$(gh api --paginate "$issues/$PULL_REQUEST/comments" \
-            --jq '.[] | select(.user.type == "Bot" and (.body | startswith(env.MARKER))) | .id') || return
-          request=(--method POST "$issues/$PULL_REQUEST/comments")
-          [ -z "$earlier" ] || request=(--method PATCH "$issues/comments/${earlier##*$'\n'}")
-          printf '%s\n%s\n' "$MARKER" "$(cat kitc-diff.md)" | gh api --silent "${request[@]}" --field body=@-
+          printf '%s\nFor commit %s of this pull request.\n\n%s\n' "$MARKER" "$COMMIT" "$1" |
+            gh api --silent "${request[@]}" --field body=@-
         }
+        if [ -s kitc-diff.md ] && post "$(cat kitc-diff.md)"; then
+          exit 0
+        elif post "**Its changes cannot be shown.** The log of the job says why."; then
+          echo "::error::the comment does not show the changes"
+          exit 1
+        elif [ -n "$earlier" ]; then
+          echo "::error::cannot replace the comment of an earlier push"
+          exit 1
+        fi
         # The token of a pull request from a fork cannot write.
-        post || echo "::warning::cannot post the comment; the summary of this job has the changes"
+        echo "::warning::cannot post the comment; the summary of this job has the changes"

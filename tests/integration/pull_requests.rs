@@ -575,46 +575,83 @@ fn examples_can_be_compared_without_data_sources() {
     }
 }
 
+/// Replaces GitHub's program. The pull request is at `$NEWEST`, and has the comment `$EARLIER`. A body
+/// that matches `$REFUSED` cannot be posted.
+const GH: &str = r#"gh() {
+  case $2 in
+    --paginate) echo "$EARLIER" ;;
+    */pulls/7) echo "${NEWEST:-$COMMIT}" ;;
+    *) body=$(cat) && [[ $body != $REFUSED ]] && echo "$* $body" ;;
+  esac
+}"#;
+
+impl Repository {
+    /// Runs both steps of the GitHub action. The exit code is that of the job.
+    fn action(&self, variables: &[(&str, &str)]) -> Outcome {
+        let action = fs::read_to_string(crate::root().join("action.yml")).expect("the action");
+        let steps = Vec::from_iter(action.split("    - name: ").skip(1));
+        assert!(!steps[0].contains("inputs.token") && steps[1].contains("always()"));
+        let [check, post] = [steps[0], steps[1]].map(|step| {
+            let (_, script) = step.split_once("      run: |\n").expect("a script");
+            let mut command = Command::new("bash");
+            command
+                .args(["-eo", "pipefail", "-c", &format!("{GH}\n{script}")])
+                .current_dir(self.path())
+                .envs([
+                    ("FILES", "."),
+                    ("DIFF", "main ."),
+                    ("RUNNER_TEMP", "."),
+                    ("PULL_REQUEST", "7"),
+                    ("COMMIT", "c0ffee"),
+                    ("GITHUB_REPOSITORY", "team/infra"),
+                    ("GITHUB_STEP_SUMMARY", "summary"),
+                    ("KITC", env!("CARGO_BIN_EXE_kitc")),
+                ]);
+            outcome(command.envs(variables.iter().copied()))
+        });
+        (check.0.max(post.0), check.1 + &post.1)
+    }
+}
+
+#[test]
+fn github_action_leaves_no_comment_of_an_earlier_push() {
+    let (repository, earlier) = (Repository::new(), ("EARLIER", "12"));
+    let replaced = ["PATCH", "commit c0ffee", "cannot be shown"];
+    assert_outcome(
+        repository.action(&[earlier]),
+        0,
+        &["PATCH", "commit c0ffee", "working tree at commit"],
+    );
+    assert_outcome(
+        repository.action(&[earlier, ("REFUSED", "*Cluster*")]),
+        1,
+        &replaced,
+    );
+    assert_outcome(
+        repository.action(&[earlier, ("REFUSED", "*")]),
+        1,
+        &["cannot replace"],
+    );
+    assert_outcome(repository.action(&[("REFUSED", "*")]), 0, &["::warning::"]);
+    let (_, late) = repository.action(&[earlier, ("NEWEST", "beef")]);
+    assert!(!late.contains("PATCH"), "{late}");
+    repository.edit("cluster.kit", "let node", "let");
+    assert_outcome(repository.action(&[earlier]), 1, &replaced);
+}
+
 #[test]
 fn github_action_posts_a_refused_change_and_then_fails() {
     let repository = Repository::new();
     repository.edit("cluster.kit", "10 + n", "20 + n");
-    let action = fs::read_to_string(crate::root().join("action.yml")).expect("the action");
-    let steps = Vec::from_iter(action.split("    - name: ").skip(1));
-    assert!(!steps[0].contains("inputs.token"));
-    let scripts = steps
-        .iter()
-        .filter_map(|step| Some(step.split_once("      run: |\n")?.1));
-    let [check, post] = Vec::from_iter(scripts)[..] else {
-        panic!("two steps")
-    };
-    // The function replaces GitHub's program, and lists the comment `$EARLIER`.
-    let gh = r#"gh() { if [ "$2" = --paginate ]; then echo "$EARLIER"; else echo "$*"; cat; fi; }"#;
     for (earlier, request) in [
         ("", "POST repos/team/infra/issues/7/comments"),
         ("12", "PATCH repos/team/infra/issues/comments/12"),
     ] {
-        let mut command = Command::new("bash");
-        command
-            .args([
-                "-eo",
-                "pipefail",
-                "-c",
-                &format!("{gh}\npost_step() {{\n{post}}}\ntrap post_step EXIT\n{check}"),
-            ])
-            .current_dir(repository.path())
-            .envs([
-                ("FILES", "."),
-                ("DIFF", "main ."),
-                ("RUNNER_TEMP", "."),
-                ("PULL_REQUEST", "7"),
-            ])
-            .envs([
-                ("GITHUB_REPOSITORY", "team/infra"),
-                ("GITHUB_STEP_SUMMARY", "summary"),
-            ])
-            .envs([("KITC", env!("CARGO_BIN_EXE_kitc")), ("EARLIER", earlier)]);
-        assert_outcome(outcome(&mut command), 1, &[request, "| `prod` | refused |"]);
+        assert_outcome(
+            repository.action(&[("EARLIER", earlier)]),
+            1,
+            &[request, "| `prod` | refused |"],
+        );
     }
     let summary = fs::read_to_string(repository.path().join("summary")).expect("a summary");
     assert!(
