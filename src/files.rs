@@ -9,12 +9,19 @@ use kit_loader::Project;
 use kit_system::atomic_file;
 
 use crate::input::arguments::shell_word;
-use crate::output::printable::printable;
+use crate::output::printable::printable_line;
 use crate::{Failure, codes};
 
-/// Formats a path for messages.
+/// Formats a path for messages. A file's name cannot add a line to a log, or begin one with the
+/// `::` of GitHub's workflow commands.
 pub(crate) fn display_path(path: &Path) -> String {
-    printable(&path.to_string_lossy()).into_owned()
+    let text = path.to_string_lossy();
+    let prefix = if text.trim_start().starts_with("::") {
+        "./"
+    } else {
+        ""
+    };
+    format!("{prefix}{}", printable_line(&text))
 }
 
 /// Formats a path for a suggested command.

@@ -11,7 +11,7 @@ use kit_loader::{Files, Joined, Locked, Project};
 
 use crate::codes;
 use crate::files::{display_path, is_stdio};
-use crate::input::find_files::is_kit;
+use crate::input::find_files::{is_kit, is_kit_or_parameters};
 use crate::output::findings::Findings;
 
 /// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be
@@ -54,7 +54,12 @@ impl Findings {
     /// Reads a file into the sources. If it cannot be read completely, adds the error and returns
     /// none.
     pub(crate) fn load(&mut self, path: &Path) -> Option<SourceId> {
-        let (source, unreadable) = load(path, &mut self.sources);
+        // A search or a pattern may have found it. Only an option can name a pipe, or a link that
+        // leaves the project.
+        let (source, unreadable) = match is_kit_or_parameters(path) && path.is_symlink() {
+            true => load_from(&Project::of(path), path, &mut self.sources),
+            false => load(path, &mut self.sources),
+        };
         let is_read = unreadable.is_none();
         self.diagnostics.extend(unreadable);
         is_read.then_some(source)

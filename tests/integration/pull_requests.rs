@@ -898,3 +898,38 @@ fn parameters_can_come_through_a_link_outside_of_the_repository() {
     let check = repository.kitc(&format!("check cluster.kit --params {}", link.display()));
     assert_outcome(check, 0, &[]);
 }
+
+#[test]
+fn file_name_writes_no_line_of_its_own() {
+    let repository = Repository::new();
+    repository.link("a\n::notice::link", "lib");
+    repository.write(
+        "b\n::notice::module.kit",
+        "let  a: int = true\ntest \"a\" {}\n",
+    );
+    repository.link("linked.kit", "b\n::notice::module.kit");
+    repository.write("user.kit", "use \"./linked.kit\"\nlet b = linked.a\n");
+    repository.write(
+        "::notice::environment.kit",
+        "use \"./missing.kit\"\nsize=1\n",
+    );
+    for command in [
+        "check .",
+        "check . --format github",
+        "fmt --check .",
+        "test",
+        "diff main .",
+    ] {
+        let (_, text) = repository.kitc(command);
+        let is_command = |line: &str| line.trim_start().starts_with("::notice");
+        assert!(!text.lines().any(is_command), "{command}: {text}");
+    }
+}
+
+#[test]
+fn search_follows_no_link_out_of_a_directory_without_git() {
+    let repository = Repository::new();
+    fs::remove_dir_all(repository.path().join(".git")).expect("removed");
+    repository.link("params.json", "/dev/null");
+    assert_outcome(repository.kitc("check ."), 1, &["leads out of the project"]);
+}

@@ -22,7 +22,8 @@ pub(crate) fn display_path(
             other => path.push(other),
         }
     }
-    path.to_string_lossy().into_owned()
+    // A link may lead to a name with a line break, which would add a line to a log.
+    path.to_string_lossy().replace('\n', "\\n")
 }
 
 /// Relative path from a directory to a file. Both paths must be canonical.
