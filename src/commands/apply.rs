@@ -1,5 +1,6 @@
 //! `kitc apply`: creates or changes a cluster and waits until it is up to date.
 
+mod checkout;
 mod controller;
 mod firewall;
 mod manager_tasks;
@@ -135,6 +136,10 @@ pub(crate) struct Apply {
     /// Time just before the command first read its files.
     #[arg(skip)]
     read_at: Option<SystemTime>,
+
+    /// With `--watch`, the state of Git at that time.
+    #[arg(skip)]
+    checkout: Option<checkout::Checkout>,
 }
 
 impl Apply {
@@ -189,6 +194,8 @@ impl Apply {
         }
         let listener = listener?;
         self.read_at = Some(SystemTime::now());
+        let watched = self.input().filter(|_| self.watch);
+        self.checkout = watched.map(|input| checkout::Checkout::of(&input.file));
         let mut compiled = self.compile(console).await?;
         if self.open_firewalls(&compiled, console).await? {
             // The committed revision has the values of parameters and data sources.

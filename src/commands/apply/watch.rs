@@ -118,6 +118,11 @@ impl Apply {
             if std::mem::replace(&mut seen, stamps(&paths)) != seen || seen == handled {
                 continue;
             }
+            if self.checkout.as_ref().is_some_and(|it| !it.is_current()) {
+                handled.clone_from(&seen);
+                console.warn(OTHER_COMMIT);
+                continue;
+            }
             // A broken file no longer names its modules.
             paths = paths
                 .into_iter()
@@ -180,6 +185,10 @@ impl Apply {
         Ok(())
     }
 }
+
+/// Warning for files that a checkout, a pull or a merge has changed.
+const OTHER_COMMIT: &str = "Git has checked out another commit, so --watch does not read the files. \
+    Return to the former commit, or review this one and start the command again";
 
 /// Warning for a file that may lack the changes of the committed revision.
 pub(super) const STALE_FILE: &str = "the committed revision does not come from this copy of the file, so --watch does not commit it. \

@@ -172,3 +172,40 @@ fn edit_during_the_creation_is_committed() {
     watched.write("shop.kit", 2);
     watched.wait_for("Healthy: 5 nodes");
 }
+
+#[test]
+fn checkout_of_another_commit_is_no_edit() {
+    let mut watched = Watched::new();
+    let directory = watched.cluster.path(".");
+    let git = |arguments: &str| {
+        let mut git = kit_loader::Project::git(&directory);
+        git.args(["-c", "user.name=Ada", "-c", "user.email=ada@example.com"]);
+        git.args(arguments.split(' '))
+            .env("GIT_CONFIG_GLOBAL", "/dev/null");
+        assert!(
+            git.output().expect("git runs").status.success(),
+            "{arguments}"
+        );
+    };
+    for arguments in [
+        "init -b main",
+        "add shop.kit",
+        "commit -m one",
+        "switch -c other",
+    ] {
+        git(arguments);
+    }
+    watched.write("shop.kit", 3);
+    git("commit -am three");
+    git("switch main");
+    watched.start(&["--yes"]);
+
+    git("switch other");
+    watched.wait_for("Git has checked out another commit");
+    assert_eq!(watched.committed_workers(), 1);
+
+    git("switch main");
+    watched.write("shop.kit", 2);
+    git("commit -am two");
+    watched.wait_for("Healthy: 5 nodes");
+}
