@@ -20,6 +20,7 @@ mod recorded_values;
 mod resource_configs;
 mod scripts;
 mod secrets;
+mod text_formats;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

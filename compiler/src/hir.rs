@@ -332,7 +332,7 @@ impl SymbolKind {
 
 /// Variables that the `require`s of a role can use, in the order of their slots. The fields of the
 /// role follow.
-pub(crate) const ROLE_VARIABLES: [&str; 12] = [
+pub(crate) const ROLE_VARIABLES: [&str; 13] = [
     "count",
     "members",
     "leads",
@@ -344,6 +344,7 @@ pub(crate) const ROLE_VARIABLES: [&str; 12] = [
     "has_range",
     "machine_kind",
     "closed_ssh_port",
+    "ssh_ports",
     "largest_placement_group",
 ];
 

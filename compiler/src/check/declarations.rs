@@ -273,6 +273,7 @@ fn role_variables(program: &Program) -> [Ty; ROLE_VARIABLES.len()] {
         Ty::Bool,
         Ty::Str,
         Ty::optional(Ty::Int),
+        Ty::list(Ty::Int),
         Ty::Int,
     ]
 }

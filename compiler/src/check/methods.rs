@@ -27,6 +27,9 @@ pub(crate) fn method_names(ty: &Ty) -> &'static [&'static str] {
             "contains",
             "ends_with",
             "is_time_zone",
+            "is_http_url",
+            "is_ssh_key",
+            "is_age_recipient",
             "lower",
             "replace",
             "split",
@@ -53,7 +56,9 @@ pub(crate) fn method_of(program: &Program, ty: &Ty, name: &str) -> Option<Method
         (Ty::Cidr, "host") => (vec![Ty::Int], Ty::Ip),
         (Ty::Cidr, "subnet") => (vec![Ty::Int, Ty::Int], Ty::Cidr),
         (Ty::Str, "contains" | "starts_with" | "ends_with") => (vec![Ty::Str], Ty::Bool),
-        (Ty::Str, "is_time_zone") => (vec![], Ty::Bool),
+        (Ty::Str, "is_time_zone" | "is_http_url" | "is_ssh_key" | "is_age_recipient") => {
+            (vec![], Ty::Bool)
+        }
         (Ty::Str, "lower" | "upper" | "trim") => (vec![], Ty::Str),
         (Ty::Str, "replace") => (vec![Ty::Str, Ty::Str], Ty::Str),
         (Ty::Str, "split") => (vec![Ty::Str], Ty::list(Ty::Str)),

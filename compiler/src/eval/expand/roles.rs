@@ -420,6 +420,7 @@ impl<'a> Evaluator<'a> {
             ("has_data_volume", _) => self.any_machine(def, "data_volume", |volume| {
                 matches!(volume.data, Data::Config(_))
             }),
+            ("ssh_ports", _) => self.ssh_ports(def),
             ("closed_ssh_port", _) => self
                 .closed_ssh_port(def)
                 .unwrap_or(Value::new(Data::None, origin)),

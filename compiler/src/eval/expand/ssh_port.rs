@@ -1,11 +1,33 @@
-//! The variable `closed_ssh_port` of roles. A machine's own rules cannot warn about a closed port,
-//! because only managers need an open one.
+//! The variables `ssh_ports` and `closed_ssh_port` of roles. A machine's own rules cannot warn
+//! about a closed port, because only managers need an open one.
 
 use super::super::Evaluator;
 use crate::hir::{DefRef, Program};
-use crate::value::{Data, Value};
+use crate::value::{Data, Origin, Value};
 
 impl Evaluator<'_> {
+    /// Returns 22, and each other port at which a machine of a group is known to run SSH.
+    pub(super) fn ssh_ports(&mut self, group: DefRef) -> Value {
+        let (program, origin) = (self.program, Origin::def(group));
+        let mut ports = vec![Value::new(Data::Int(22), origin)];
+        if let Some(config) = self.machine_config(group)
+            // Hosts over SSH have a `port`.
+            && let Some(position) = match program.path_of(config.def).as_str() {
+                "ssh.Machine" => program.field_position(config.def, "port"),
+                _ => program.field_position(config.def, "ssh_port"),
+            }
+        {
+            ports.extend(config.fields.get(position).cloned());
+            let members = self.population(group).map_or(0, |it| it.entries.len());
+            for index in (0..).take(members) {
+                let member = self.member_value(group, index);
+                ports.extend(member.and_then(|it| it.override_at(position).cloned()));
+            }
+        }
+        ports.retain(|port| matches!(port.data, Data::Int(_)));
+        Value::new(Data::list(ports), origin)
+    }
+
     /// Returns the SSH port of the first member of a group at Hetzner, if it is certain that no
     /// firewall opens it. On EC2, Session Manager needs no open port.
     pub(super) fn closed_ssh_port(&mut self, group: DefRef) -> Option<Value> {
