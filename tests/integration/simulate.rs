@@ -284,3 +284,22 @@ fn kill_of_a_slot_that_does_not_exist_is_missed() {
     assert!(text.contains("it has no machine"), "{text}");
     assert!(!text.contains("recovered"), "{text}");
 }
+
+#[test]
+fn stack_needs_valid_names_and_ports() {
+    for (service, error) in [
+        ("'': {}", "the name of a service is \"\""),
+        ("'a b': {}", "the name of a service is \"a b\""),
+        ("web: { ports: ['99999:80'] }", "a port is \"99999\""),
+        ("web: { ports: ['80:http/tcp'] }", "a port is \"http\""),
+        ("web: { ports: ['89-80:80'] }", "a port is \"89-80\""),
+        ("web: { ports: [{ published: -1 }] }", "a port is \"-1\""),
+    ] {
+        let (code, text) = simulate_stack(&format!("services: {{ {service} }}"), &[]);
+        assert!(code != Some(0) && text.contains(error), "{text}");
+    }
+    let valid =
+        "services: { web: { ports: [80, '81-82:81-82/udp', '[::1]:83:83', '127.0.0.1::84'] } }";
+    let (code, text) = simulate_stack(valid, &[]);
+    assert_eq!(code, Some(0), "{text}");
+}

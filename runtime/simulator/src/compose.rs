@@ -166,6 +166,15 @@ pub fn parse_stacks(
         .then(|| format!("these variables are not set, and count as empty: {unset}"));
     for (prefix, file) in &documents {
         for (name, service) in services_in(file) {
+            let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || "._-".contains(sign);
+            if name.is_empty() || !name.chars().all(is_allowed) {
+                let error = wrong(
+                    "the name of a service",
+                    name,
+                    "letters, digits, `.`, `_` or `-`",
+                );
+                return Err(failure(error.to_string()));
+            }
             let name = format!("{prefix}{name}");
             match convert(&name, service, prefix, &file["volumes"]) {
                 Ok(service) if service.listed.mode == ServiceMode::Job => {}
@@ -251,6 +260,7 @@ fn convert(
             "one such as node.role == worker",
         ));
     }
+    service.ports.iter().try_for_each(check_port)?;
     let host_ports = host_ports(&service.ports);
     let mounts = mounts::mounts_of(&service.volumes, prefix, volumes)?;
     let published = |text: &String| {
@@ -284,6 +294,34 @@ fn convert(
         converted.stop_source = "stop_grace_period, the worst case";
     }
     Ok(converted)
+}
+
+/// Checks the numbers in an entry of `ports`. The short syntax is
+/// `[[IP:]PUBLISHED:]TARGET[/PROTOCOL]`, with ranges such as `80-89`.
+fn check_port(port: &Value) -> Result<(), ServiceError> {
+    let (target, published) = match port.as_str() {
+        Some(short) => {
+            let mut parts = short.split('/').next().unwrap_or_default().rsplit(':');
+            (parts.next(), parts.next())
+        }
+        None => (port["target"].as_str(), port["published"].as_str()),
+    };
+    // Docker chooses a published port that is empty.
+    for text in target
+        .into_iter()
+        .chain(published.filter(|it| !it.is_empty()))
+    {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        if !matches!((first.parse::<u16>(), last.parse::<u16>()), (Ok(first), Ok(last)) if first <= last)
+        {
+            return Err(wrong(
+                "a port",
+                text,
+                "a number up to 65535, or a range such as 80-89",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the ports that a task publishes on its node. A later entry for a port replaces an
