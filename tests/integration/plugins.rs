@@ -358,6 +358,11 @@ fn faulty_plugin_is_named_and_changes_nothing() {
             "with the ID",
         ),
         (
+            "list(cloud[kind].values())",
+            "[{**it, 'id': ''} for it in cloud[kind].values()]",
+            "which is empty",
+        ),
+        (
             &INTERPRETER,
             "#!/no/such/python",
             "cannot be started with `/no/such/python`",

@@ -23,6 +23,8 @@ enum Rejected {
     Incomplete,
     #[error("has two machines or two volumes with the ID \"{}\"", .0.escape_debug())]
     DuplicateId(String),
+    #[error("has a {0} with the ID \"{id}\", which is empty or has a control character", id = .1.escape_debug())]
+    InvalidId(&'static str, String),
     #[error("lacks the claim of this cluster, the resource {0}")]
     NoClaim(String),
     #[error("lacks the machine {}, which `get_machine` finds", .0.escape_debug())]
@@ -98,6 +100,13 @@ impl Plugin {
         }
         let machines = listing.machines.iter().map(|it| ("machine", &it.id));
         let volumes = listing.volumes.iter().map(|it| ("volume", &it.id));
+        let resources = listing.resources.iter().map(|it| ("resource", &it.id));
+        let mut all = machines.clone().chain(volumes.clone()).chain(resources);
+        if let Some((kind, id)) =
+            all.find(|(_, id)| id.trim().is_empty() || id.contains(char::is_control))
+        {
+            return Err(Rejected::InvalidId(kind, id.clone()));
+        }
         let mut ids = BTreeSet::new();
         if let Some((_, id)) = machines.chain(volumes).find(|id| !ids.insert(*id)) {
             return Err(Rejected::DuplicateId(id.clone()));
