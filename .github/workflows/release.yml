@@ -4,8 +4,27 @@ on:
     tags: ["v*"]
 permissions: {}
 jobs:
+  test:
+    permissions:
+      contents: read
+    uses: ./.github/workflows/ci.yml
+  advisories:
+    permissions:
+      contents: read
+    uses: ./.github/workflows/advisories.yml
+  # GitHub creates a missing environment without any rule, so `publish` would wait for nobody.
+  reviewers:
+    permissions:
+      actions: read
+    runs-on: ubuntu-24.04
+    steps:
+      - name: Check that the environment `release` has required reviewers
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: gh api "repos/$GITHUB_REPOSITORY/environments/release" --jq '.protection_rules[].type' | grep -x required_reviewers
   # It runs the build scripts of all dependencies, so it may write nothing.
   build:
+    needs: [test, advisories, reviewers]
     permissions:
       contents: read
     strategy:
@@ -56,6 +75,7 @@ jobs:
           path: files
   publish:
     needs: [build, build-macos]
+    environment: release
     runs-on: ubuntu-24.04
     permissions:
       contents: write # creates the release

@@ -224,6 +224,8 @@ fn workflows_pin_actions_and_grant_rights_only_to_jobs() {
         for action in workflow
             .lines()
             .filter_map(|line| line.split_once("uses: ")?.1.split(' ').next())
+            // A workflow of this repository runs at the commit of its caller.
+            .filter(|action| !action.starts_with("./.github/workflows/"))
         {
             let commit = action.split_once('@').map_or("", |(_, commit)| commit);
             assert!(
