@@ -32,7 +32,8 @@ jobs:
       - if: github.event_name == 'pull_request'
         run: kitc diff HEAD^ . --format markdown >>"$GITHUB_STEP_SUMMARY"
 
-  # These runners have kitc, credentials for AWS, the SSH key, and an address in `admins`.
+  # These runners have kitc, credentials for AWS, the SSH key, and an address in `admins`. A pull request can edit this file, so the settings of
+  # the runners must keep it off them: see README.md.
   plan:
     if: github.event_name == 'push'
     needs: check
