@@ -59,13 +59,8 @@ fn day_two() {
 }
 
 #[test]
-fn recovery() {
+fn recovery_and_eviction_of_a_stolen_member() {
     run("docs/recovery.md", "sim", &[]);
-}
-
-#[test]
-fn eviction_of_a_stolen_member() {
-    run("SECURITY.md", "sim", &[]);
 }
 
 #[test]

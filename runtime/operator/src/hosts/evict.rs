@@ -15,12 +15,12 @@ pub fn check_eviction(providers: &Registry, spec: &Spec, address: &Address) -> R
     let (why, help) = if !providers.has_hosts(&spec.provider.kind) {
         (
             "only hosts of std/ssh are evicted",
-            "Kit can terminate this machine: see \"Evict a stolen machine\" in SECURITY.md",
+            "Kit can terminate this machine: see \"Evict a stolen machine\" in docs/recovery.md",
         )
     } else if spec.leader.as_deref() == Some(address.group()) {
         (
             "it is a manager",
-            "a stolen manager has the Swarm's CA and all secrets: see \"Evict a stolen machine\" in SECURITY.md",
+            "a stolen manager has the Swarm's CA and all secrets: see \"Evict a stolen machine\" in docs/recovery.md",
         )
     } else if spec.members.contains_key(address) {
         (
