@@ -253,7 +253,10 @@ impl Check {
         let own_diagnostics = findings.diagnostics.len();
         if !findings.has_errors() && !input_args.is_empty() {
             let (mut inputs, input_errors) = input_args.read(&mut findings.sources);
-            inputs.skip_conditions_of_secrets();
+            // Only an option shows that the user means a secret for this file.
+            if self.input_args.first_option().is_none() {
+                inputs.skip_conditions_of_secrets();
+            }
             findings.diagnostics.extend(input_errors);
             if !self.is_of_several_files() {
                 let others = self

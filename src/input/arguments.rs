@@ -96,7 +96,8 @@ impl InputArgs {
         self.first_option().is_none() && self.variables().next().is_none()
     }
 
-    fn first_option(&self) -> Option<&'static str> {
+    /// Returns the name of an option that gives an input, if there is one.
+    pub(crate) fn first_option(&self) -> Option<&'static str> {
         let options = [
             ("--params", self.params.is_empty()),
             ("--set", self.set.is_empty()),

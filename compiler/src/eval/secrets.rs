@@ -7,8 +7,8 @@ use kit_lang::Diagnostic;
 
 use super::{ErrorSite, Evaluator};
 use crate::hir::{DefKind, Expr, Lit, Ty};
-use crate::places;
 use crate::value::{Data, Value, write_scalar};
+use crate::{codes, places};
 
 impl Evaluator<'_> {
     /// Replaces each secret in a value by its name: the parameter and the path from there, such as
@@ -75,12 +75,25 @@ impl Evaluator<'_> {
     fn hidden(&mut self, value: Value, inner: &Ty, path: &str, site: &ErrorSite) -> Value {
         let origin = value.origin;
         let outer = std::mem::take(self.report);
+        // The condition of a type sees the text, so its queries may have it in their arguments.
+        let lookups = std::mem::take(&mut self.lookups);
+        let lookup_keys = std::mem::take(&mut self.lookup_keys);
         let checked = match self.program.secrecy.skips_conditions {
             true => value,
             false => self.convert(value, inner),
         };
         let is_valid = !std::mem::replace(self.report, outer).has_errors() && !checked.is_error();
         let span = self.error_span(site, origin);
+        self.lookup_keys = lookup_keys;
+        if !std::mem::replace(&mut self.lookups, lookups).is_empty() {
+            let message = format!(
+                "the type of the secret `{path}` has a condition that queries a data source"
+            );
+            let error = Diagnostic::error(codes::SECRET_USED, span, message);
+            self.report
+                .push(error.with_help("remove the query: it could reveal the secret"));
+            return Value::error(origin);
+        }
         if !is_valid {
             let reason = self
                 .constant_message(inner)

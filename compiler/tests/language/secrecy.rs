@@ -189,6 +189,7 @@ fn condition_of_a_secret_sends_no_query() {
         MARKERS[0],
     );
     assert!(!visible.contains(MARKERS[0]), "{visible}");
+    assert!(visible.contains("queries a data source"), "{visible}");
 }
 
 #[test]
