@@ -49,6 +49,13 @@ struct Deploy {
     placement: Placement,
     resources: Value,
     restart_policy: RestartPolicy,
+    update_config: UpdateConfig,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct UpdateConfig {
+    parallelism: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -285,6 +292,9 @@ fn convert(
         ..labelled
     });
     converted.host_ports = host_ports;
+    if let Some(tasks) = number("parallelism", deploy.update_config.parallelism.as_ref())? {
+        converted.parallelism = tasks;
+    }
     let is_enabled = |check: &Healthcheck| !is_true(&check.disable) && check.test[0] != "NONE";
     if let Some(check) = service.healthcheck.filter(is_enabled) {
         (converted.start_time, converted.start_source) = check.start_time()?;

@@ -25,6 +25,8 @@ pub struct StackService {
     pub stop_time: Duration,
     /// Source of that time, for the report.
     pub stop_source: &'static str,
+    /// Number of tasks that an update replaces at a time: `update_config.parallelism`. 0 means all.
+    pub parallelism: u32,
     /// True if its tasks fail on each machine with another configuration than the first revision's.
     pub fails_on_new_machines: bool,
     /// True if its ports of the routing mesh do not answer on those machines, as without IPVS.
@@ -41,6 +43,7 @@ impl StackService {
             start_source: "a guess",
             stop_time: Duration::from_secs(2),
             stop_source: "a guess",
+            parallelism: 1,
             ..Self::default()
         }
     }

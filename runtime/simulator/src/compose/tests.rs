@@ -40,6 +40,7 @@ services:
       placement: { constraints: [node.labels.disk == ssd] }
       restart_policy: { condition: '${UNSET:-none}' }
       labels: [kit.max-unavailable=100%, kit.drain-order=start-first, kit.data=shared]
+      update_config: { parallelism: 2 }
   web:
     <<: *base
     deploy: { replicas: $N, labels: { kit.max-unavailable: 2 }, restart_policy: { max_attempts: 3 } }
@@ -52,6 +53,7 @@ services:
     assert_eq!(db.listed.constraints, ["node.labels.disk == ssd"]);
     assert_eq!(db.listed.budget_label.as_deref(), Some("100%"));
     assert_eq!(db.listed.order_label.as_deref(), Some("start-first"));
+    assert_eq!(db.parallelism, 2);
     assert_eq!(db.listed.data_label.as_deref(), Some("shared"));
     assert_eq!(web.listed.mode, ServiceMode::Replicated(2));
     assert_eq!(web.listed.hazard, Some(DrainHazard::RestartLimit));

@@ -825,7 +825,10 @@ impl RunningService {
         for slot in slots {
             let is_filled =
                 |task: &SimTask| task.slot == slot && task.is_wanted() && !self.is_leaving(task);
-            if self.tasks.iter().any(is_filled) || self.started.contains(&slot) {
+            if self.tasks.iter().any(is_filled)
+                || self.started.contains(&slot)
+                || self.waits_for_its_turn(&slot)
+            {
                 continue;
             }
             let former: Vec<&SimTask> = self
@@ -879,6 +882,19 @@ impl RunningService {
                 is_dead: false,
             });
         }
+    }
+
+    /// True if the task of `slot` must leave its node, and Docker already moves as many as it may.
+    fn waits_for_its_turn(&self, slot: &Slot) -> bool {
+        let has_task = |slot: &Slot, is_leaving: bool| {
+            let mut wanted = self.tasks.iter().filter(|task| task.is_wanted());
+            wanted.any(|task| task.slot == *slot && self.is_leaving(task) == is_leaving)
+        };
+        let is_moving = |task: &&SimTask| {
+            task.is_wanted() && self.is_leaving(task) && has_task(&task.slot, false)
+        };
+        let limit = self.settings.parallelism;
+        limit > 0 && has_task(slot, true) && count(self.tasks.iter().filter(is_moving)) >= limit
     }
 
     fn choose_node(&self, candidates: &[&NodeId], load: &BTreeMap<NodeId, u32>) -> Option<NodeId> {
