@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use kit_manager::ThisManager;
 use kit_model::Level;
-use kit_operator::ThisManager;
 use tokio::time::sleep;
 
 use super::Listener;

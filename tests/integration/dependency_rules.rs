@@ -93,6 +93,18 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "kit-manager",
+        &[
+            "kit-graph",
+            "kit-model",
+            "kit-planner",
+            "kit-swarm",
+            "kit-system",
+            "kit-controller",
+            "kit-operator",
+        ],
+    ),
+    (
         CLOUD,
         &[
             "kit-graph",
@@ -139,6 +151,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-controller",
             "kit-agent",
             "kit-operator",
+            "kit-manager",
             "kit-plugin",
             CLOUD,
             "kit-ssh",

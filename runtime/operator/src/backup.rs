@@ -3,12 +3,11 @@
 #[cfg_attr(not(feature = "encryption"), path = "backup/without_encryption.rs")]
 pub(crate) mod encryption;
 pub(crate) mod restore;
-mod schedule;
 mod snapshots;
 
 use std::time::Duration;
 
-use kit_model::Timestamp;
+use kit_model::{Address, Timestamp};
 use kit_swarm::{Backup, BackupOrigin};
 use kit_system::{OperatorError, ResultExt as _, codes, file_name};
 use tokio::task::spawn_blocking;
@@ -18,7 +17,10 @@ use crate::operator::within;
 use crate::{Operator, Result, Route};
 
 /// Timeout for copying an archive from or to a manager. It may have 100 MB.
-pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_mins(15);
+pub const TRANSFER_TIMEOUT: Duration = Duration::from_mins(15);
+
+/// File of the controller with the error of its last scheduled backup, if that failed.
+pub const BACKUP_FAILURE: &str = "backup-failure";
 
 /// A verified backup, as the content of its file.
 pub struct EncryptedBackup {
@@ -35,6 +37,11 @@ pub fn backup_file_name(cluster: &str, taken_at: Timestamp) -> String {
 }
 
 impl Operator {
+    /// Returns the error of the last scheduled backup on `leader`, if it failed.
+    pub(crate) async fn backup_failure(&self, leader: &Address) -> Option<String> {
+        String::from_utf8(self.read_file(leader, BACKUP_FAILURE).await.ok()??).ok()
+    }
+
     /// Takes a backup on the Swarm leader, or on the manager that this process is connected to.
     /// Docker keeps running. `recipients` are public keys of age.
     ///

@@ -147,7 +147,7 @@ impl Operator {
     /// Returns the time. Its wall clock is that of the managers, because the times in their files
     /// are.
     #[must_use]
-    pub(crate) fn now(&self) -> Now {
+    pub fn now(&self) -> Now {
         let ahead_ms = match &*self.endpoints {
             Endpoints::ThroughManager(remote) => remote.tunnel.ahead_ms(),
             Endpoints::Direct(machines) => machines.clock_ahead_ms(),

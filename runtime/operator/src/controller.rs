@@ -1,9 +1,5 @@
 //! Controllers of this process: one on a manager, or one for each simulated manager.
 
-mod alerts;
-mod notifier;
-pub(crate) mod this_manager;
-
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;

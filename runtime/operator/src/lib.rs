@@ -32,13 +32,12 @@ mod status;
 
 pub use backup::encryption::open_backup;
 pub use backup::restore::RestoreStage;
-pub use backup::{EncryptedBackup, backup_file_name};
+pub use backup::{BACKUP_FAILURE, EncryptedBackup, TRANSFER_TIMEOUT, backup_file_name};
 pub use connection::clusters::Clusters;
 
 pub use connection::Route;
 pub use connection::simulated::{MAX_PACE, SimulatedCloud, cluster_title, is_simulated};
 pub use controller::ControllerSet;
-pub use controller::this_manager::ThisManager;
 pub use hosts::evict::check_eviction;
 pub use inputs::cluster_key::{key_of, new_key, store_key};
 pub use lifecycle::destroy::{DestroyPlan, Destroyed};
@@ -68,6 +67,16 @@ pub use status::quorum::Quorum;
 pub use status::table::Row;
 pub use status::view::ClusterView;
 pub use status::{Report, ResourceReport};
+
+/// Problems that a [`Report`] has in addition to the planner's conditions: their codes and texts.
+pub mod findings {
+    pub use crate::services::NO_NODE;
+    pub use crate::status::conditions::about_address;
+    pub use crate::status::facts::{DISK_FULL, disk_full};
+    pub use crate::status::floating_ip::FLOATING_IP;
+    pub use crate::status::mesh::{NOT_IN_DNS, NOT_SERVING};
+    pub use crate::status::network::{PORT_CLOSED, unheard_warning};
+}
 
 /// Result of an operation.
 type Result<T, E = kit_system::OperatorError> = std::result::Result<T, E>;

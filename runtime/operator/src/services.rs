@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::{ClusterView, ConditionReport};
 
 /// Code of a service that has lost all its nodes.
-pub(crate) const NO_NODE: &str = "KIT7097";
+pub const NO_NODE: &str = "KIT7097";
 
 /// Services of the Swarm, without jobs.
 #[derive(Debug, Clone, Default, Serialize)]

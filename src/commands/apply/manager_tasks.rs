@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use kit_controller::JoinService;
 use kit_graph::Graph;
+use kit_manager::ThisManager;
 use kit_model::Address;
-use kit_operator::{Operator, ThisManager};
+use kit_operator::Operator;
 use kit_provider::Revision;
 use kit_system::event_log::{EventLog, EventSink};
 use kit_system::machine::BOOT_DOCUMENT;

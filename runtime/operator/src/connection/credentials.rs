@@ -33,7 +33,7 @@ pub(super) async fn from_swarm(
 
 impl Operator {
     /// Gives the provider of this manager the credentials and the plugin of `graph`, if it has any.
-    pub(crate) async fn update_credentials(&self, graph: &Graph) -> Result<(), AnyError> {
+    pub async fn update_credentials(&self, graph: &Graph) -> Result<(), AnyError> {
         let (manager, provider) = (self.this_manager()?, &graph.cluster.provider);
         if provider.plugin().is_none() && credentials_of(provider).is_empty() {
             return Ok(());

@@ -162,6 +162,15 @@ impl Operator {
         ))
     }
 
+    /// Returns the member and the Docker Engine of this machine.
+    ///
+    /// # Errors
+    /// If it is not a manager.
+    pub fn local_manager(&self) -> Result<(Address, Arc<ManagerEngine>)> {
+        let manager = self.this_manager()?;
+        Ok((manager.member.clone(), Arc::clone(&manager.engine)))
+    }
+
     /// Prepares the controller of this machine, and returns the service that
     /// lets new machines join while it leads. On the first manager, copies the first revision from
     /// the boot files: the controller writes it into the Swarm.

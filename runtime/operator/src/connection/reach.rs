@@ -270,7 +270,7 @@ impl Operator {
     }
 
     /// Returns the leadership that the Docker Engine of `member` reports.
-    pub(crate) async fn leadership_at(&self, member: &Address) -> Leadership {
+    pub async fn leadership_at(&self, member: &Address) -> Leadership {
         let answer = async { Ok::<_, AccessError>(self.api_of(member).await?.observe().await) };
         self.in_time(answer)
             .await

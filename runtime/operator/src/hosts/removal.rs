@@ -4,16 +4,10 @@
 //! host once the committed revision does not have its member and its node is gone, so the
 //! operator's process may end at any time. `kitc apply` runs the same function before it returns.
 
-use std::time::Duration;
-
-use kit_model::{Address, ClusterState, Level, Spec, StepLog, SwarmView};
-use tokio::time::sleep;
+use kit_model::{Address, ClusterState, Spec, StepLog, SwarmView};
 
 use super::host_refused;
-use crate::{Operator, Result, ThisManager};
-
-/// Interval at which a manager looks for marked hosts. Without one, it sends no request.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
+use crate::{Operator, Result};
 
 impl Operator {
     /// Removes Kit from the marked hosts that have left the cluster, and the keys of such managers
@@ -43,38 +37,6 @@ impl Operator {
             .prune_hosts(&members, step)
             .await
             .map_err(host_refused)
-    }
-}
-
-impl ThisManager {
-    /// Runs [`Operator::prune_hosts`] whenever it is the Swarm leader.
-    pub(crate) async fn prune_hosts_while_leading(self) {
-        let Some(hosts) = self.operator.provider().hosts() else {
-            return;
-        };
-        let emit = |level, message: &str| self.emit(level, "removed-host", message);
-        let mut last_error = None;
-        loop {
-            sleep(POLL_INTERVAL).await;
-            if hosts.removed_hosts().is_empty() || !self.leads().await {
-                continue;
-            }
-            let error = self
-                .operator
-                .prune_hosts(&|line| emit(Level::Info, line))
-                .await
-                .err();
-            if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-                emit(
-                    Level::Warn,
-                    &format!(
-                        "cannot remove a host from the list yet: {}",
-                        error.in_one_line()
-                    ),
-                );
-            }
-            last_error = error;
-        }
     }
 }
 

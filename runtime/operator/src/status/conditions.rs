@@ -36,7 +36,7 @@ pub struct ConditionReport {
     pub(crate) cause: serde_json::Value,
     /// None for a problem that only an operator's process knows.
     #[serde(skip)]
-    pub(crate) reason: Option<Condition>,
+    pub reason: Option<Condition>,
 }
 
 fn as_text<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<S::Ok, S::Error> {
@@ -58,7 +58,8 @@ pub struct ConditionGroup {
 pub(super) const MAX_NAMES: usize = 5;
 
 impl ConditionReport {
-    pub(crate) fn new(address: Option<&Address>, reason: &Condition, wording: Wording) -> Self {
+    /// Describes a condition of the planner. `address` is none for the whole cluster.
+    pub fn new(address: Option<&Address>, reason: &Condition, wording: Wording) -> Self {
         Self {
             address: address.cloned(),
             code: reason.code(),
@@ -186,7 +187,7 @@ pub(super) fn list(mut names: impl Iterator<Item: Display>, max: usize) -> Optio
 }
 
 /// Returns `ADDRESS: MESSAGE`, or only the message if it is about the whole cluster.
-pub(crate) fn about_address(address: Option<impl Display>, message: &impl Display) -> String {
+pub fn about_address(address: Option<impl Display>, message: &impl Display) -> String {
     address.map_or_else(
         || message.to_string(),
         |address| format!("{address}: {message}"),

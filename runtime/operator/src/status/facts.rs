@@ -10,7 +10,7 @@ use super::conditions::{MAX_NAMES, list};
 use crate::{ClusterView, ConditionReport, MemberReport, Operator, Report, Result, Route};
 
 /// Code of a full disk.
-pub(crate) const DISK_FULL: &str = "KIT7100";
+pub const DISK_FULL: &str = "KIT7100";
 
 impl Operator {
     /// [`Self::view`] with the containers and volumes that the nodes have reported.
@@ -152,7 +152,7 @@ impl MemberReport {
     }
 
     /// Returns the warning about a disk that fills up, and is not full yet.
-    pub(crate) fn disk_warning(&self) -> Option<Finding> {
+    pub fn disk_warning(&self) -> Option<Finding> {
         let disk = self.fullest_disk()?;
         (disk.percent() >= DISK_WARNING_PERCENT && !disk.is_full()).then(|| Finding {
             problem: format!(
@@ -166,7 +166,8 @@ impl MemberReport {
     }
 }
 
-pub(crate) fn disk_full(address: &Address, disk: &DiskFacts) -> ConditionReport {
+/// Returns the condition of a member with a full disk.
+pub fn disk_full(address: &Address, disk: &DiskFacts) -> ConditionReport {
     let message = format!(
         "the disk of {} is full, so containers may not start: {}",
         disk.path,

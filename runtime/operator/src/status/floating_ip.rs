@@ -12,7 +12,7 @@ use super::members::MemberState::{Ready, Removing, Replacing};
 use crate::{ConditionReport, Report};
 
 /// Code of a floating IP that does not work.
-pub(crate) const FLOATING_IP: &str = "KIT7104";
+pub const FLOATING_IP: &str = "KIT7104";
 
 /// Age from which the reports of two nodes are about the same time. A manager keeps one for 90 s.
 const SETTLED_AFTER: Duration = Duration::from_mins(2);

@@ -169,7 +169,7 @@ impl Report {
     }
 
     /// Returns the member or slot with this address.
-    pub(crate) fn member(&self, address: &str) -> Option<&MemberReport> {
+    pub fn member(&self, address: &str) -> Option<&MemberReport> {
         self.members
             .iter()
             .find(|member| member.address.as_str() == address)

@@ -101,21 +101,18 @@ impl MemberReport {
             .any(|machine| machine.state == MachineState::Running)
     }
 
-    pub(crate) fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         self.state == MemberState::Ready
     }
 
     /// Returns its first condition whose reason `is_wanted`.
-    pub(crate) fn condition(
-        &self,
-        is_wanted: impl Fn(&Condition) -> bool,
-    ) -> Option<&ConditionReport> {
+    pub fn condition(&self, is_wanted: impl Fn(&Condition) -> bool) -> Option<&ConditionReport> {
         self.conditions
             .iter()
             .find(|condition| condition.reason.iter().any(&is_wanted))
     }
 
-    pub(crate) fn is_paused(&self) -> bool {
+    pub fn is_paused(&self) -> bool {
         self.condition(|reason| matches!(reason, Condition::MemberPaused { .. }))
             .is_some()
     }

@@ -10,10 +10,10 @@ use super::conditions::{MAX_NAMES, list};
 use crate::{ConditionReport, Report};
 
 /// Code of a node that does not serve.
-pub(crate) const NOT_SERVING: &str = "KIT7102";
+pub const NOT_SERVING: &str = "KIT7102";
 
 /// Code of a task that is missing in DNS.
-pub(crate) const NOT_IN_DNS: &str = "KIT7103";
+pub const NOT_IN_DNS: &str = "KIT7103";
 
 impl Report {
     /// Adds a condition for each node with a broken mesh, and for each service with a task that is

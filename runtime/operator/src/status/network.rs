@@ -13,7 +13,7 @@ use kit_system::{OperatorError, ResultExt as _, codes};
 use crate::{ClusterView, ConditionReport, MemberReport, MtuCheck, Operator, Report, Result};
 
 /// Code of a closed port.
-pub(crate) const PORT_CLOSED: &str = "KIT7101";
+pub const PORT_CLOSED: &str = "KIT7101";
 
 /// Age of a machine from which its facts must be known.
 const FIRST_REPORT_WITHIN: Duration = Duration::from_mins(3);
@@ -63,7 +63,7 @@ fn reported_port(members: &[MemberReport]) -> Option<u16> {
 
 /// Returns the warning about ready nodes without facts, while others have some. A new machine has
 /// time for its first report.
-pub(crate) fn unheard_warning(report: &Report) -> Option<Finding> {
+pub fn unheard_warning(report: &Report) -> Option<Finding> {
     let names = report.names_of(|member| {
         let mut times = member
             .machines
@@ -89,7 +89,8 @@ pub(crate) fn unheard_warning(report: &Report) -> Option<Finding> {
 }
 
 impl PortCheck {
-    pub(crate) fn of(members: &[MemberReport]) -> Self {
+    /// Evaluates the probes in the facts of `members`.
+    pub fn of(members: &[MemberReport]) -> Self {
         let by_node = by_node(members);
         let mut paths: BTreeMap<SwarmPort, Vec<_>> = BTreeMap::new();
         let mut is_complete = true;

@@ -1,8 +1,8 @@
 use kit_model::{MachineFacts, Role, Timestamp, Usage, Wording};
+use kit_operator::findings::disk_full;
+use kit_operator::{NodeReport, PortCheck, ServicesReport};
 
 use super::*;
-use crate::status::facts::disk_full;
-use crate::{PortCheck, ServicesReport};
 
 /// The sending manager, with the record that all managers share.
 #[derive(Default)]
@@ -283,7 +283,7 @@ fn prober(id: &str, role: Role, state: MemberState, closed: &[&str]) -> MemberRe
         is_settled: true,
         ..kit_model::NetworkFacts::default()
     };
-    let node = crate::NodeReport {
+    let node = NodeReport {
         host_name: None,
         id: id.into(),
         role: kit_model::NodeRole::Worker,

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use kit_model::{Address, BackupSchedule, Level, RevisionId, Spec, StateStore as _, Versioned};
+use kit_model::{BackupSchedule, Level, RevisionId, Spec, StateStore as _, Versioned};
+use kit_operator::{BACKUP_FAILURE, TRANSFER_TIMEOUT, backup_file_name};
 use kit_planner::RESTORE_PAUSE;
 use kit_system::process::run_script_with_secrets;
 use kit_system::{ResultExt as _, atomic_file, codes, private_directory};
 use tokio::time::{Instant, sleep};
 
-use super::TRANSFER_TIMEOUT;
-use crate::{Operator, Result, ThisManager, backup_file_name};
+use crate::{Result, ThisManager};
 
 /// Interval at which the leader checks the schedule.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -18,13 +18,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Pause after a failure, unless the interval is shorter or a new revision is committed.
 const RETRY_AFTER: Duration = Duration::from_mins(5);
 
-/// File of the controller with the error of its last scheduled backup, if that failed.
-const FAILURE: &str = "backup-failure";
-
 impl ThisManager {
     /// Takes and uploads due backups while it is the Swarm leader.
     pub(crate) async fn back_up_while_leading(self) {
-        let failure = self.file(FAILURE);
+        let failure = self.file(BACKUP_FAILURE);
         // The revision whose backup has failed, and the time of the next attempt.
         let mut retry: Option<(RevisionId, Instant)> = None;
         loop {
@@ -106,12 +103,5 @@ impl ThisManager {
             format!("{name} was uploaded, but the Swarm cannot record that"),
         )?;
         Ok(name)
-    }
-}
-
-impl Operator {
-    /// Returns the error of the last scheduled backup on `leader`, if it failed.
-    pub(crate) async fn backup_failure(&self, leader: &Address) -> Option<String> {
-        String::from_utf8(self.read_file(leader, FAILURE).await.ok()??).ok()
     }
 }

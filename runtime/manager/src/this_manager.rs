@@ -9,6 +9,7 @@ use kit_graph::Graph;
 use kit_model::{
     Address, Leadership, Level, RevisionId, SEALED_FORMAT, Spec, StateStore as _, StoreError,
 };
+use kit_operator::Operator;
 use kit_swarm::ManagerEngine;
 use kit_system::AnyError;
 use kit_system::event_log::{EventRecord, EventSink, report};
@@ -16,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::{Operator, Result};
+use crate::Result;
 
 /// Interval at which a manager looks for a new revision: as often as a standby controller.
 const FOLLOW_EVERY: Duration = Duration::from_secs(2);
@@ -40,11 +41,11 @@ impl ThisManager {
     /// # Errors
     /// If it is not a manager.
     pub fn new(operator: &Operator, spec: Arc<Spec>, events: Arc<dyn EventSink>) -> Result<Self> {
-        let manager = operator.this_manager()?;
+        let (member, engine) = operator.local_manager()?;
         Ok(Self {
             operator: operator.clone(),
-            member: manager.member.clone(),
-            engine: Arc::clone(&manager.engine),
+            member,
+            engine,
             committed: watch::Sender::new(spec),
             events,
         })

@@ -19,7 +19,7 @@ use serde_json::json;
 
 use tokio::time::sleep;
 
-use super::alerts::{AlertChange, AlertTimers, Observation};
+use crate::alerts::{AlertChange, AlertTimers, Observation};
 use crate::{Result, ThisManager};
 
 /// Pause between two rounds. The leader lists the machines in each.
@@ -57,7 +57,7 @@ struct Notifier {
 
 impl ThisManager {
     /// Takes part in sending notifications.
-    pub(super) async fn notify(self, monitor: Arc<Monitor>) {
+    pub(crate) async fn notify(self, monitor: Arc<Monitor>) {
         let secrets = atomic_file::read_limited(&self.file(SECRETS), MAX_COPY_BYTES);
         let secrets = secrets
             .ok()

@@ -12,16 +12,13 @@ use kit_model::{
     Address, BootInstant, Condition, DISK_WARNING_PERCENT, DiskFacts, Finding, MAX_OPEN_ALERTS,
     Now, OperationKind, SentAlerts, SwarmService,
 };
+use kit_operator::findings::{
+    DISK_FULL, FLOATING_IP, NO_NODE, NOT_IN_DNS, NOT_SERVING, PORT_CLOSED, about_address,
+    unheard_warning,
+};
+use kit_operator::{ConditionReport, MemberReport, MemberState, MtuCheck, Report};
 use kit_planner::Next;
 use serde::Serialize;
-
-use crate::services::NO_NODE;
-use crate::status::conditions::about_address;
-use crate::status::facts::DISK_FULL;
-use crate::status::floating_ip::FLOATING_IP;
-use crate::status::mesh::{NOT_IN_DNS, NOT_SERVING};
-use crate::status::network::{PORT_CLOSED, unheard_warning};
-use crate::{ConditionReport, MemberReport, MemberState, MtuCheck, Report};
 
 // Kinds of alerts. A condition that requires action has its code as its kind.
 const NOT_READY: &str = "not-ready";
