@@ -138,7 +138,7 @@ impl Boot {
             return Ok(Exit::Success);
         }
         if self.service {
-            kit_agent::run_service(&paths, Arc::new(events), interrupt::received()).await?;
+            kit_agent::run_ensemble(&paths, Arc::new(events), interrupt::received()).await?;
             return Ok(Exit::Success);
         }
         if self.facts {

@@ -28,6 +28,7 @@ mod boot;
 #[cfg(test)]
 #[path = "../../join/tests/support/certificates.rs"]
 mod certificates;
+mod daemons;
 mod probe;
 mod services;
 mod traffic;
@@ -35,6 +36,9 @@ mod traffic;
 pub use boot::{
     BootPaths, HOST_RECORD, Installation, InstallationError, boot_machine, cluster_key,
     keep_host_name, last_boot_error, maintenance_report, manager_state, receive_backup,
-    report_facts, report_rebalance, run_service, take_backup,
+    take_backup,
 };
+pub use daemons::ensemble::run_ensemble;
+pub use daemons::facts::report_facts;
+pub use daemons::rebalance::report_rebalance;
 pub use services::{SERVICES_SOCKET, ServiceError, Supervision, engine_of_this_machine, supervise};

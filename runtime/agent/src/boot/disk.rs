@@ -18,7 +18,7 @@ use std::time::Duration;
 use content::Content;
 use find::AttachedDisk;
 use itertools::Itertools as _;
-use kit_model::{BootDisk, BootDocument, DataDisk, Usage};
+use kit_model::{BootDisk, BootDocument, DataDisk, DiskFacts, Usage};
 use kit_planner::{DiskName, DiskStep, disk as decide};
 use kit_system::mounts::is_mounted;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
@@ -281,7 +281,7 @@ impl<'a> Disk<'a> {
 
     fn low_space_warning(&self) -> Option<String> {
         const MIB: u64 = 1 << 20;
-        let Usage { total, free } = super::facts::disk(self.place)?.bytes;
+        let Usage { total, free } = usage(self.place)?.bytes;
         (free < total / 100 * LOW_SPACE_PERCENT).then(|| {
             let (serial, free, total) = (&self.disk.serial, free / MIB, total / MIB);
             format!("disk {serial} is nearly full: {free} MiB of {total} MiB free; Docker fails without space")
@@ -314,9 +314,26 @@ impl<'a> Disk<'a> {
     }
 }
 
+/// Returns the usage of the file system at `path`, as `df` counts it.
+pub(crate) fn usage(path: &Path) -> Option<DiskFacts> {
+    let stat = rustix::fs::statvfs(path).ok()?;
+    let used = stat.f_blocks.saturating_sub(stat.f_bfree);
+    Some(DiskFacts {
+        path: path.display().to_string(),
+        bytes: Usage {
+            total: (used + stat.f_bavail).saturating_mul(stat.f_frsize),
+            free: stat.f_bavail.saturating_mul(stat.f_frsize),
+        },
+        inodes: Usage {
+            total: stat.f_files,
+            free: stat.f_favail,
+        },
+    })
+}
+
 /// Returns the bytes by which the file system that is mounted at `place` could grow. None if it
 /// fills its disk, or if the disk cannot be read.
-pub(super) fn room_to_grow(place: &Path) -> Option<u64> {
+pub(crate) fn room_to_grow(place: &Path) -> Option<u64> {
     let number = fs::metadata(place).ok()?.dev();
     let is_its_disk = |entry: &fs::DirEntry| {
         let metadata = entry.metadata();

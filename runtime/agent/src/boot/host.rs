@@ -23,6 +23,7 @@ use super::state_volume::{RECORD, StateVolume};
 use super::{
     BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, maintenance, secrets, setup,
 };
+use crate::daemons::facts;
 use crate::services::{SYSTEMD, ServiceError, Services as _, Storage, Systemctl};
 
 /// File with the member of a host, in the directory of the boot document. Machines that Kit created
@@ -236,7 +237,7 @@ impl Installation<'_> {
 
     /// Stops the boot and the controller for all time. Docker keeps running.
     pub async fn stop_kit(&self) -> Result<(), InstallationError> {
-        for name in [BOOT, super::facts::SERVICE, CONTROLLER] {
+        for name in [BOOT, facts::SERVICE, CONTROLLER] {
             Systemctl::of_units(&self.paths.units).remove(name).await?;
         }
         self.paths.keepalived().leave_unless(None).await;

@@ -29,7 +29,7 @@ const MAX_NONCE_BYTES: usize = 1024;
 const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
 
 /// Join requests of this machine.
-pub(super) struct JoinAttempts {
+pub(crate) struct JoinAttempts {
     request: Request,
     pin: SwarmPin,
     managers: Vec<SocketAddr>,
@@ -42,7 +42,7 @@ pub(super) struct JoinAttempts {
 }
 
 /// Reason why no leader has accepted a request.
-pub(super) enum NoAnswer {
+pub(crate) enum NoAnswer {
     NotYet(String),
     /// It was refused permanently.
     Never(String),
@@ -58,7 +58,7 @@ struct StoredNonce {
 impl JoinAttempts {
     /// Returns the join requests of the machine with the boot document `document` at `path`. None
     /// if it has no join ticket.
-    pub(super) fn of(document: &BootDocument, path: &Path) -> Result<Option<Self>, OperatorError> {
+    pub(crate) fn of(document: &BootDocument, path: &Path) -> Result<Option<Self>, OperatorError> {
         let Some(entry) = document.join.as_deref().cloned() else {
             return Ok(None);
         };
@@ -82,19 +82,19 @@ impl JoinAttempts {
     }
 
     /// Like [`Self::of`], for a machine that must have a join ticket.
-    pub(super) fn required(document: &BootDocument, path: &Path) -> Result<Self, OperatorError> {
+    pub(crate) fn required(document: &BootDocument, path: &Path) -> Result<Self, OperatorError> {
         Self::of(document, path)?
             .ok_or("this machine has no join ticket")
             .with_code(codes::BAD_BOOT_DOCUMENT)
     }
 
     /// Asks the leader to let the machine join. Does nothing before the next attempt is due.
-    pub(super) async fn request_join(&mut self) -> Result<Answer, NoAnswer> {
+    pub(crate) async fn request_join(&mut self) -> Result<Answer, NoAnswer> {
         self.request_from_all(&self.request.clone()).await
     }
 
     /// Requests the secrets for the machine's `setup` in the same way.
-    pub(super) async fn request_secrets(&mut self) -> Result<Answer, NoAnswer> {
+    pub(crate) async fn request_secrets(&mut self) -> Result<Answer, NoAnswer> {
         self.request_from_all(&self.request.clone().for_secrets())
             .await
     }
@@ -112,7 +112,7 @@ impl JoinAttempts {
     }
 
     /// Reports a boot error to the leader. Returns true if a manager accepted the report.
-    pub(super) async fn send_report(&self, found: &BootReport) -> bool {
+    pub(crate) async fn send_report(&self, found: &BootReport) -> bool {
         // Managers may have changed since the machine was created. A removed one gets no secret,
         // and its answer is not used.
         let pin = SwarmPin {
@@ -127,13 +127,13 @@ impl JoinAttempts {
 
     /// Sends the next reports to the managers that these orders name. They may have changed since
     /// the machine was created.
-    pub(super) fn follow(&mut self, orders: &ServiceOrders) {
+    pub(crate) fn follow(&mut self, orders: &ServiceOrders) {
         self.managers = join_services(&orders.managers, &orders.pin, self.from);
         self.pin = orders.pin.clone();
     }
 
     /// Reports the state of the machine's stateful service to the leader, and returns its orders.
-    pub(super) async fn report_service(
+    pub(crate) async fn report_service(
         &self,
         report: &ServiceReport,
     ) -> Option<(ServiceOrders, BootInstant)> {
@@ -147,7 +147,7 @@ impl JoinAttempts {
     }
 
     /// Reports the result of the `health` script to the leader. `None` if no leader answers.
-    pub(super) async fn report_health(&self, failure: Option<String>) -> Option<Answer> {
+    pub(crate) async fn report_health(&self, failure: Option<String>) -> Option<Answer> {
         let report = BootReport::Health(self.request.generation, failure);
         Some(self.report(report, &self.pin).await?.0)
     }
@@ -244,4 +244,4 @@ fn nonce_at(path: &Path, generation: Generation) -> io::Result<Nonce> {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;

@@ -97,7 +97,7 @@ pub fn maintenance_report(paths: &BootPaths) -> MaintenanceReport {
 }
 
 /// True if the package manager has asked for a reboot.
-pub(super) fn requires_reboot() -> bool {
+pub(crate) fn requires_reboot() -> bool {
     REBOOT_FLAGS.iter().any(|flag| Path::new(flag).exists())
 }
 

@@ -1,29 +1,25 @@
 //! Boot of a machine: mounts and checks its volume, starts Docker, joins the Swarm, and starts the
 //! controller. Repeating it changes nothing.
 
-mod disk;
+pub(crate) mod disk;
 mod engine_config;
 mod engine_startup;
 mod engine_storage;
-mod facts;
 mod health;
 mod host;
 mod host_keys;
 mod host_name;
 mod ingress;
 mod install_docker;
-mod join;
+pub(crate) mod join;
 mod last_boot;
 mod log_rotation;
-mod maintenance;
-mod new_cluster;
-mod operator_keys;
-mod rebalance;
+pub(crate) mod maintenance;
+pub(crate) mod new_cluster;
 mod restore;
 mod secrets;
-mod service;
 mod setup;
-mod state_volume;
+pub(crate) mod state_volume;
 mod steps;
 
 use std::fs;
@@ -34,7 +30,6 @@ use std::time::Duration;
 
 use disk::Disk;
 use engine_config::EngineConfig;
-pub use facts::report_facts;
 pub use host::{HOST_RECORD, Installation, InstallationError};
 use host_keys::HostKeys;
 pub use host_name::keep_host_name;
@@ -52,15 +47,15 @@ use kit_system::{AnyError, OperatorError, PathError, ResultExt as _, codes, cons
 pub use last_boot::last_boot_error;
 pub use maintenance::maintenance_report;
 pub use new_cluster::manager_state;
-pub use rebalance::report_rebalance;
 pub use restore::{cluster_key, receive_backup, take_backup};
-pub use service::run_service;
 use state_volume::StateVolume;
-use steps::Steps;
+pub(crate) use steps::Steps;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::daemons::{ensemble, facts, rebalance};
 use crate::services;
 use crate::services::{Service, Services, Storage};
+use crate::traffic::floating_ip::Keepalived;
 
 /// Interval for polling.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -78,7 +73,7 @@ const PART_TIMEOUT: Duration = Duration::from_secs(3);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout for a new machine to join. The boot then fails, and is repeated.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(900);
+pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Interval for reporting to the managers that Docker fails to join the Swarm.
 const REPORT_EVERY: Duration = Duration::from_secs(30);
@@ -102,7 +97,7 @@ const BOOT: &str = "kit-boot";
 const USER_DATA: &str = "start";
 
 /// File next to the boot document in which the user data has written the image's default user.
-const DEFAULT_USER: &str = "user";
+pub(crate) const DEFAULT_USER: &str = "user";
 
 /// Kind of events about SSH host keys.
 const HOST_KEYS: &str = "boot-host-keys";
@@ -142,12 +137,19 @@ pub struct BootPaths {
 }
 
 impl BootPaths {
+    pub(crate) fn keepalived(&self) -> Keepalived {
+        Keepalived {
+            directory: self.run.clone(),
+            environment: setup::environment(),
+        }
+    }
+
     fn engine_config(&self) -> EngineConfig<'_> {
         EngineConfig(&self.engine_config)
     }
 
     /// Returns the path of a file in the directory of the boot document.
-    fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.document.with_file_name(name)
     }
 
@@ -274,7 +276,7 @@ async fn wait_for(path: &Path, time_limit: Duration) -> bool {
         .is_ok()
 }
 
-fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
+pub(crate) fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
     read_boot_document(&paths.document, codes::BAD_BOOT_DOCUMENT)
 }
 
@@ -331,7 +333,7 @@ impl Machine<'_> {
         );
         self.install_boot_service().await?;
         if self.document.data.is_some() {
-            return self.boot_service().await;
+            return self.boot_ensemble_member().await;
         }
         if self.is_host() {
             let accepted = Installation { paths: self.paths }.accept_other_node();
@@ -442,14 +444,14 @@ impl Machine<'_> {
 
     /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left
     /// alone.
-    async fn boot_service(&mut self) -> Result<(), OperatorError> {
+    async fn boot_ensemble_member(&mut self) -> Result<(), OperatorError> {
         self.prepare_volume().await?;
-        let variables = self.prepare_service().await?;
+        let variables = ensemble::prepare(&self.document, self.paths, &self.steps).await?;
         self.set_up(&variables).await?;
         let description = "Kit runs the stateful service of this machine";
         let service = self
             .paths
-            .service(service::SERVICE, description, &["--service"]);
+            .service(ensemble::SERVICE, description, &["--service"]);
         self.keep_running(service, codes::SETUP_FAILED).await
     }
 

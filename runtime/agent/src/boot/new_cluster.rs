@@ -15,7 +15,7 @@ use super::{BootPaths, Machine, own_address};
 
 /// File in Docker's directory that records that its node was in a Swarm. While the node's
 /// certificate is expired, Docker refuses `--force-new-cluster` as long as this file is there.
-pub(super) const DOCKER_STATE: &str = "swarm/docker-state.json";
+pub(crate) const DOCKER_STATE: &str = "swarm/docker-state.json";
 
 /// Reads the Swarm state on this machine's volume. None if there is none. Changes nothing.
 ///

@@ -13,7 +13,7 @@ use kit_system::mounts::is_mounted;
 use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 
 /// File on a volume with its member.
-pub(super) const RECORD: &str = "kit/volume.json";
+pub(crate) const RECORD: &str = "kit/volume.json";
 
 /// Maximum size of this file, in bytes. It has three names.
 const MAX_RECORD_BYTES: usize = 16 << 10;
@@ -21,19 +21,19 @@ const MAX_RECORD_BYTES: usize = 16 << 10;
 /// Names that an empty volume may have: that of a new file system, and Kit's own.
 const NOTHING: [&str; 2] = ["lost+found", "kit"];
 
-pub(super) struct StateVolume {
+pub(crate) struct StateVolume {
     state: PathBuf,
 }
 
 impl StateVolume {
-    pub(super) fn at(state: &Path) -> Self {
+    pub(crate) fn at(state: &Path) -> Self {
         Self {
             state: state.to_owned(),
         }
     }
 
     /// Returns the state of the directory.
-    pub(super) fn observe(&self) -> Result<Found, OperatorError> {
+    pub(crate) fn observe(&self) -> Result<Found, OperatorError> {
         let mounted = is_mounted(&self.state).with_code(codes::STATE_UNREADABLE)?;
         let other = self.other().at_path(&self.state)?;
         let record = match self.record() {
@@ -63,14 +63,14 @@ impl StateVolume {
     }
 
     /// True if the volume belongs to the machine with this boot document.
-    pub(super) fn belongs_to(&self, document: &BootDocument) -> bool {
+    pub(crate) fn belongs_to(&self, document: &BootDocument) -> bool {
         let is_own =
             |record: VolumeRecord| record.uid == document.uid && record.address == document.address;
         self.record().is_ok_and(|record| record.is_some_and(is_own))
     }
 
     /// Writes the volume's member. Returns false if it is up to date.
-    pub(super) fn write(&self, record: &VolumeRecord) -> Result<bool, OperatorError> {
+    pub(crate) fn write(&self, record: &VolumeRecord) -> Result<bool, OperatorError> {
         let path = self.state.join(RECORD);
 
         if self.record().at_path(&path)?.as_ref() == Some(record) {
@@ -85,7 +85,7 @@ impl StateVolume {
 
     /// Deletes the Swarm state of a removed node, and then writes `record`. All other data stays.
     /// May be interrupted and repeated.
-    pub(super) fn discard_swarm(&self, record: &VolumeRecord) -> Result<(), OperatorError> {
+    pub(crate) fn discard_swarm(&self, record: &VolumeRecord) -> Result<(), OperatorError> {
         let swarm = self.state.join("swarm");
         if_exists(fs::remove_dir_all(&swarm)).at_path(&swarm)?;
         self.write(record).map(drop)

@@ -7,7 +7,7 @@ use kit_system::OperatorError;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink, report};
 
-pub(super) struct Steps<'a> {
+pub(crate) struct Steps<'a> {
     address: Address,
     events: &'a dyn EventSink,
     has_changed: bool,
@@ -15,7 +15,7 @@ pub(super) struct Steps<'a> {
 }
 
 impl<'a> Steps<'a> {
-    pub(super) fn new(address: &Address, events: &'a dyn EventSink) -> Self {
+    pub(crate) fn new(address: &Address, events: &'a dyn EventSink) -> Self {
         Self {
             address: address.clone(),
             events,
@@ -25,30 +25,30 @@ impl<'a> Steps<'a> {
     }
 
     /// Reports a step that had nothing to change.
-    pub(super) fn is(&self, kind: &str, what: impl Into<String>) {
+    pub(crate) fn is(&self, kind: &str, what: impl Into<String>) {
         self.emit(report(Level::Info, kind, what), None);
     }
 
     /// Reports a step that changed something.
-    pub(super) fn did(&mut self, kind: &str, what: impl Into<String>) {
+    pub(crate) fn did(&mut self, kind: &str, what: impl Into<String>) {
         self.ensured(kind, what, true);
     }
 
     /// Reports a step that may have changed something.
-    pub(super) fn ensured(&mut self, kind: &str, what: impl Into<String>, has_changed: bool) {
+    pub(crate) fn ensured(&mut self, kind: &str, what: impl Into<String>, has_changed: bool) {
         self.has_changed |= has_changed;
         self.is(kind, what);
     }
 
     /// Reports a warning.
-    pub(super) fn warn(&self, kind: &str, what: impl Into<String>) {
+    pub(crate) fn warn(&self, kind: &str, what: impl Into<String>) {
         let what = what.into();
         self.first_warning.get_or_init(|| what.clone());
         self.emit(report(Level::Warn, kind, what), None);
     }
 
     /// Reports the end of the boot. It repeats the first warning, which the other steps would hide.
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
         let what = if self.has_changed {
             "booted"
         } else {
@@ -60,7 +60,7 @@ impl<'a> Steps<'a> {
         }
     }
 
-    pub(super) fn failed(&self, error: &OperatorError) {
+    pub(crate) fn failed(&self, error: &OperatorError) {
         // With the help text, because the log of this machine may be the only source.
         let mut what = error.in_one_line();
         if let Some(help) = &error.help {

@@ -49,13 +49,13 @@ impl JoinHandler for FixedAnswer {
 }
 
 /// Returns a loopback address that no other test process uses.
-pub(in crate::boot) fn ip(last: u8) -> IpAddr {
+pub(crate) fn ip(last: u8) -> IpAddr {
     let [_, _, high, low] = std::process::id().to_be_bytes();
     [127, high | 0x80, low, last].into()
 }
 
 /// Listens on the address, as soon as a previous listener has released it.
-pub(in crate::boot) async fn listen(ip: IpAddr) -> TcpListener {
+pub(crate) async fn listen(ip: IpAddr) -> TcpListener {
     let begun = Instant::now();
     loop {
         match TcpListener::bind((ip, PORT)).await {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_join::{NodeAnswer, NodeRequest, PORT, ask_managers};
-use kit_model::{BootDocument, DiskFacts, MachineFacts, MeshFacts, ProbeTargets, Usage};
+use kit_model::{BootDocument, DiskFacts, MachineFacts, MeshFacts, ProbeTargets};
 use kit_swarm::{Engine, data_path_on_disk, output_within};
 use kit_system::event_log::EventSink;
 use kit_system::{OperatorError, atomic_file, mounts, own_address, own_program};
@@ -19,17 +19,17 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::disk::room_to_grow;
-use super::maintenance::requires_reboot;
-use super::new_cluster::DOCKER_STATE;
 use super::operator_keys::OperatorKeys;
-use super::{BootPaths, Steps, document_of, setup};
+use crate::boot::disk::{room_to_grow, usage};
+use crate::boot::maintenance::requires_reboot;
+use crate::boot::new_cluster::DOCKER_STATE;
+use crate::boot::{BootPaths, Steps, document_of};
 use crate::probe::Prober;
 use crate::traffic::floating_ip::{self, Keepalived};
 use crate::traffic::{Sender, Traffic, mesh};
 
 /// Name of the service with `kitc boot --facts`.
-pub(super) const SERVICE: &str = "kit-facts";
+pub(crate) const SERVICE: &str = "kit-facts";
 
 /// Interval of reports.
 const REPORT_EVERY: Duration = Duration::from_secs(20);
@@ -56,15 +56,6 @@ const CONTAINERD_DATA: &str = "/var/lib/containerd";
 
 /// Timeout of `docker info`.
 const INFO_TIMEOUT: Duration = Duration::from_secs(3);
-
-impl BootPaths {
-    pub(super) fn keepalived(&self) -> Keepalived {
-        Keepalived {
-            directory: self.run.clone(),
-            environment: setup::environment(),
-        }
-    }
-}
 
 /// Reports the facts of this machine to all managers and its traffic to the leader, until its `kitc`
 /// is replaced.
@@ -340,24 +331,8 @@ fn disks(directories: &[PathBuf]) -> Vec<DiskFacts> {
         .filter_map(|path| Some((fs::metadata(path).ok()?.dev(), path)));
     existing
         .unique_by(|(device, _)| *device)
-        .filter_map(|(_, path)| disk(path))
+        .filter_map(|(_, path)| usage(path))
         .collect()
-}
-
-pub(super) fn disk(path: &Path) -> Option<DiskFacts> {
-    let stat = rustix::fs::statvfs(path).ok()?;
-    let used = stat.f_blocks.saturating_sub(stat.f_bfree);
-    Some(DiskFacts {
-        path: path.display().to_string(),
-        bytes: Usage {
-            total: (used + stat.f_bavail).saturating_mul(stat.f_frsize),
-            free: stat.f_bavail.saturating_mul(stat.f_frsize),
-        },
-        inodes: Usage {
-            total: stat.f_files,
-            free: stat.f_favail,
-        },
-    })
 }
 
 /// True if `needs-restarting` of dnf or yum asks for a reboot. It also exits with 1 after an error,

@@ -10,11 +10,11 @@ use kit_system::OperatorError;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::join::JoinAttempts;
-use super::{BootPaths, document_of};
+use crate::boot::join::JoinAttempts;
+use crate::boot::{BootPaths, document_of};
 
 /// Name of the service with `kitc boot --rebalance`.
-pub(super) const SERVICE: &str = "kit-rebalance";
+pub(crate) const SERVICE: &str = "kit-rebalance";
 
 /// Interval of checks. Source: "EC2 instance rebalance recommendations" in the EC2 User Guide.
 const CHECK_EVERY: Duration = Duration::from_secs(5);

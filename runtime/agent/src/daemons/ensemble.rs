@@ -26,13 +26,13 @@ use thiserror::Error;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::join::JoinAttempts;
-use super::state_volume::StateVolume;
-use super::{BootPaths, JOIN_TIMEOUT, Machine, document_of};
+use crate::boot::join::JoinAttempts;
+use crate::boot::state_volume::StateVolume;
+use crate::boot::{BootPaths, JOIN_TIMEOUT, Steps, document_of};
 use crate::services::{RestartUntil, ServiceEvents, SupervisedService};
 
 /// Name of the service with `kitc boot --service`.
-pub(super) const SERVICE: &str = "kit-service";
+pub(crate) const SERVICE: &str = "kit-service";
 
 /// Environment of all scripts, in the directory of the boot document.
 const ENVIRONMENT: &str = "service.env";
@@ -248,86 +248,79 @@ fn command_line(environment: &Path, shell: &str, script: &Path) -> Vec<String> {
     .into()
 }
 
-impl Machine<'_> {
-    fn member(&self) -> Member<'_> {
-        Member {
-            document: &self.document,
-            paths: self.paths,
-            data: self.paths.state.clone(),
+/// Gets the first orders from the leader, and saves them for the scripts. Returns the variables
+/// of these.
+pub(crate) async fn prepare(
+    document: &BootDocument,
+    paths: &BootPaths,
+    steps: &Steps<'_>,
+) -> Result<Vec<(&'static str, String)>, OperatorError> {
+    let what = "cannot prepare the service";
+    let member = Member {
+        document,
+        paths,
+        data: paths.state.clone(),
+    };
+    let former = member.progress().context(codes::SETUP_FAILED, what)?;
+    let generation = document.generation;
+    let join_attempts = JoinAttempts::required(document, &paths.document)?;
+    let report = ServiceReport {
+        generation,
+        failure: Some("the machine is booting".to_owned()),
+        removed: None,
+    };
+    let begun = Instant::now();
+    steps.is(
+        "boot-service",
+        "waiting for the members of the service from a manager",
+    );
+    let time_limit = if former.is_some() {
+        LAST_ORDERS_AFTER
+    } else {
+        JOIN_TIMEOUT
+    };
+    let orders = loop {
+        if let Some((orders, _)) = join_attempts.report_service(&report).await {
+            break Some(orders);
         }
-    }
-
-    /// Gets the first orders from the leader, and saves them for the scripts. Returns the variables
-    /// of these.
-    pub(super) async fn prepare_service(
-        &mut self,
-    ) -> Result<Vec<(&'static str, String)>, OperatorError> {
-        let what = "cannot prepare the service";
-        let former = self
-            .member()
-            .progress()
-            .context(codes::SETUP_FAILED, what)?;
-        let generation = self.document.generation;
-        let join_attempts = JoinAttempts::required(&self.document, &self.paths.document)?;
-        let report = ServiceReport {
+        if begun.elapsed() > time_limit {
+            break None;
+        }
+        sleep(STARTING_REPORT_EVERY).await;
+    };
+    let progress = match (former, orders) {
+        (Some(former), Some(orders)) => Progress {
             generation,
-            failure: Some("the machine is booting".to_owned()),
-            removed: None,
-        };
-        let begun = Instant::now();
-        self.steps.is(
-            "boot-service",
-            "waiting for the members of the service from a manager",
-        );
-        let time_limit = if former.is_some() {
-            LAST_ORDERS_AFTER
-        } else {
-            JOIN_TIMEOUT
-        };
-        let orders = loop {
-            if let Some((orders, _)) = join_attempts.report_service(&report).await {
-                break Some(orders);
-            }
-            if begun.elapsed() > time_limit {
-                break None;
-            }
-            sleep(STARTING_REPORT_EVERY).await;
-        };
-        let progress = match (former, orders) {
-            (Some(former), Some(orders)) => Progress {
-                generation,
-                orders,
-                ..former
-            },
-            (Some(former), None) => former,
-            (None, Some(orders)) => Progress {
-                generation,
-                orders,
-                may_run: false,
-                joins: false,
-                promoted: false,
-                healthy_on: None,
-            },
-            (None, None) => {
-                let why = format!(
-                    "no manager sent its orders within {} s",
-                    time_limit.as_secs()
-                );
-                return Err(OperatorError::new(codes::SETUP_FAILED, why)
-                    .with_help("run `kitc status` on a manager to see the state of this machine"));
-            }
-        };
-        let member = self.member();
-        member.save(&progress).context(codes::SETUP_FAILED, what)?;
-        Ok(member.variables(&progress).into())
-    }
+            orders,
+            ..former
+        },
+        (Some(former), None) => former,
+        (None, Some(orders)) => Progress {
+            generation,
+            orders,
+            may_run: false,
+            joins: false,
+            promoted: false,
+            healthy_on: None,
+        },
+        (None, None) => {
+            let why = format!(
+                "no manager sent its orders within {} s",
+                time_limit.as_secs()
+            );
+            return Err(OperatorError::new(codes::SETUP_FAILED, why)
+                .with_help("run `kitc status` on a manager to see the state of this machine"));
+        }
+    };
+    member.save(&progress).context(codes::SETUP_FAILED, what)?;
+    Ok(member.variables(&progress).into())
 }
 
 /// Runs the stateful service of this machine, and reports its health, until it is `interrupted`.
 ///
 /// # Errors
 /// If this machine has no such service, or its volume cannot be read.
-pub async fn run_service(
+pub async fn run_ensemble(
     paths: &BootPaths,
     events: Arc<dyn EventSink>,
     interrupted: impl Future<Output = ()>,
@@ -702,7 +695,7 @@ mod tests {
             *leader.last.lock() = None;
             timeout(
                 Duration::from_secs(30),
-                run_service(&paths, Arc::new(NoEvents), is_done()),
+                run_ensemble(&paths, Arc::new(NoEvents), is_done()),
             )
             .await
             .unwrap()

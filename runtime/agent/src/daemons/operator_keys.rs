@@ -6,8 +6,8 @@ use kit_model::{ContentHash, Monitoring};
 use kit_system::atomic_file;
 use parking_lot::Mutex;
 
-use super::{BootPaths, DEFAULT_USER, HOST_RECORD};
 use crate::authorized_keys::{AuthorizedKeys, KeysError, OPERATORS};
+use crate::boot::{BootPaths, DEFAULT_USER, HOST_RECORD};
 
 /// The keys that this process has written last.
 #[derive(Default)]
