@@ -1,32 +1,26 @@
 //! Reports of a node's facts to all managers, the probes that they order, the removal of unused
 //! images, and the start of containers that a drain has left without their network.
 
-use std::collections::BTreeMap;
-use std::fs;
+mod collector;
+
 use std::net::IpAddr;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
 use kit_join::{NodeAnswer, NodeRequest, PORT, ask_managers};
-use kit_model::{BootDocument, DiskFacts, MachineFacts, MeshFacts, ProbeTargets};
-use kit_swarm::{Engine, data_path_on_disk, output_within};
+use kit_model::{BootDocument, DiskFacts, MachineFacts, ProbeTargets};
+use kit_swarm::Engine;
 use kit_system::event_log::EventSink;
-use kit_system::{OperatorError, atomic_file, mounts, own_address, own_program};
+use kit_system::{OperatorError, atomic_file, own_program};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use self::collector::Collector;
 use super::operator_keys::OperatorKeys;
-use crate::boot::disk::{room_to_grow, usage};
-use crate::boot::maintenance::requires_reboot;
-use crate::boot::new_cluster::DOCKER_STATE;
 use crate::boot::{BootPaths, Steps, document_of};
-use crate::probe::Prober;
 use crate::traffic::floating_ip::{self, Keepalived};
-use crate::traffic::{Sender, Traffic, mesh};
+use crate::traffic::{Sender, Traffic};
 
 /// Name of the service with `kitc boot --facts`.
 pub(crate) const SERVICE: &str = "kit-facts";
@@ -46,16 +40,6 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Minimum time between two removals of images. A disk may stay full for other reasons.
 const PRUNE_EVERY: Duration = Duration::from_mins(10);
-
-/// Interval and timeout of `needs-restarting`, which loads the database of packages.
-const PACKAGES_EVERY: Duration = Duration::from_mins(30);
-const PACKAGES_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Directory of containerd. New installations of Docker 29 have their images there.
-const CONTAINERD_DATA: &str = "/var/lib/containerd";
-
-/// Timeout of `docker info`.
-const INFO_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reports the facts of this machine to all managers and its traffic to the leader, until its `kitc`
 /// is replaced.
@@ -140,108 +124,26 @@ async fn send_facts(
     mut floating_ip: watch::Receiver<Option<floating_ip::State>>,
 ) {
     let engine = Engine::at(&paths.socket);
-    let mut managers = document.manager_ips.clone();
-    let mut directories = vec![paths.state.clone()];
-    let state_mount = document.disk.as_ref().map(|_| paths.state.as_path());
-    let data_mount = document.data_disk.as_ref().map(|it| Path::new(&it.mount));
-    let volume_mounts = Vec::from_iter(state_mount.into_iter().chain(data_mount));
-    let (mut packages_checked, mut pruned) = (None, None);
-    let (mut needs_restart, mut was_heard) = (false, true);
-    let (mut prober, refusal) = Prober::start();
-    if let Some(why) = refusal {
-        let what = format!("UDP ports are not probed, because a raw socket is refused: {why}");
-        steps.warn("facts", what);
-    }
-    let (mut contents, mut starts) = (None, JoinSet::<Vec<String>>::new());
-    let mut unregistered = BTreeMap::new();
+    let mut collector = Collector::start(paths, document, &engine, &steps);
+    let (mut pruned, mut was_heard) = (None, true);
     let begun = Instant::now();
     while !own_program::is_replaced() {
-        // The last answers stay while Docker is down, which a full disk may cause.
-        if let Ok(storage) = engine.storage(INFO_TIMEOUT).await {
-            directories = vec![storage.root];
-            directories.extend(storage.has_containerd_store.then(|| CONTAINERD_DATA.into()));
-        }
         if let Ok(known) = engine.known_managers().await
             && !known.is_empty()
         {
-            known_managers.send_replace(known.clone());
-            managers = known;
+            known_managers.send_replace(known);
         }
-        if is_due(&mut packages_checked, PACKAGES_EVERY) {
-            needs_restart = rpm_needs_restart().await;
-        }
-        if document.manager
-            && !prober.knows_data_path_port()
-            && let Ok(settings) = engine.settings().await
-        {
-            prober.set_data_path_port(settings.port());
-        }
-        for name in starts
-            .try_join_next()
-            .and_then(Result::ok)
-            .unwrap_or_default()
-        {
-            steps.did(
-                "start-container",
-                format!("started container {name}: its overlay network is available again"),
-            );
-        }
-        // A container that is being started does not answer.
-        if starts.is_empty()
-            && let Ok(listed) = engine.contents(mounts::shared_paths()).await
-        {
-            if listed
-                .containers
-                .iter()
-                .any(|container| container.has_failed)
-            {
-                let engine = engine.clone();
-                starts.spawn(async move {
-                    engine.start_detached_containers().await.unwrap_or_default()
-                });
-            }
-            contents = Some(listed.sanitized());
-        }
-        let mut mesh = MeshFacts {
-            lacks_ipvs: mesh::lacks_ipvs().await,
-            unrouted: mesh::unrouted_ports().await,
-            ..MeshFacts::default()
-        };
-        if let Ok(discovery) = engine.discovery().await {
-            prober.uses_esp = discovery.is_encrypted;
-            // A task is entered a moment after its start, so it must be missing twice.
-            let before = std::mem::replace(&mut unregistered, discovery.unregistered);
-            let missing = before
-                .into_iter()
-                .filter(|(task, _)| unregistered.contains_key(task));
-            mesh.unregistered = missing.map(|(_, service)| service).collect();
-        }
-        let data_path_ip = data_path_on_disk(&paths.state.join(DOCKER_STATE));
-        let mut facts = MachineFacts {
-            disks: disks(&directories),
-            authorized_keys: keys.hash(),
-            kernel: rustix::system::uname().release().to_string_lossy().into(),
-            docker: engine.version().await.ok().flatten(),
-            kitc: env!("CARGO_PKG_VERSION").to_owned(),
-            mtu: data_path_ip
-                .iter()
-                .chain(&managers)
-                .find_map(|ip| own_address::mtu_toward(*ip)),
-            reboot_required: needs_restart || requires_reboot(),
-            unused_volume_bytes: volume_mounts.iter().copied().filter_map(room_to_grow).sum(),
-            network: Some(prober.facts(data_path_ip)),
-            mesh: mesh.sanitized(),
-            floating_ip: floating_ip
-                .borrow_and_update()
-                .map(floating_ip::State::facts),
-            contents: contents.clone(),
-        };
+        let managers = known_managers.borrow().clone();
+        let mut facts = collector.facts(&managers, &mut steps).await;
+        facts.authorized_keys = keys.hash();
+        facts.floating_ip = floating_ip
+            .borrow_and_update()
+            .map(floating_ip::State::facts);
         let used = facts.disks.iter().map(DiskFacts::percent).max();
         let (group, sent_at) = (document.address.group(), Instant::now());
         let Answers { limits, probes } = send(paths, &managers, group, &facts).await;
-        prober.round(&probes, sent_at).await;
         // A new finding does not wait for the next report.
-        let network = Some(prober.facts(data_path_ip));
+        let network = Some(collector.probe(&probes, sent_at).await);
         if std::mem::replace(&mut facts.network, network) != facts.network {
             send(paths, &managers, group, &facts).await;
         }
@@ -324,25 +226,6 @@ async fn send(
     answers
 }
 
-/// Returns the usage of the file systems of these directories, each once.
-fn disks(directories: &[PathBuf]) -> Vec<DiskFacts> {
-    let existing = directories
-        .iter()
-        .filter_map(|path| Some((fs::metadata(path).ok()?.dev(), path)));
-    existing
-        .unique_by(|(device, _)| *device)
-        .filter_map(|(_, path)| usage(path))
-        .collect()
-}
-
-/// True if `needs-restarting` of dnf or yum asks for a reboot. It also exits with 1 after an error,
-/// so its text decides.
-async fn rpm_needs_restart() -> bool {
-    let command = ["env", "LC_ALL=C", "needs-restarting", "-r"];
-    let output = output_within(PACKAGES_TIMEOUT, &command).await;
-    output.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("Reboot is required"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -354,25 +237,5 @@ mod tests {
         assert!(!must_prune(Some(99), &[Some(70), None]));
         assert!(!must_prune(Some(99), &[]));
         assert!(!must_prune(None, &[Some(0)]));
-    }
-
-    #[test]
-    fn file_system_is_reported_once_with_the_size_that_df_shows() {
-        let directory = tempfile::tempdir().unwrap();
-        let (docker, containerd) = (directory.path(), directory.path().join("containerd"));
-        fs::create_dir(&containerd).unwrap();
-        let found = disks(&[docker.join("missing"), docker.to_owned(), containerd]);
-        assert_eq!(found.len(), 1);
-        assert_eq!(Path::new(&found[0].path), docker);
-
-        let mut df = std::process::Command::new("df");
-        let output = df.arg("-P").arg(docker).output().unwrap().stdout;
-        let output = String::from_utf8(output).unwrap();
-        let mut words = output.split_whitespace();
-        let percent: u32 = words
-            .find_map(|word| word.strip_suffix('%')?.parse().ok())
-            .unwrap();
-        // Other tests write at the same time.
-        assert!(found[0].bytes.percent().abs_diff(percent) <= 1, "{output}");
     }
 }
