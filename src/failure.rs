@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use kit_agent::BootError;
 use kit_lang::Code;
 use kit_system::OperatorError;
 
@@ -76,5 +77,11 @@ impl From<std::io::Error> for Failure {
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Self {
         Self::Coded(error, Exit::Problem)
+    }
+}
+
+impl From<BootError> for Failure {
+    fn from(error: BootError) -> Self {
+        OperatorError::from(error).into()
     }
 }

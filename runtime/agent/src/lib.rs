@@ -29,6 +29,7 @@ mod boot;
 #[path = "../../join/tests/support/certificates.rs"]
 mod certificates;
 mod daemons;
+mod error;
 mod probe;
 mod services;
 mod traffic;
@@ -41,4 +42,5 @@ pub use boot::{
 pub use daemons::ensemble::run_ensemble;
 pub use daemons::facts::report_facts;
 pub use daemons::rebalance::report_rebalance;
+pub use error::BootError;
 pub use services::{SERVICES_SOCKET, ServiceError, Supervision, engine_of_this_machine, supervise};

@@ -41,7 +41,13 @@ impl ThisMachine {
     /// # Errors
     /// If Kit did not create this machine, or the document cannot be read.
     pub fn read_boot_document(&self) -> Result<BootDocument, OperatorError> {
-        machine::read_boot_document(&self.document, codes::NOT_A_MANAGER)
+        machine::read_boot_document(&self.document).map_err(|error| {
+            let code = match error {
+                machine::BootDocumentError::Missing(_) => codes::NOT_A_MANAGER,
+                machine::BootDocumentError::Unreadable(..) => codes::BAD_BOOT_DOCUMENT,
+            };
+            OperatorError::from_source(code, error)
+        })
     }
 
     /// Returns the first revision from the boot files, if it is `revision`.

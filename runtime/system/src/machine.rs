@@ -1,13 +1,13 @@
 //! Files that Kit keeps on the machines of a cluster.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kit_graph::Graph;
 use kit_model::{Address, BootDocument, RevisionId};
 
+use crate::atomic_file;
 use crate::stack::{StackValues, UNKNOWN_UID};
-use crate::{OperatorError, ResultExt as _, atomic_file, codes};
 
 /// Path of a machine's boot document.
 pub const BOOT_DOCUMENT: &str = "/var/lib/kit/boot.json";
@@ -60,18 +60,23 @@ const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 /// it.
 pub const REVISION: &str = "revision.json";
 
+/// Reason why this machine has no usable boot document at a path.
+#[derive(Debug, thiserror::Error)]
+pub enum BootDocumentError {
+    #[error("this machine was not created by Kit: {} does not exist", .0.display())]
+    Missing(PathBuf),
+    #[error("{}: {}", .0.display(), .1)]
+    Unreadable(PathBuf, #[source] io::Error),
+}
+
 /// Reads the boot document of this machine, at `document`.
 ///
 /// # Errors
-/// With `code` if Kit did not create this machine. KIT8040 if the document cannot be read.
-pub fn read_boot_document(
-    document: &Path,
-    code: &'static str,
-) -> Result<BootDocument, OperatorError> {
-    let path = document.display();
-    let found = boot_document_at(document).context(codes::BAD_BOOT_DOCUMENT, &path)?;
-    let why = format!("this machine was not created by Kit: {path} does not exist");
-    found.ok_or_else(|| OperatorError::new(code, why))
+/// If Kit did not create this machine, or the document cannot be read.
+pub fn read_boot_document(document: &Path) -> Result<BootDocument, BootDocumentError> {
+    boot_document_at(document)
+        .map_err(|error| BootDocumentError::Unreadable(document.to_owned(), error))?
+        .ok_or_else(|| BootDocumentError::Missing(document.to_owned()))
 }
 
 /// Returns the first revision from the boot files, if it is `revision`. `document` is the path of

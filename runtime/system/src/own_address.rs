@@ -5,27 +5,28 @@ use std::net::{IpAddr, Ipv4Addr};
 use if_addrs::{IfAddr, Interface};
 use itertools::Itertools as _;
 use kit_model::BootDocument;
+use thiserror::Error;
 
-use crate::{OperatorError, ResultExt as _, codes};
+/// Reason why the IP address of this manager is unknown.
+#[derive(Debug, Error)]
+pub enum OwnAddressError {
+    #[error("cannot list the IP addresses of this machine: {0}")]
+    Interfaces(#[from] std::io::Error),
+    #[error("this machine has none of the managers' IP addresses ({})", .0.iter().join(", "))]
+    NoneOf(Vec<IpAddr>),
+}
 
 /// Returns the managers' IP address that an interface of this machine has. That an address can be
 /// bound proves nothing: with `ip_nonlocal_bind=1`, which keepalived needs, every address can.
-pub fn of_manager(document: &BootDocument) -> Result<IpAddr, OperatorError> {
-    let interfaces = if_addrs::get_if_addrs().context(
-        codes::NOT_IN_SWARM,
-        "cannot list the IP addresses of this machine",
-    )?;
+pub fn of_manager(document: &BootDocument) -> Result<IpAddr, OwnAddressError> {
+    let interfaces = if_addrs::get_if_addrs()?;
     let is_here = |ip: &&IpAddr| interfaces.iter().any(|interface| interface.ip() == **ip);
     document
         .manager_ips
         .iter()
         .find(is_here)
         .copied()
-        .ok_or_else(|| {
-            let pinned = document.manager_ips.iter().join(", ");
-            let why = format!("this machine has none of the managers' IP addresses ({pinned})");
-            OperatorError::new(codes::NOT_IN_SWARM, why)
-        })
+        .ok_or_else(|| OwnAddressError::NoneOf(document.manager_ips.clone()))
 }
 
 /// Returns the address that this machine uses to reach `peer`. Sends nothing.

@@ -20,8 +20,8 @@ use find::AttachedDisk;
 use itertools::Itertools as _;
 use kit_model::{BootDisk, BootDocument, DataDisk, DiskFacts, Usage};
 use kit_planner::{DiskName, DiskStep, disk as decide};
+use kit_system::atomic_file;
 use kit_system::mounts::is_mounted;
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use rustix::fs::{Dev, major, minor};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -29,6 +29,7 @@ use tools::Check;
 pub(super) use tools::wait_for_mkfs;
 
 use super::steps::Steps;
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// Timeout for the disk to appear. A cloud attaches it once the machine runs, which may take
 /// minutes.
@@ -101,7 +102,7 @@ impl<'a> Disk<'a> {
     }
 
     /// Mounts the disk, or checks the one that is mounted. Its file system grows with the volume.
-    pub(super) async fn mount(&self, steps: &mut Steps<'_>) -> Result<(), OperatorError> {
+    pub(super) async fn mount(&self, steps: &mut Steps<'_>) -> Result<(), BootError> {
         let mut unresponsive = BTreeSet::new();
         let at = self.wait_for_disk(&mut unresponsive).await?;
         self.warn_of_other_disks(&at, &mut unresponsive, steps)
@@ -109,7 +110,7 @@ impl<'a> Disk<'a> {
         let device = at.device.display().to_string();
         let label = format!("disk {} ({device})", self.disk.serial);
         let mut is_new = false;
-        if is_mounted(self.place).context(codes::NO_VOLUME, &label)? {
+        if is_mounted(self.place).context(ErrorKind::NoVolume, &label)? {
             self.check_mounted(&at)?;
             steps.is(KIND, format!("{label} is mounted"));
         } else {
@@ -117,23 +118,23 @@ impl<'a> Disk<'a> {
             if is_new {
                 tools::make(&device, &self.name.label, &self.name.uuid)
                     .await
-                    .context(codes::NO_VOLUME, &label)?;
+                    .context(ErrorKind::NoVolume, &label)?;
                 steps.did(KIND, format!("formatted the new {label}"));
             }
             if let Check::Damaged(why) = tools::check(&device)
                 .await
-                .context(codes::NO_VOLUME, &label)?
+                .context(ErrorKind::NoVolume, &label)?
             {
                 let why =
                     format!("{label}: its file system is damaged, and was not changed: {why}");
-                return Err(OperatorError::new(codes::NO_VOLUME, why).with_help(format!(
+                return Err(BootError::new(ErrorKind::NoVolume, why).with_help(format!(
                     "make a snapshot first; then repair it with `e2fsck -f {device}`, and run `kitc boot`"
                 )));
             }
-            fs::create_dir_all(self.place).context(codes::NO_VOLUME, &label)?;
+            fs::create_dir_all(self.place).context(ErrorKind::NoVolume, &label)?;
             tools::mount(&device, &self.place.display().to_string())
                 .await
-                .context(codes::NO_VOLUME, &label)?;
+                .context(ErrorKind::NoVolume, &label)?;
             self.record_mount()?;
             steps.did(KIND, format!("mounted {label}"));
         }
@@ -158,14 +159,14 @@ impl<'a> Disk<'a> {
 
     /// Returns true for a new and blank disk, and false for one with the member's file system.
     /// Refuses any other.
-    async fn needs_format(&self, at: &AttachedDisk, label: &str) -> Result<bool, OperatorError> {
-        let failed = |why: &str| OperatorError::new(codes::NO_VOLUME, format!("{label}: {why}"));
+    async fn needs_format(&self, at: &AttachedDisk, label: &str) -> Result<bool, BootError> {
+        let failed = |why: &str| BootError::new(ErrorKind::NoVolume, format!("{label}: {why}"));
         if is_read_only(at) {
             let why = "it is read-only; the provider attached it that way, or it failed: check the kernel's log";
             return Err(failed(why));
         }
         let content = content::observe(&at.device).await;
-        let content = content.context(codes::NO_VOLUME, label)?;
+        let content = content.context(ErrorKind::NoVolume, label)?;
         let was_mounted = self.was_mounted()?;
         let is_blank = match decide(
             self.disk,
@@ -221,7 +222,7 @@ impl<'a> Disk<'a> {
     async fn wait_for_disk(
         &self,
         unresponsive: &mut BTreeSet<u64>,
-    ) -> Result<AttachedDisk, OperatorError> {
+    ) -> Result<AttachedDisk, BootError> {
         let (serial, begun) = (&self.disk.serial, Instant::now());
         loop {
             let disks = find::disks(self.root, self.disk);
@@ -234,7 +235,7 @@ impl<'a> Disk<'a> {
                     let why = format!(
                         "disk {serial} is not attached after {seconds} s; Docker is not started"
                     );
-                    return Err(OperatorError::new(codes::NO_VOLUME, why).with_help(format!(
+                    return Err(BootError::new(ErrorKind::NoVolume, why).with_help(format!(
                         "check that the provider attached {serial} to this machine; its disks: [{}]",
                         disks.iter().map(AttachedDisk::display_name).join(", ")
                     )));
@@ -243,7 +244,7 @@ impl<'a> Disk<'a> {
                     let found = found.into_iter().map(AttachedDisk::display_name).join(", ");
                     let why =
                         format!("several disks match {serial} by {by}: {found}; none is used");
-                    return Err(OperatorError::new(codes::WRONG_VOLUME, why)
+                    return Err(BootError::new(ErrorKind::WrongVolume, why)
                         .with_help("nothing was changed; detach the copies"));
                 }
             }
@@ -251,9 +252,9 @@ impl<'a> Disk<'a> {
     }
 
     /// Checks that the mounted disk is this one.
-    fn check_mounted(&self, at: &AttachedDisk) -> Result<(), OperatorError> {
+    fn check_mounted(&self, at: &AttachedDisk) -> Result<(), BootError> {
         let (place, device) = (self.place.display(), at.device.display());
-        let mounted = fs::metadata(self.place).context(codes::NO_VOLUME, &place)?;
+        let mounted = fs::metadata(self.place).context(ErrorKind::NoVolume, &place)?;
         if mounted.dev() == at.number {
             return Ok(());
         }
@@ -261,11 +262,11 @@ impl<'a> Disk<'a> {
         let number = major_and_minor(mounted.dev());
         let why =
             format!("the file system at {place} (device {number}) is not disk {serial} ({device})");
-        Err(OperatorError::new(codes::WRONG_VOLUME, why)
+        Err(BootError::new(ErrorKind::WrongVolume, why)
             .with_help(format!("check /etc/fstab, unmount {place}, and run `kitc boot`, which mounts the disk itself")))
     }
 
-    fn refused(&self, at: &AttachedDisk, why: &str, content: &Content) -> OperatorError {
+    fn refused(&self, at: &AttachedDisk, why: &str, content: &Content) -> BootError {
         let device = at.device.display();
         let error = format!("cannot use disk {} ({device}): {why}", self.disk.serial);
         let help = match &content.copy {
@@ -276,7 +277,7 @@ impl<'a> Disk<'a> {
             ),
             _ => "nothing was changed; check to which machine the disk belongs".to_owned(),
         };
-        OperatorError::new(codes::WRONG_VOLUME, error).with_help(help)
+        BootError::new(ErrorKind::WrongVolume, error).with_help(help)
     }
 
     fn low_space_warning(&self) -> Option<String> {
@@ -289,7 +290,7 @@ impl<'a> Disk<'a> {
     }
 
     /// True if this machine mounted this disk in an earlier boot.
-    fn was_mounted(&self) -> Result<bool, OperatorError> {
+    fn was_mounted(&self) -> Result<bool, BootError> {
         let bytes =
             atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES).at_path(&self.memory)?;
         // An unreadable record was never completed, so the disk was not mounted.
@@ -297,7 +298,7 @@ impl<'a> Disk<'a> {
         Ok(record == Some(self.mounted()))
     }
 
-    fn record_mount(&self) -> Result<(), OperatorError> {
+    fn record_mount(&self) -> Result<(), BootError> {
         if self.was_mounted()? {
             return Ok(());
         }

@@ -8,8 +8,10 @@ use std::{fs, io};
 
 use kit_model::BootDocument;
 use kit_swarm::{ADDRESS_LABEL, GENERATION_LABEL, UID_LABEL};
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
+use kit_system::atomic_file;
 use serde_json::{Map, Value, json};
+
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// Maximum size of the file, in bytes.
 const MAX_CONFIG_BYTES: usize = 1 << 20;
@@ -27,13 +29,10 @@ impl EngineConfig<'_> {
 
     /// Sets the labels of this machine, or none of Kit. Returns false if the file is like that
     /// already.
-    pub(super) fn set_labels(
-        &self,
-        document: Option<&BootDocument>,
-    ) -> Result<bool, OperatorError> {
+    pub(super) fn set_labels(&self, document: Option<&BootDocument>) -> Result<bool, BootError> {
         let written = self.edit(|settings| set_labels(settings, document));
         Ok(written
-            .context(codes::ENGINE_NOT_STARTED, self.0.display())?
+            .context(ErrorKind::EngineNotStarted, self.0.display())?
             .is_some())
     }
 
@@ -42,7 +41,7 @@ impl EngineConfig<'_> {
     pub(super) fn set_temporary_labels(
         &self,
         document: Option<&BootDocument>,
-    ) -> Result<TemporaryLabels, OperatorError> {
+    ) -> Result<TemporaryLabels, BootError> {
         // An earlier version, or an interrupted boot, has left its labels.
         self.set_labels(None)?;
         // The file may be a link.
@@ -56,7 +55,7 @@ impl EngineConfig<'_> {
                 path,
             })
         });
-        labels.context(codes::ENGINE_NOT_STARTED, self.0.display())
+        labels.context(ErrorKind::EngineNotStarted, self.0.display())
     }
 
     /// Changes the settings, and writes them if `change` returns true. Returns the written bytes.

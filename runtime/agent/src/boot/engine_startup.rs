@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use kit_model::BootDocument;
 use kit_swarm::{Engine, Identity};
-use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{ENGINE_TIMEOUT, Installation, Machine, POLL_INTERVAL};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// Timeout for a running Docker to return its labels. A busy one answers later, and must not be
 /// stopped with its containers.
@@ -32,7 +32,7 @@ impl Machine<'_> {
     /// Returns true if Docker runs with the labels of this member and with its data on the volume.
     /// Stops it otherwise, also if it does not answer: it may use the root disk, and the volume
     /// must not be mounted over its data.
-    pub(super) async fn engine_is_ours(&mut self) -> Result<bool, OperatorError> {
+    pub(super) async fn engine_is_ours(&mut self) -> Result<bool, BootError> {
         let Some(identity) = self.engine_labels().await else {
             let stopped = self.stop_engine().await;
             // An error does not matter if Docker does not run: its unit may be missing.
@@ -47,7 +47,7 @@ impl Machine<'_> {
             // Docker starts with the host, and then has none of Kit's labels.
             let host = Installation { paths: self.paths };
             let reloaded = host.reload_labels(Some(&self.document)).await;
-            reloaded.with_code(codes::ENGINE_NOT_STARTED)?;
+            reloaded.with_kind(ErrorKind::EngineNotStarted)?;
             return Ok(true);
         }
         let ours = is_machine_of(&identity, &self.document)
@@ -91,24 +91,24 @@ impl Machine<'_> {
     }
 
     /// Stops Docker if it is installed. Without Docker, its service may be missing too.
-    pub(super) async fn ensure_engine_stopped(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn ensure_engine_stopped(&mut self) -> Result<(), BootError> {
         match self.stop_engine().await {
             Err(error) if self.engine_listens().await => Err(error),
             _ => Ok(()),
         }
     }
 
-    pub(super) async fn stop_engine(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn stop_engine(&mut self) -> Result<(), BootError> {
         self.engine_runs = false;
         self.services
             .stop()
             .await
-            .context(codes::ENGINE_NOT_STARTED, "cannot stop Docker")
+            .context(ErrorKind::EngineNotStarted, "cannot stop Docker")
     }
 
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
     /// another configuration could join the Swarm.
-    pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn start_engine(&mut self) -> Result<(), BootError> {
         if self.is_host() || self.services.is_systemd() {
             self.provide_engine().await?;
         }
@@ -123,8 +123,8 @@ impl Machine<'_> {
         };
         let log = self.services.engine_log();
         let failed = |why: String| {
-            OperatorError::new(
-                codes::ENGINE_NOT_STARTED,
+            BootError::new(
+                ErrorKind::EngineNotStarted,
                 format!("Docker does not start: {why}"),
             )
             .with_help(format!("see its log: {log}"))
@@ -158,7 +158,7 @@ impl Machine<'_> {
                 "stopped Docker, because it does not have the labels of {} of cluster {}, generation {}",
                 document.address, document.uid, document.generation.0
             );
-            return Err(OperatorError::new(codes::ENGINE_NOT_STARTED, why).with_help(format!(
+            return Err(BootError::new(ErrorKind::EngineNotStarted, why).with_help(format!(
                 "the labels are in {config}: check if Docker reads another file (`--config-file`), or if another Docker \
                  runs on this machine"
             )));
@@ -170,7 +170,7 @@ impl Machine<'_> {
     /// Returns an error if Docker uses nftables: overlay networks need iptables, and dockerd does
     /// not start with nftables once it is in a Swarm (Docker's documentation of version 29, "Docker
     /// with nftables").
-    pub(super) async fn check_firewall(&self) -> Result<(), OperatorError> {
+    pub(super) async fn check_firewall(&self) -> Result<(), BootError> {
         let Some(identity) = self.engine_labels().await else {
             return Ok(());
         };
@@ -183,7 +183,7 @@ impl Machine<'_> {
         }
         let why = "Docker uses the firewall backend nftables, which Swarm does not support";
         let config = self.paths.engine_config.display();
-        Err(OperatorError::new(codes::NOT_IN_SWARM, why).with_help(format!(
+        Err(BootError::new(ErrorKind::NotInSwarm, why).with_help(format!(
             "set \"firewall-backend\": \"iptables\" in {config} of the machine's image or `setup`, and restart Docker"
         )))
     }
@@ -405,7 +405,7 @@ mod tests {
             .engine_is_ours()
             .await
             .unwrap_err();
-        assert_eq!(error.code, codes::ENGINE_NOT_STARTED);
+        assert_eq!(error.kind, ErrorKind::EngineNotStarted);
     }
 
     #[tokio::test(start_paused = true)]
@@ -478,7 +478,7 @@ mod tests {
                 assert_eq!(services.asked(), ["start"]);
             } else {
                 let error = started.unwrap_err();
-                assert_eq!(error.code, codes::ENGINE_NOT_STARTED);
+                assert_eq!(error.kind, ErrorKind::EngineNotStarted);
                 assert!(
                     error
                         .message

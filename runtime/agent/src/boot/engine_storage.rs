@@ -8,10 +8,11 @@ use std::{fs, io};
 use kit_model::BootStage;
 use kit_planner::SwarmEntry;
 use kit_swarm::SwarmMembership;
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
+use kit_system::atomic_file;
 use tokio::net::UnixStream;
 
 use super::{ENGINE_TIMEOUT, HOST_KEYS_SETTLED, Machine, inode, silent};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// Exists if containerd's data belongs on the volume, in the directory of the boot document.
 const CONTAINERD_ON_VOLUME: &str = "containerd-on-volume";
@@ -33,7 +34,7 @@ impl Machine<'_> {
     /// Decides on the first boot of a machine that containerd's data belongs on its volume. On a
     /// machine that booted with an earlier version, the data stays where it is, because a mount
     /// would hide its images and containers.
-    pub(super) fn plan_containerd_directory(&self) -> Result<(), OperatorError> {
+    pub(super) fn plan_containerd_directory(&self) -> Result<(), BootError> {
         let has_booted = self.paths.file(HOST_KEYS_SETTLED).exists()
             || self
                 .paths
@@ -75,7 +76,7 @@ impl Machine<'_> {
     /// # Errors
     /// If it does not, and has no Swarm state yet. Docker is then stopped. A node keeps running
     /// with a warning, because a stop could cost the quorum.
-    pub(super) async fn check_storage(&mut self, entry: &SwarmEntry) -> Result<(), OperatorError> {
+    pub(super) async fn check_storage(&mut self, entry: &SwarmEntry) -> Result<(), BootError> {
         if !self.document.has_volume && !self.is_host() {
             return Ok(());
         }
@@ -104,7 +105,7 @@ impl Machine<'_> {
             return Ok(());
         }
         self.stop_engine().await?;
-        Err(OperatorError::new(codes::DATA_NOT_ON_VOLUME, problem))
+        Err(BootError::new(ErrorKind::DataNotOnVolume, problem))
     }
 
     fn misplaced_root(&self, root: &Path) -> String {

@@ -12,7 +12,7 @@ use kit_swarm::{CommandError, Engine, EngineService as _, Identity, node_on_disk
 use kit_system::event_log::EVENTS;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::REVISION;
-use kit_system::{AnyError, OperatorError, PathError, atomic_file};
+use kit_system::{AnyError, PathError, atomic_file};
 use rustix::process::{FlockType, fcntl_getlk};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,6 +24,7 @@ use super::{
     BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, maintenance, secrets, setup,
 };
 use crate::daemons::facts;
+use crate::error::BootError;
 use crate::services::{SYSTEMD, ServiceError, Services as _, Storage, Systemctl};
 
 /// File with the member of a host, in the directory of the boot document. Machines that Kit created
@@ -56,7 +57,7 @@ pub enum InstallationError {
     Json(#[from] serde_json::Error),
     /// Docker's configuration, or the record in its data directory, cannot be used.
     #[error(transparent)]
-    EngineFiles(#[from] OperatorError),
+    EngineFiles(#[from] BootError),
     /// `systemctl` failed.
     #[error(transparent)]
     Command(#[from] CommandError),

@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kit_swarm::DEFAULT_MTU;
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, own_address};
+use kit_system::{atomic_file, own_address};
 use tokio::time::{Instant, sleep};
 
 use super::Machine;
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// File in the directory of the boot document with the MTU. It exists from before the Swarm until
 /// the network fits, so that an interrupted boot leaves no Swarm without one.
@@ -26,11 +27,7 @@ const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
 impl Machine<'_> {
     /// Notes a small MTU before the Swarm is initialized: that of the file, or that of the interface
     /// with the address `own`.
-    pub(super) fn plan_ingress(
-        &self,
-        own: IpAddr,
-        of_file: Option<u16>,
-    ) -> Result<(), OperatorError> {
+    pub(super) fn plan_ingress(&self, own: IpAddr, of_file: Option<u16>) -> Result<(), BootError> {
         let mtu = of_file
             .map(u32::from)
             .or_else(|| own_address::mtu_toward(own));
@@ -42,7 +39,7 @@ impl Machine<'_> {
     }
 
     /// Creates the network again with the noted MTU, if there is one.
-    pub(super) async fn resize_ingress(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn resize_ingress(&mut self) -> Result<(), BootError> {
         let path = self.paths.file(PENDING);
         let Some(mtu) = atomic_file::read_json(&path, MAX_BYTES).at_path(&path)? else {
             return Ok(());
@@ -54,11 +51,11 @@ impl Machine<'_> {
             match self.engine.resize_ingress(mtu).await {
                 Ok(true) => break,
                 _ if begun.elapsed() < RESIZE_TIMEOUT => {}
-                Ok(false) => return Err(OperatorError::new(codes::NOT_IN_SWARM, what)),
-                Err(error) => return Err(error).context(codes::NOT_IN_SWARM, what),
+                Ok(false) => return Err(BootError::new(ErrorKind::NotInSwarm, what)),
+                Err(error) => return Err(error).context(ErrorKind::NotInSwarm, what),
             }
         }
-        atomic_file::remove(&path).with_code(codes::NOT_IN_SWARM)?;
+        atomic_file::remove(&path).with_kind(ErrorKind::NotInSwarm)?;
         let what = format!("the network ingress has the MTU {mtu}");
         self.steps.did("boot-swarm", what);
         Ok(())

@@ -5,26 +5,26 @@ use std::process::Command;
 
 use kit_system::file_lock::FileLock;
 use kit_system::process::output_of;
-use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::{Installation, Machine, setup};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 const SCRIPT: &str = include_str!("install_docker.sh");
 
 impl Machine<'_> {
     /// Installs Docker and its client, unless the machine has them in the version of the file. On a
     /// host, Docker then starts with the host.
-    pub(super) async fn provide_engine(&mut self) -> Result<(), OperatorError> {
-        const CODE: &str = codes::ENGINE_NOT_STARTED;
+    pub(super) async fn provide_engine(&mut self) -> Result<(), BootError> {
+        const ERROR_KIND: ErrorKind = ErrorKind::EngineNotStarted;
         let installation = Installation { paths: self.paths };
-        let has_engine = installation.finds_engine().await.with_code(CODE)?;
+        let has_engine = installation.finds_engine().await.with_kind(ERROR_KIND)?;
         let version = self.document.docker_version.clone().unwrap_or_default();
         let may_install_engine = !has_engine || !version.is_empty();
         if may_install_engine {
             self.prepare_for_package().await?;
         }
         let lock = FileLock::take(&self.paths.file(setup::LOCK), setup::LOCK_TIMEOUT).await;
-        let _lock = lock.context(CODE, "cannot check if the setup script runs")?;
+        let _lock = lock.context(ERROR_KIND, "cannot check if the setup script runs")?;
         let mut shell = Command::new("sh");
         shell
             .args(["-c", SCRIPT, "sh", &has_engine.to_string(), &version])
@@ -41,7 +41,7 @@ impl Machine<'_> {
                 self.stop_engine().await?;
             }
             Err(why) if may_install_engine => {
-                return Err(why).context(CODE, "cannot install Docker");
+                return Err(why).context(ERROR_KIND, "cannot install Docker");
             }
             // The node works without it.
             Err(why) => self.steps.warn(
@@ -50,13 +50,13 @@ impl Machine<'_> {
             ),
         }
         if self.is_host() {
-            installation.enable_engine().await.with_code(CODE)?;
+            installation.enable_engine().await.with_kind(ERROR_KIND)?;
         }
         Ok(())
     }
 
     /// Docker's package starts it at once, so the volume and the labels must be ready.
-    pub(super) async fn prepare_for_package(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn prepare_for_package(&mut self) -> Result<(), BootError> {
         self.move_containerd().await;
         if !self.is_host() {
             self.paths
@@ -65,6 +65,6 @@ impl Machine<'_> {
         }
         self.services
             .let_engine_start()
-            .with_code(codes::ENGINE_NOT_STARTED)
+            .with_kind(ErrorKind::EngineNotStarted)
     }
 }

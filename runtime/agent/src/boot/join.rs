@@ -11,12 +11,13 @@ use kit_model::{
     BootDocument, BootInstant, BootReport, Generation, Nonce, ServiceOrders, ServiceReport,
     SwarmPin,
 };
+use kit_system::atomic_file;
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::own_address;
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// File with the machine's nonce, in the directory of the boot document.
 const NONCE: &str = "nonce.json";
@@ -58,7 +59,7 @@ struct StoredNonce {
 impl JoinAttempts {
     /// Returns the join requests of the machine with the boot document `document` at `path`. None
     /// if it has no join ticket.
-    pub(crate) fn of(document: &BootDocument, path: &Path) -> Result<Option<Self>, OperatorError> {
+    pub(crate) fn of(document: &BootDocument, path: &Path) -> Result<Option<Self>, BootError> {
         let Some(entry) = document.join.as_deref().cloned() else {
             return Ok(None);
         };
@@ -82,10 +83,10 @@ impl JoinAttempts {
     }
 
     /// Like [`Self::of`], for a machine that must have a join ticket.
-    pub(crate) fn required(document: &BootDocument, path: &Path) -> Result<Self, OperatorError> {
+    pub(crate) fn required(document: &BootDocument, path: &Path) -> Result<Self, BootError> {
         Self::of(document, path)?
             .ok_or("this machine has no join ticket")
-            .with_code(codes::BAD_BOOT_DOCUMENT)
+            .with_kind(ErrorKind::BadDocument)
     }
 
     /// Asks the leader to let the machine join. Does nothing before the next attempt is due.

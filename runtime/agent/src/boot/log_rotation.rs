@@ -1,10 +1,11 @@
 //! Rotation of container logs on new machines. By default, Docker lets them grow without a limit.
 
-use kit_system::{OperatorError, atomic_file};
+use kit_system::atomic_file;
 use serde_json::json;
 
 use super::Machine;
 use super::engine_config::Settings;
+use crate::error::BootError;
 
 /// File in the directory of the boot document. It exists from the first boot of a new machine until
 /// Kit starts Docker.
@@ -26,7 +27,7 @@ impl Machine<'_> {
 
     /// Starts Docker, with log rotation if the machine is new. If that fails, the next boot tries
     /// without: Docker refuses a setting that its command line has too.
-    pub(super) async fn start_engine_with_log_rotation(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn start_engine_with_log_rotation(&mut self) -> Result<(), BootError> {
         let (config, pending) = (self.paths.engine_config(), self.paths.file(PENDING));
         if !pending.exists() {
             return self.start_engine().await;

@@ -9,13 +9,14 @@ use std::time::Duration;
 use kit_graph::Secrets;
 use kit_model::{Generation, HostWork, Maintenance, MaintenanceReport, RebootPolicy};
 use kit_system::file_lock::FileLock;
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory};
+use kit_system::{atomic_file, private_directory};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::host::package_manager_runs;
 use super::setup::{self, ScriptKind};
 use super::{BootPaths, Machine};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 use crate::services::SYSTEMD;
 
 /// The `patch` script of the next boot, in the directory of the boot document.
@@ -103,7 +104,7 @@ pub(crate) fn requires_reboot() -> bool {
 
 impl Machine<'_> {
     /// Does the maintenance of the boot document, or continues it after the reboot.
-    pub(super) async fn maintain(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn maintain(&mut self) -> Result<(), BootError> {
         let Some(maintenance) = self.document.maintenance else {
             return Ok(());
         };
@@ -128,7 +129,7 @@ impl Machine<'_> {
             _ => self.steps.did("boot-patch", "the maintenance is complete"),
         }
         self.record_stage(stage)?;
-        atomic_file::remove(&marker).with_code(codes::STATE_UNREADABLE)
+        atomic_file::remove(&marker).with_kind(ErrorKind::File)
     }
 
     /// Returns the last stage, unless a reboot ends this process.
@@ -136,11 +137,11 @@ impl Machine<'_> {
         &mut self,
         maintenance: Maintenance,
         marker: &Path,
-    ) -> Result<Stage, OperatorError> {
+    ) -> Result<Stage, BootError> {
         let paths = self.paths;
         let _lock = FileLock::take(&paths.file(setup::LOCK), setup::LOCK_TIMEOUT)
             .await
-            .with_code(codes::STATE_UNREADABLE)?;
+            .with_kind(ErrorKind::File)?;
         if let Some(script) = setup::script_at(&paths.file(SCRIPT))? {
             self.record_stage(Stage::Patching)?;
             self.wait_for_package_manager().await;
@@ -187,7 +188,7 @@ impl Machine<'_> {
         }
     }
 
-    fn record_stage(&self, stage: Stage) -> Result<(), OperatorError> {
+    fn record_stage(&self, stage: Stage) -> Result<(), BootError> {
         let (mut record, generation) = (Record::read(self.paths), self.document.generation);
         if stage == Stage::Done {
             record.done = generation;

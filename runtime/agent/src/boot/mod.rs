@@ -43,7 +43,7 @@ use kit_system::event_log::EventSink;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_revision, read_boot_document};
 use kit_system::mounts::{bind, is_mounted};
-use kit_system::{AnyError, OperatorError, PathError, ResultExt as _, codes, console, own_address};
+use kit_system::{AnyError, PathError, console, own_address};
 pub use last_boot::last_boot_error;
 pub use maintenance::maintenance_report;
 pub use new_cluster::manager_state;
@@ -53,6 +53,7 @@ pub(crate) use steps::Steps;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::daemons::{ensemble, facts, rebalance};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 use crate::services;
 use crate::services::{Service, Services, Storage};
 use crate::traffic::floating_ip::Keepalived;
@@ -180,7 +181,7 @@ pub async fn boot_machine(
     force_new_cluster: bool,
     events: &dyn EventSink,
     interrupted: impl Future<Output = ()>,
-) -> Result<bool, OperatorError> {
+) -> Result<bool, BootError> {
     let document = document_of(paths)?;
     let state = document
         .data
@@ -216,7 +217,7 @@ pub async fn boot_machine(
         }
         Err(error) => {
             machine.steps.failed(error);
-            machine.write_to_console(&format!("{}{}", console::BOOT_FAILED, error.in_one_line()));
+            machine.write_to_console(&format!("{}{error}", console::BOOT_FAILED));
             // The report of a stateful service, or one about the Swarm state, says more, and must
             // not be replaced.
             if !machine.has_reported && machine.document.data.is_none() {
@@ -276,8 +277,8 @@ async fn wait_for(path: &Path, time_limit: Duration) -> bool {
         .is_ok()
 }
 
-pub(crate) fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
-    read_boot_document(&paths.document, codes::BAD_BOOT_DOCUMENT)
+pub(crate) fn document_of(paths: &BootPaths) -> Result<BootDocument, BootError> {
+    read_boot_document(&paths.document).with_kind(ErrorKind::BadDocument)
 }
 
 struct Machine<'a> {
@@ -299,7 +300,7 @@ struct Machine<'a> {
 
 impl Machine<'_> {
     /// Boots once no other boot of this machine is running.
-    async fn boot_alone(&mut self) -> Result<(), OperatorError> {
+    async fn boot_alone(&mut self) -> Result<(), BootError> {
         let path = self.paths.file(LOCK);
 
         let _alone = match FileLock::try_take(&path).at_path(&path)? {
@@ -317,7 +318,7 @@ impl Machine<'_> {
         self.boot().await
     }
 
-    async fn boot(&mut self) -> Result<(), OperatorError> {
+    async fn boot(&mut self) -> Result<(), BootError> {
         let document = &self.document;
         let role = if document.manager {
             "a manager"
@@ -337,7 +338,7 @@ impl Machine<'_> {
         }
         if self.is_host() {
             let accepted = Installation { paths: self.paths }.accept_other_node();
-            accepted.with_code(codes::ENGINE_NOT_STARTED)?;
+            accepted.with_kind(ErrorKind::EngineNotStarted)?;
         }
         self.engine_runs = self.engine_is_ours().await?;
         self.force_new_cluster &= !self.engine_runs || !self.has_leader().await;
@@ -377,7 +378,7 @@ impl Machine<'_> {
         if let SwarmEntry::Init | SwarmEntry::Join = entry {
             // After an interrupted restore, the marker would hide the new node's state.
             let marker = self.paths.state.join(restore::RESTORING);
-            kit_system::atomic_file::remove(&marker).with_code(codes::STATE_UNREADABLE)?;
+            kit_system::atomic_file::remove(&marker).with_kind(ErrorKind::File)?;
             self.check_firewall().await?;
         }
         match entry {
@@ -389,8 +390,11 @@ impl Machine<'_> {
         self.resize_ingress().await?;
         self.share_secrets().await?;
         if self.document.manager {
-            self.keep_running(controller(&self.paths.program), codes::REPLICA_NOT_STARTED)
-                .await?;
+            self.keep_running(
+                controller(&self.paths.program),
+                ErrorKind::ControllerNotStarted,
+            )
+            .await?;
         }
         let is_node = entry != SwarmEntry::NoSwarm;
         self.come_in(entry).await?;
@@ -433,7 +437,7 @@ impl Machine<'_> {
     }
 
     /// Returns the join requests of this machine. None if it has no join ticket.
-    fn join_attempts(&self) -> Result<Option<JoinAttempts>, OperatorError> {
+    fn join_attempts(&self) -> Result<Option<JoinAttempts>, BootError> {
         JoinAttempts::of(&self.document, &self.paths.document)
     }
 
@@ -444,7 +448,7 @@ impl Machine<'_> {
 
     /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left
     /// alone.
-    async fn boot_ensemble_member(&mut self) -> Result<(), OperatorError> {
+    async fn boot_ensemble_member(&mut self) -> Result<(), BootError> {
         self.prepare_volume().await?;
         let variables = ensemble::prepare(&self.document, self.paths, &self.steps).await?;
         self.set_up(&variables).await?;
@@ -452,11 +456,11 @@ impl Machine<'_> {
         let service = self
             .paths
             .service(ensemble::SERVICE, description, &["--service"]);
-        self.keep_running(service, codes::SETUP_FAILED).await
+        self.keep_running(service, ErrorKind::SetupFailed).await
     }
 
     /// Records the member on its volume, and restores the SSH host keys from there.
-    async fn claim_volume(&mut self, record: Option<VolumeRecord>) -> Result<(), OperatorError> {
+    async fn claim_volume(&mut self, record: Option<VolumeRecord>) -> Result<(), BootError> {
         if let Some(record) = record {
             self.state_volume.write(&record)?;
             self.steps.did(
@@ -476,7 +480,7 @@ impl Machine<'_> {
     }
 
     /// Installs the boot service. This is the first step, so that a failed boot is repeated.
-    async fn install_boot_service(&mut self) -> Result<(), OperatorError> {
+    async fn install_boot_service(&mut self) -> Result<(), BootError> {
         let storage = match self.document.data {
             _ if self.is_host() => Storage::Host,
             Some(_) => Storage::Service,
@@ -487,7 +491,7 @@ impl Machine<'_> {
             .install_boot_service(&boot_service(self.paths), storage)
             .await
             .context(
-                codes::ENGINE_NOT_STARTED,
+                ErrorKind::EngineNotStarted,
                 format!("cannot install {BOOT}.service"),
             )?;
         if let Some(has_changed) = has_changed {
@@ -498,7 +502,7 @@ impl Machine<'_> {
     }
 
     /// Binds [`PROVIDED_VOLUME`] to its place, if the provider has mounted the volume there.
-    async fn bind_provided_volume(&mut self) -> Result<(), OperatorError> {
+    async fn bind_provided_volume(&mut self) -> Result<(), BootError> {
         let state = &self.paths.state;
         let provided = Path::new(PROVIDED_VOLUME);
         if !is_mounted(provided).unwrap_or(false) || inode(provided) == inode(state) {
@@ -509,14 +513,14 @@ impl Machine<'_> {
             self.stop_engine().await?;
         }
         let what = format!("{PROVIDED_VOLUME} at {}", state.display());
-        bind(provided, state).context(codes::NO_VOLUME, format!("cannot mount {what}"))?;
+        bind(provided, state).context(ErrorKind::NoVolume, format!("cannot mount {what}"))?;
         self.steps.did("boot-volume", format!("mounted {what}"));
         Ok(())
     }
 
     /// Mounts, checks and claims the volume, and decides how the machine joins the Swarm. Stops
     /// Docker if it must not run.
-    async fn prepare_volume(&mut self) -> Result<SwarmEntry, OperatorError> {
+    async fn prepare_volume(&mut self) -> Result<SwarmEntry, BootError> {
         self.bind_provided_volume().await?;
         if let Some(disk) = &self.document.disk
             && let Err(error) = Disk::of(
@@ -556,14 +560,14 @@ impl Machine<'_> {
                 self.claim_volume(record).await?;
                 return Ok(entry);
             }
-            BootStep::DiscardSwarm(_) => OperatorError::new(
-                codes::STATE_UNREADABLE,
+            BootStep::DiscardSwarm(_) => BootError::new(
+                ErrorKind::File,
                 "the state of a removed node is still on the volume",
             ),
             BootStep::StayOff(reason) => {
                 self.send_report(BootReport::NewNode(reason)).await;
                 let why = format!("Docker is not started: {reason}");
-                OperatorError::new(codes::ENGINE_STAYS_OFF, why).with_help(format!(
+                BootError::new(ErrorKind::EngineStaysOff, why).with_help(format!(
                     "to let it join as a new node with the other data on its volume, run \
                      `kitc replace {} --rejoin` on another manager; if no manager is left, run \
                      `kitc recover`",
@@ -576,9 +580,9 @@ impl Machine<'_> {
     }
 
     /// Stops Docker because of an error of the volume, and returns that.
-    async fn stay_off(&mut self, error: OperatorError) -> Result<SwarmEntry, OperatorError> {
+    async fn stay_off(&mut self, error: BootError) -> Result<SwarmEntry, BootError> {
         // Only a wrong volume is reported. A missing one may still be attached.
-        if error.code == codes::WRONG_VOLUME {
+        if error.kind == ErrorKind::WrongVolume {
             self.send_report(BootReport::Refused(error.message.clone()))
                 .await;
         }
@@ -635,15 +639,15 @@ impl Machine<'_> {
         let _ = timeout(REPORT_TIMEOUT, managers.send_report(&report)).await;
     }
 
-    fn refused(&self, refusal: &BootRefusal) -> OperatorError {
+    fn refused(&self, refusal: &BootRefusal) -> BootError {
         let state = self.paths.state.display();
         let invalid = |why: String| {
-            OperatorError::new(codes::WRONG_VOLUME, why)
+            BootError::new(ErrorKind::WrongVolume, why)
                 .with_help("nothing was changed; check to which machine the volume belongs")
         };
         match refusal {
-            BootRefusal::NoVolume => OperatorError::new(
-                codes::NO_VOLUME,
+            BootRefusal::NoVolume => BootError::new(
+                ErrorKind::NoVolume,
                 format!("no volume is mounted at {state}; Docker is not started"),
             ),
             BootRefusal::Another(record) => invalid(format!(
@@ -690,7 +694,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    async fn init_swarm(&mut self) -> Result<(), OperatorError> {
+    async fn init_swarm(&mut self) -> Result<(), BootError> {
         if self.part().await? != SwarmMembership::None {
             return Ok(());
         }
@@ -698,7 +702,7 @@ impl Machine<'_> {
         let revision = boot_revision(&self.paths.document, &self.document.revision);
         let spec = revision.as_ref().map(Spec::from_graph).transpose();
         let spec = spec.context(
-            codes::NOT_IN_SWARM,
+            ErrorKind::NotInSwarm,
             "the first revision on this machine is invalid",
         )?;
         let spec = spec.as_ref();
@@ -708,7 +712,7 @@ impl Machine<'_> {
         self.plan_ingress(data_path_ip.unwrap_or(ip), settings.ingress_mtu)?;
         let addresses = kit_swarm::NodeAddresses { ip, data_path_ip };
         let begun = self.engine.init_swarm(addresses, pool, settings).await;
-        begun.context(codes::NOT_IN_SWARM, "cannot initialize the Swarm")?;
+        begun.context(ErrorKind::NotInSwarm, "cannot initialize the Swarm")?;
         let pool = pool
             .map(|pool| format!("; overlay networks use addresses of {pool}"))
             .unwrap_or_default();
@@ -717,15 +721,11 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Runs a service, now and at each start of the machine. An error has this `code`.
-    async fn keep_running(
-        &mut self,
-        service: Service,
-        code: &'static str,
-    ) -> Result<(), OperatorError> {
+    /// Runs a service, now and at each start of the machine. An error has this `kind`.
+    async fn keep_running(&mut self, service: Service, kind: ErrorKind) -> Result<(), BootError> {
         let name = service.name;
         let started = self.services.keep_running(&service).await;
-        let started = started.context(code, format!("cannot start {name}.service"))?;
+        let started = started.context(kind, format!("cannot start {name}.service"))?;
         let what = format!("{name}.service is running, and starts with the machine");
         self.steps.ensured("boot-units", what, started);
         Ok(())
@@ -734,13 +734,13 @@ impl Machine<'_> {
     /// Runs `kitc boot OPTION` as a service. The machine also works without it.
     async fn start_reports(&mut self, name: &'static str, description: &'static str, option: &str) {
         let service = self.paths.service(name, description, &[option]);
-        if let Err(error) = self.keep_running(service, codes::SETUP_FAILED).await {
+        if let Err(error) = self.keep_running(service, ErrorKind::SetupFailed).await {
             self.steps.warn("boot-units", error.message);
         }
     }
 
     /// Waits until the machine's node is in the Swarm, and records its ID on the volume.
-    async fn come_in(&mut self, entry: SwarmEntry) -> Result<(), OperatorError> {
+    async fn come_in(&mut self, entry: SwarmEntry) -> Result<(), BootError> {
         let (expected, mut join_attempts, time_limit) = match entry {
             SwarmEntry::As(node) | SwarmEntry::ForceNewCluster(node) => {
                 (Some(node), None, RETURN_TIMEOUT)
@@ -767,8 +767,8 @@ impl Machine<'_> {
             let progress = match part {
                 SwarmMembership::Active { node, .. } => break node,
                 SwarmMembership::None if expected.is_some() => {
-                    return Err(OperatorError::new(
-                        codes::NOT_IN_SWARM,
+                    return Err(BootError::new(
+                        ErrorKind::NotInSwarm,
                         "Docker has lost its Swarm state",
                     ));
                 }
@@ -783,8 +783,8 @@ impl Machine<'_> {
                 SwarmMembership::Pending(why) => format!("Docker is joining the Swarm: {why}"),
             };
             if begun.elapsed() > time_limit {
-                return Err(OperatorError::new(
-                    codes::NOT_IN_SWARM,
+                return Err(BootError::new(
+                    ErrorKind::NotInSwarm,
                     format!(
                         "this machine is not in the Swarm after {} s: {progress}",
                         time_limit.as_secs()
@@ -823,7 +823,7 @@ impl Machine<'_> {
     async fn request_join(
         &mut self,
         join_attempts: &mut JoinAttempts,
-    ) -> Result<String, OperatorError> {
+    ) -> Result<String, BootError> {
         let welcome = match join_attempts.request_join().await {
             Ok(Answer::Granted(welcome)) => welcome,
             Ok(_) => return Ok("the leader has answered another request".to_owned()),
@@ -833,8 +833,8 @@ impl Machine<'_> {
                 ));
             }
             Err(NoAnswer::Never(why)) => {
-                return Err(OperatorError::new(
-                    codes::TICKET_REFUSED,
+                return Err(BootError::new(
+                    ErrorKind::TicketRefused,
                     format!("the managers refused the join ticket: {why}"),
                 )
                 .with_help("run `kitc status` on a manager to see if the machine is replaced"));
@@ -868,7 +868,7 @@ impl Machine<'_> {
 
     /// Returns the machine's role in the Swarm. Repeats the request if Docker does not answer, with
     /// longer and longer timeouts: Docker finishes all of them.
-    async fn part(&self) -> Result<SwarmMembership, OperatorError> {
+    async fn part(&self) -> Result<SwarmMembership, BootError> {
         let begun = Instant::now();
         let mut time_limit = PART_TIMEOUT;
         loop {
@@ -886,17 +886,17 @@ impl Machine<'_> {
     }
 }
 
-fn locked() -> OperatorError {
+fn locked() -> BootError {
     let why = "the Swarm is locked (autolock), and this manager needs its key to start";
-    OperatorError::new(codes::NOT_IN_SWARM, why).with_help(
+    BootError::new(ErrorKind::NotInSwarm, why).with_help(
         "run `docker swarm unlock-key` on a running manager, then `docker swarm unlock` here. Do not disable autolock before all managers \
          are unlocked: that deletes the key",
     )
 }
 
-fn silent(error: &EngineError) -> OperatorError {
-    OperatorError::new(
-        codes::ENGINE_NOT_STARTED,
+fn silent(error: &EngineError) -> BootError {
+    BootError::new(
+        ErrorKind::EngineNotStarted,
         format!("cannot read the Swarm state of Docker: {error}"),
     )
 }

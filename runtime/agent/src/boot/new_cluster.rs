@@ -8,10 +8,10 @@ use kit_model::ManagerState;
 use kit_swarm::{Engine, committed_on_disk, node_on_disk};
 use kit_system::atomic_file::if_exists;
 use kit_system::clock::{Clock as _, SystemClock};
-use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::restore::RESTORING;
 use super::{BootPaths, Machine, own_address};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// File in Docker's directory that records that its node was in a Swarm. While the node's
 /// certificate is expired, Docker refuses `--force-new-cluster` as long as this file is there.
@@ -21,25 +21,25 @@ pub(crate) const DOCKER_STATE: &str = "swarm/docker-state.json";
 ///
 /// # Errors
 /// If the state cannot be read.
-pub async fn manager_state(paths: &BootPaths) -> Result<Option<ManagerState>, OperatorError> {
+pub async fn manager_state(paths: &BootPaths) -> Result<Option<ManagerState>, BootError> {
     if paths.state.join(RESTORING).exists() {
         return Ok(None);
     }
-    let Some(found) = node_on_disk(&paths.state).with_code(codes::STATE_UNREADABLE)? else {
+    let Some(found) = node_on_disk(&paths.state).with_kind(ErrorKind::File)? else {
         return Ok(None);
     };
     Ok(Some(ManagerState {
         node: found.node,
         expires_s: found.expires_s,
         clock_s: SystemClock.now().wall.since_epoch().as_secs(),
-        committed: committed_on_disk(&paths.state).with_code(codes::STATE_UNREADABLE)?,
+        committed: committed_on_disk(&paths.state).with_kind(ErrorKind::File)?,
         has_leader: Engine::at(&paths.socket).swarm_pin().await.is_ok(),
     }))
 }
 
 /// True if Docker's data directory has a Raft log with committed entries.
-pub(super) fn has_raft_log(state: &Path) -> Result<bool, OperatorError> {
-    Ok(committed_on_disk(state).with_code(codes::STATE_UNREADABLE)? > Some(0))
+pub(super) fn has_raft_log(state: &Path) -> Result<bool, BootError> {
+    Ok(committed_on_disk(state).with_kind(ErrorKind::File)? > Some(0))
 }
 
 impl Machine<'_> {
@@ -50,9 +50,9 @@ impl Machine<'_> {
 
     /// Checks that the volume has a manager's Raft log. Without one, `--force-new-cluster` succeeds
     /// too, and creates an empty Swarm.
-    pub(super) fn check_raft_state(&self) -> Result<(), OperatorError> {
+    pub(super) fn check_raft_state(&self) -> Result<(), BootError> {
         let state = &self.paths.state;
-        let node = node_on_disk(state).with_code(codes::STATE_UNREADABLE)?;
+        let node = node_on_disk(state).with_kind(ErrorKind::File)?;
         if node.is_some_and(|node| node.is_manager) && has_raft_log(state)? {
             return Ok(());
         }
@@ -60,20 +60,20 @@ impl Machine<'_> {
             "{} has no Raft state of a manager, so the new Swarm would be empty",
             state.display()
         );
-        Err(OperatorError::new(codes::NOT_IN_SWARM, why)
+        Err(BootError::new(ErrorKind::NotInSwarm, why)
             .with_help("the Swarm was not started again; `kitc recover` names the manager with the newest state"))
     }
 
     /// Renames the file in which Docker records that its node was in a Swarm. Docker must not run.
     /// The Raft state and the node's key stay.
-    pub(super) fn forget_docker_state(&self) -> Result<(), OperatorError> {
+    pub(super) fn forget_docker_state(&self) -> Result<(), BootError> {
         let path = self.paths.state.join(DOCKER_STATE);
         if_exists(fs::rename(&path, path.with_extension("json.before"))).at_path(&path)?;
         Ok(())
     }
 
     /// Starts the Swarm again, with this machine as its only manager.
-    pub(super) async fn force_new_cluster(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn force_new_cluster(&mut self) -> Result<(), BootError> {
         let ip = own_address::of_manager(&self.document)?;
         let state = self.paths.state.join(DOCKER_STATE);
         let data_path_ip = kit_swarm::data_path_on_disk(&state)
@@ -81,7 +81,7 @@ impl Machine<'_> {
         self.engine
             .force_new_cluster(kit_swarm::NodeAddresses { ip, data_path_ip })
             .await
-            .context(codes::NOT_IN_SWARM, "Docker cannot start the Swarm again")?;
+            .context(ErrorKind::NotInSwarm, "Docker cannot start the Swarm again")?;
         self.steps.did(
             "boot-swarm",
             format!("started the Swarm again at {ip}, from the Raft state on the volume"),

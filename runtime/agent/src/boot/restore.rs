@@ -7,13 +7,14 @@ use kit_graph::ClusterKey;
 use kit_model::{BootDocument, CommitResult, NodeRole, StateStore as _, StoreError};
 use kit_planner::{BootRefusal, BootStep, VolumeRecord, begin_restore, boot};
 use kit_swarm::{Backup, BackupError, Engine, ManagerEngine};
+use kit_system::atomic_file;
 use kit_system::atomic_file::if_exists;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::machine::{RESTORED_BACKUP, controller_file_path};
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 
 use super::new_cluster::has_raft_log;
 use super::{BootPaths, JOIN_TIMEOUT, Machine, RETURN_TIMEOUT, document_of, retry_for, wait_for};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// The archive that the operator has sent, in the directory of the boot document.
 pub(super) const ARCHIVE: &str = "backup.tar";
@@ -26,7 +27,7 @@ pub(super) const RESTORING: &str = "kit/restoring";
 ///
 /// # Errors
 /// If this machine is no manager of a Swarm with a leader, or no copy passes the verification.
-pub async fn take_backup(paths: &BootPaths) -> Result<Vec<u8>, OperatorError> {
+pub async fn take_backup(paths: &BootPaths) -> Result<Vec<u8>, BootError> {
     let document = document_of(paths)?;
     let manager = manager_of(Engine::at(&paths.socket), &document)?;
     let backup = manager
@@ -37,42 +38,42 @@ pub async fn take_backup(paths: &BootPaths) -> Result<Vec<u8>, OperatorError> {
             backup.origin.host_name = Some(super::host_name::current());
             backup.to_archive()
         })
-        .with_code(codes::BACKUP_FAILED)
+        .with_kind(ErrorKind::BackupFailed)
 }
 
 /// Returns the key for the fingerprints of the cluster's secrets.
 ///
 /// # Errors
 /// If this machine is no manager of a Swarm with a leader, or cannot decrypt the key.
-pub async fn cluster_key(paths: &BootPaths) -> Result<Option<ClusterKey>, OperatorError> {
+pub async fn cluster_key(paths: &BootPaths) -> Result<Option<ClusterKey>, BootError> {
     let manager = manager_of(Engine::at(&paths.socket), &document_of(paths)?)?;
-    manager.key().await.with_code(codes::NO_MANAGER_ANSWERS)
+    manager.key().await.with_kind(ErrorKind::NoManagerAnswers)
 }
 
 /// Gives the archive of a backup to the boot that waits for it.
 ///
 /// # Errors
 /// If the boot does not wait for one, or the backup is damaged or from another manager.
-pub fn receive_backup(paths: &BootPaths, archive: &[u8]) -> Result<(), OperatorError> {
+pub fn receive_backup(paths: &BootPaths, archive: &[u8]) -> Result<(), BootError> {
     let document = document_of(paths)?;
     if !document.restores || !paths.state.join(RESTORING).exists() {
         let why = "its boot does not wait for a backup";
-        return Err(OperatorError::new(codes::NOT_IN_SWARM, why));
+        return Err(BootError::new(ErrorKind::NotInSwarm, why));
     }
     read_backup(archive, &document)?;
     let path = paths.file(ARCHIVE);
     atomic_file::replace_private(&path, archive).at_path(&path)
 }
 
-fn read_backup(archive: &[u8], document: &BootDocument) -> Result<Backup, OperatorError> {
-    let backup = Backup::from_archive(archive).context(codes::BAD_BACKUP, "invalid backup")?;
+fn read_backup(archive: &[u8], document: &BootDocument) -> Result<Backup, BootError> {
+    let backup = Backup::from_archive(archive).context(ErrorKind::BadBackup, "invalid backup")?;
     let (uid, member) = (&backup.origin.uid, &backup.origin.member);
     if (uid, member) != (&document.uid, &document.address) {
         let why = format!(
             "the backup is from {member} of cluster {uid}, but this machine is {} of cluster {}",
             document.address, document.uid
         );
-        return Err(OperatorError::new(codes::BAD_BACKUP, why));
+        return Err(BootError::new(ErrorKind::BadBackup, why));
     }
     Ok(backup)
 }
@@ -80,16 +81,16 @@ fn read_backup(archive: &[u8], document: &BootDocument) -> Result<Backup, Operat
 pub(super) fn manager_of(
     engine: Engine,
     document: &BootDocument,
-) -> Result<ManagerEngine, OperatorError> {
-    ManagerEngine::without_service(engine, document.uid.clone()).with_code(codes::NOT_A_MANAGER)
+) -> Result<ManagerEngine, BootError> {
+    ManagerEngine::without_service(engine, document.uid.clone()).with_kind(ErrorKind::NotAManager)
 }
 
 /// Makes room for a backup. The remains of a former node are renamed, and those of an unfinished
 /// restore are deleted.
-fn clear_swarm_directory(state: &Path) -> Result<(), OperatorError> {
+fn clear_swarm_directory(state: &Path) -> Result<(), BootError> {
     let (swarm, marker) = (state.join("swarm"), state.join(RESTORING));
     if marker.exists() {
-        return atomic_file::remove(&swarm).with_code(codes::STATE_UNREADABLE);
+        return atomic_file::remove(&swarm).with_kind(ErrorKind::File);
     }
     let aside = swarm.with_extension(format!("retired-{}", SystemClock.now().wall.as_millis()));
     if_exists(fs::rename(&swarm, aside)).at_path(&swarm)?;
@@ -101,7 +102,7 @@ fn clear_swarm_directory(state: &Path) -> Result<(), OperatorError> {
 impl Machine<'_> {
     /// Waits for the operator's backup, and unpacks it on the volume. Does nothing if the volume
     /// has a Raft log other than that of an unfinished restore, or belongs to another machine.
-    pub(super) async fn unpack_backup(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn unpack_backup(&mut self) -> Result<(), BootError> {
         let (state, path) = (&self.paths.state, self.paths.file(ARCHIVE));
         let is_foreign = matches!(
             boot(&self.document, &self.state_volume.observe()?),
@@ -110,7 +111,7 @@ impl Machine<'_> {
             )
         );
         if is_foreign || (has_raft_log(state)? && !state.join(RESTORING).exists()) {
-            return atomic_file::remove(&path).with_code(codes::STATE_UNREADABLE);
+            return atomic_file::remove(&path).with_kind(ErrorKind::File);
         }
         if self.engine_runs {
             self.stop_engine().await?;
@@ -126,15 +127,15 @@ impl Machine<'_> {
         if !wait_for(&path, JOIN_TIMEOUT).await {
             let why = "this machine waits for a backup";
             return Err(
-                OperatorError::new(codes::NOT_IN_SWARM, why).with_help("run `kitc restore` again")
+                BootError::new(ErrorKind::NotInSwarm, why).with_help("run `kitc restore` again")
             );
         }
         let archive = fs::read(&path).at_path(&path)?;
         let backup = read_backup(&archive, &self.document)?;
-        backup.unpack(state).with_code(codes::STATE_UNREADABLE)?;
+        backup.unpack(state).with_kind(ErrorKind::File)?;
         // The controller's copy of the cluster state may be newer than the backup.
         let cached_state = controller_file_path(&self.document.address, "head.json");
-        atomic_file::remove(cached_state.as_ref()).with_code(codes::STATE_UNREADABLE)?;
+        atomic_file::remove(cached_state.as_ref()).with_kind(ErrorKind::File)?;
         let record = PathBuf::from(controller_file_path(
             &self.document.address,
             RESTORED_BACKUP,
@@ -151,16 +152,16 @@ impl Machine<'_> {
 
     /// Completes the restore once the Swarm has started from the backup, before the controller
     /// runs.
-    pub(super) async fn complete_restore(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn complete_restore(&mut self) -> Result<(), BootError> {
         let Some(backup) = self.backup.take() else {
             return Ok(());
         };
         let manager = manager_of(self.engine.clone(), &self.document)?;
         retry_for(RETURN_TIMEOUT, || self.prepare_swarm(&manager, &backup))
             .await
-            .context(codes::NOT_IN_SWARM, "cannot use the restored Swarm")?;
+            .context(ErrorKind::NotInSwarm, "cannot use the restored Swarm")?;
         for path in [self.paths.state.join(RESTORING), self.paths.file(ARCHIVE)] {
-            atomic_file::remove(&path).with_code(codes::STATE_UNREADABLE)?;
+            atomic_file::remove(&path).with_kind(ErrorKind::File)?;
         }
         let what = "restored the Swarm, and rotated its join tokens";
         self.steps.did("boot-restore", what);

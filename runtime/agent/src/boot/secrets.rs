@@ -11,15 +11,16 @@ use kit_model::Spec;
 use kit_model::StateStore as _;
 use kit_provider::Credentials;
 use kit_swarm::SwarmMembership;
+use kit_system::atomic_file;
 use kit_system::atomic_file::if_exists;
 use kit_system::machine::boot_revision;
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::join::NoAnswer;
 use super::restore::manager_of;
 use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT, USER_DATA, retry_for, wait_for};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// All secrets of the cluster by fingerprint, in the directory of the boot document of its first
 /// machine.
@@ -40,7 +41,7 @@ const COPY_AFTER: Duration = Duration::from_secs(60);
 
 impl Machine<'_> {
     /// Returns the secrets that `script` reads.
-    pub(super) async fn secrets_of(&mut self, script: &Script) -> Result<Secrets, OperatorError> {
+    pub(super) async fn secrets_of(&mut self, script: &Script) -> Result<Secrets, BootError> {
         let names = script.secrets();
         if names.is_empty() {
             return Ok(Secrets::default());
@@ -63,7 +64,7 @@ impl Machine<'_> {
             let why = format!(
                 "the setup script reads the secret {missing}, which this machine did not get"
             );
-            return Err(OperatorError::new(codes::SETUP_FAILED, why));
+            return Err(BootError::new(ErrorKind::SetupFailed, why));
         }
         if self.document.has_volume {
             self.save_copy(&secrets)?;
@@ -72,7 +73,7 @@ impl Machine<'_> {
     }
 
     /// Asks the managers. Without a leader, returns the copy on the volume.
-    async fn request_secrets(&mut self) -> Result<Secrets, OperatorError> {
+    async fn request_secrets(&mut self) -> Result<Secrets, BootError> {
         let copy = if self.document.has_volume {
             read(&self.paths.state.join(COPY))?
         } else {
@@ -122,14 +123,14 @@ impl Machine<'_> {
             }
             None => {
                 let why = format!("no manager sent the secrets of the setup script: {last_reply}");
-                Err(OperatorError::new(codes::SETUP_FAILED, why)
+                Err(BootError::new(ErrorKind::SetupFailed, why)
                     .with_help("run `kitc status` on a manager to see the state of this machine"))
             }
         }
     }
 
     /// Writes the secrets of the cluster into its Swarm, on the first manager.
-    pub(super) async fn share_secrets(&mut self) -> Result<(), OperatorError> {
+    pub(super) async fn share_secrets(&mut self) -> Result<(), BootError> {
         let Some((graph, secrets)) = self.secrets_of_cluster().await? else {
             return Ok(());
         };
@@ -143,20 +144,21 @@ impl Machine<'_> {
         manager
             .store_secrets(&secrets, &[])
             .await
-            .context(codes::NOT_IN_SWARM, what)?;
+            .context(ErrorKind::NotInSwarm, what)?;
         if let Some(store) = self
             .providers
-            .for_manager(&graph.cluster, Credentials::default())?
+            .for_manager(&graph.cluster, Credentials::default())
+            .with_kind(ErrorKind::ProviderNotServed)?
             .secret_store()
         {
             store
                 .forget_secrets(&self.document.uid)
                 .await
-                .context(codes::NOT_IN_SWARM, what)?;
+                .context(ErrorKind::NotInSwarm, what)?;
         }
         if_exists(fs::remove_file(self.paths.file(OF_CLUSTER)))
             .and_then(|_| atomic_file::replace(&self.paths.file(IN_SWARM), b""))
-            .context(codes::NOT_IN_SWARM, what)?;
+            .context(ErrorKind::NotInSwarm, what)?;
         self.steps.did(
             "boot-secrets",
             "wrote the secrets of the cluster into the Swarm",
@@ -166,7 +168,7 @@ impl Machine<'_> {
 
     /// Returns the first revision with all secrets of the cluster. None if this is not the first
     /// manager, or the Swarm has them already.
-    async fn secrets_of_cluster(&self) -> Result<Option<(Graph, Secrets)>, OperatorError> {
+    async fn secrets_of_cluster(&self) -> Result<Option<(Graph, Secrets)>, BootError> {
         if !self.document.seed || self.paths.file(IN_SWARM).exists() {
             return Ok(None);
         }
@@ -179,7 +181,8 @@ impl Machine<'_> {
         }
         let provider = self
             .providers
-            .for_manager(&graph.cluster, Credentials::default())?;
+            .for_manager(&graph.cluster, Credentials::default())
+            .with_kind(ErrorKind::ProviderNotServed)?;
         let Some(store) = provider.secret_store() else {
             return Ok(self
                 .secrets_from_operator(&graph)
@@ -190,7 +193,7 @@ impl Machine<'_> {
         let secrets = retry_for(RETURN_TIMEOUT, || store.secrets(&self.document.uid))
             .await
             .context(
-                codes::PROVIDER_SILENT,
+                ErrorKind::ProviderSilent,
                 "cannot read the secrets of the cluster",
             )?;
         Ok(secrets.map(|secrets| (graph, secrets)))
@@ -198,7 +201,7 @@ impl Machine<'_> {
 
     /// Waits for the secrets that the operator sends to a machine with user data. None if the
     /// cluster needs none, or the machine got all its files at once.
-    async fn secrets_from_operator(&self, graph: &Graph) -> Result<Option<Secrets>, OperatorError> {
+    async fn secrets_from_operator(&self, graph: &Graph) -> Result<Option<Secrets>, BootError> {
         let needs_none = Spec::from_graph(graph).is_ok_and(|spec| spec.secrets().is_empty());
         if needs_none || !self.paths.file(USER_DATA).exists() {
             return Ok(None);
@@ -208,11 +211,11 @@ impl Machine<'_> {
             return read(&path);
         }
         let why = "the operator has not sent the secrets of the cluster";
-        Err(OperatorError::new(codes::SETUP_FAILED, why).with_help("run `kitc apply` again"))
+        Err(BootError::new(ErrorKind::SetupFailed, why).with_help("run `kitc apply` again"))
     }
 
     /// Waits until Docker is a manager that answers.
-    async fn until_manager(&self) -> Result<(), OperatorError> {
+    async fn until_manager(&self) -> Result<(), BootError> {
         let begun = Instant::now();
         while !matches!(
             self.part().await?,
@@ -226,14 +229,14 @@ impl Machine<'_> {
                     "this machine is not a Swarm manager after {} s",
                     RETURN_TIMEOUT.as_secs()
                 );
-                return Err(OperatorError::new(codes::NOT_IN_SWARM, why));
+                return Err(BootError::new(ErrorKind::NotInSwarm, why));
             }
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    fn save_copy(&self, secrets: &Secrets) -> Result<(), OperatorError> {
+    fn save_copy(&self, secrets: &Secrets) -> Result<(), BootError> {
         let path = self.paths.state.join(COPY);
         atomic_file::create_parent(&path)
             .and_then(|()| atomic_file::replace_private(&path, &secrets.to_json()))
@@ -241,7 +244,7 @@ impl Machine<'_> {
     }
 }
 
-fn read(path: &std::path::Path) -> Result<Option<Secrets>, OperatorError> {
+fn read(path: &std::path::Path) -> Result<Option<Secrets>, BootError> {
     let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES).at_path(path)?;
     bytes
         .map(|bytes| Secrets::from_json(&Zeroizing::new(bytes)).at_path(path))

@@ -14,11 +14,12 @@ use std::time::Duration;
 use kit_graph::{MAX_SCRIPT_BYTES, Script, SecretText, Secrets, Value};
 use kit_model::BootStage;
 use kit_system::file_lock::FileLock;
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory};
+use kit_system::{atomic_file, private_directory};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use super::{Machine, home_directory, host_name};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// The script as the provider resolved it, in the directory of the boot document.
 pub(super) const SCRIPT: &str = "setup.json";
@@ -59,9 +60,9 @@ impl ScriptKind {
         }
     }
 
-    fn failed(self, why: impl Display) -> OperatorError {
+    fn failed(self, why: impl Display) -> BootError {
         let message = format!("the {} script failed: {why}", self.name());
-        OperatorError::new(codes::SETUP_FAILED, message)
+        BootError::new(ErrorKind::SetupFailed, message)
     }
 }
 
@@ -75,10 +76,7 @@ const PRIVATE_UMASK: &str = "umask 077; exec \"$@\"";
 impl Machine<'_> {
     /// Runs the script with these environment variables, unless it succeeded before. Then stops
     /// Docker, which must read its configuration again.
-    pub(super) async fn set_up(
-        &mut self,
-        variables: &[(&str, String)],
-    ) -> Result<(), OperatorError> {
+    pub(super) async fn set_up(&mut self, variables: &[(&str, String)]) -> Result<(), BootError> {
         let paths = self.paths;
         if paths.file(DONE).exists() {
             return Ok(());
@@ -150,17 +148,17 @@ fn proxy_settings(file: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-pub(super) fn script_at(path: &Path) -> Result<Option<Script>, OperatorError> {
+pub(super) fn script_at(path: &Path) -> Result<Option<Script>, BootError> {
     let script = match atomic_file::read_json(path, MAX_FILE_BYTES) {
         Ok(None) => Ok(None),
         Ok(Some(Value::Script(script))) => Ok(Some(*script)),
         Ok(Some(_)) => Err(io::Error::other("expected a script")),
         Err(error) => Err(error),
     };
-    script.context(codes::BAD_BOOT_DOCUMENT, path.display())
+    script.context(ErrorKind::BadDocument, path.display())
 }
 
-fn failed(why: impl Display) -> OperatorError {
+fn failed(why: impl Display) -> BootError {
     ScriptKind::Setup.failed(why)
 }
 
@@ -181,7 +179,7 @@ pub(super) async fn run(
     variables: &[(&str, String)],
     document: &Path,
     memory: &Path,
-) -> Result<(), OperatorError> {
+) -> Result<(), BootError> {
     let (path, hidden) = (document.with_file_name(kind.name()), memory.join(SECRETS));
     let rendered = script
         .render(&hidden.display().to_string(), secrets)
@@ -367,7 +365,7 @@ mod tests {
         assert_eq!(script_at(&path).unwrap(), Some(whole));
         for wrong in ["", "{", "\"echo\""] {
             fs::write(&path, wrong).unwrap();
-            assert_eq!(script_at(&path).unwrap_err().code, codes::BAD_BOOT_DOCUMENT);
+            assert_eq!(script_at(&path).unwrap_err().kind, ErrorKind::BadDocument);
         }
     }
 }

@@ -7,10 +7,12 @@ use itertools::Itertools as _;
 use kit_model::BootDocument;
 use kit_planner::{Found, FoundRecord, FoundSwarm, VolumeRecord};
 use kit_swarm::node_on_disk;
+use kit_system::atomic_file;
 use kit_system::atomic_file::if_exists;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::mounts::is_mounted;
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
+
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// File on a volume with its member.
 pub(crate) const RECORD: &str = "kit/volume.json";
@@ -33,8 +35,8 @@ impl StateVolume {
     }
 
     /// Returns the state of the directory.
-    pub(crate) fn observe(&self) -> Result<Found, OperatorError> {
-        let mounted = is_mounted(&self.state).with_code(codes::STATE_UNREADABLE)?;
+    pub(crate) fn observe(&self) -> Result<Found, BootError> {
+        let mounted = is_mounted(&self.state).with_kind(ErrorKind::File)?;
         let other = self.other().at_path(&self.state)?;
         let record = match self.record() {
             Ok(None) => FoundRecord::None,
@@ -70,7 +72,7 @@ impl StateVolume {
     }
 
     /// Writes the volume's member. Returns false if it is up to date.
-    pub(crate) fn write(&self, record: &VolumeRecord) -> Result<bool, OperatorError> {
+    pub(crate) fn write(&self, record: &VolumeRecord) -> Result<bool, BootError> {
         let path = self.state.join(RECORD);
 
         if self.record().at_path(&path)?.as_ref() == Some(record) {
@@ -85,7 +87,7 @@ impl StateVolume {
 
     /// Deletes the Swarm state of a removed node, and then writes `record`. All other data stays.
     /// May be interrupted and repeated.
-    pub(crate) fn discard_swarm(&self, record: &VolumeRecord) -> Result<(), OperatorError> {
+    pub(crate) fn discard_swarm(&self, record: &VolumeRecord) -> Result<(), BootError> {
         let swarm = self.state.join("swarm");
         if_exists(fs::remove_dir_all(&swarm)).at_path(&swarm)?;
         self.write(record).map(drop)

@@ -3,9 +3,10 @@
 use std::sync::OnceLock;
 
 use kit_model::{Address, Level, Report};
-use kit_system::OperatorError;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink, report};
+
+use crate::error::BootError;
 
 pub(crate) struct Steps<'a> {
     address: Address,
@@ -60,14 +61,17 @@ impl<'a> Steps<'a> {
         }
     }
 
-    pub(crate) fn failed(&self, error: &OperatorError) {
+    pub(crate) fn failed(&self, error: &BootError) {
         // With the help text, because the log of this machine may be the only source.
-        let mut what = error.in_one_line();
+        let mut what = error.to_string();
         if let Some(help) = &error.help {
             what.push_str("; ");
             what.push_str(help);
         }
-        self.emit(report(Level::Error, "boot-failed", what), Some(error.code));
+        self.emit(
+            report(Level::Error, "boot-failed", what),
+            Some(error.kind.code()),
+        );
     }
 
     fn emit(&self, report: Report, code: Option<&str>) {

@@ -16,11 +16,11 @@ use kit_model::{
     Address, BootDocument, BootInstant, Generation, Membership, ServiceOrders, ServiceReport,
     ServiceScripts,
 };
+use kit_system::atomic_file;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::EventSink;
 use kit_system::mounts::is_mounted;
 use kit_system::process::{ErrorOutput, LastLine, ProcessGroup};
-use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::process::Command;
@@ -29,6 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::boot::join::JoinAttempts;
 use crate::boot::state_volume::StateVolume;
 use crate::boot::{BootPaths, JOIN_TIMEOUT, Steps, document_of};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 use crate::services::{RestartUntil, ServiceEvents, SupervisedService};
 
 /// Name of the service with `kitc boot --service`.
@@ -254,14 +255,14 @@ pub(crate) async fn prepare(
     document: &BootDocument,
     paths: &BootPaths,
     steps: &Steps<'_>,
-) -> Result<Vec<(&'static str, String)>, OperatorError> {
+) -> Result<Vec<(&'static str, String)>, BootError> {
     let what = "cannot prepare the service";
     let member = Member {
         document,
         paths,
         data: paths.state.clone(),
     };
-    let former = member.progress().context(codes::SETUP_FAILED, what)?;
+    let former = member.progress().context(ErrorKind::SetupFailed, what)?;
     let generation = document.generation;
     let join_attempts = JoinAttempts::required(document, &paths.document)?;
     let report = ServiceReport {
@@ -308,11 +309,13 @@ pub(crate) async fn prepare(
                 "no manager sent its orders within {} s",
                 time_limit.as_secs()
             );
-            return Err(OperatorError::new(codes::SETUP_FAILED, why)
+            return Err(BootError::new(ErrorKind::SetupFailed, why)
                 .with_help("run `kitc status` on a manager to see the state of this machine"));
         }
     };
-    member.save(&progress).context(codes::SETUP_FAILED, what)?;
+    member
+        .save(&progress)
+        .context(ErrorKind::SetupFailed, what)?;
     Ok(member.variables(&progress).into())
 }
 
@@ -324,13 +327,13 @@ pub async fn run_ensemble(
     paths: &BootPaths,
     events: Arc<dyn EventSink>,
     interrupted: impl Future<Output = ()>,
-) -> Result<(), OperatorError> {
+) -> Result<(), BootError> {
     let document = document_of(paths)?;
     let data = document
         .data
         .clone()
         .ok_or("this machine has no stateful service")
-        .with_code(codes::STATE_UNREADABLE)?;
+        .with_kind(ErrorKind::File)?;
     let member = Member {
         document: &document,
         paths,
@@ -344,7 +347,7 @@ pub async fn run_ensemble(
     let mut running = None;
     let keep = member.keep(join_attempts, &reporter, &mut running);
     let result = tokio::select! {
-        result = keep => result.with_code(codes::STATE_UNREADABLE),
+        result = keep => result.with_kind(ErrorKind::File),
         () = interrupted => Ok(()),
     };
     if let Some(running) = running.take() {

@@ -12,13 +12,14 @@ use kit_join::{NodeAnswer, NodeRequest, PORT, ask_managers};
 use kit_model::{BootDocument, DiskFacts, MachineFacts, ProbeTargets};
 use kit_swarm::Engine;
 use kit_system::event_log::EventSink;
-use kit_system::{OperatorError, atomic_file, own_program};
+use kit_system::{atomic_file, own_program};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::collector::Collector;
 use super::operator_keys::OperatorKeys;
 use crate::boot::{BootPaths, Steps, document_of};
+use crate::error::BootError;
 use crate::traffic::floating_ip::{self, Keepalived};
 use crate::traffic::{Sender, Traffic};
 
@@ -46,10 +47,7 @@ const PRUNE_EVERY: Duration = Duration::from_mins(10);
 ///
 /// # Errors
 /// If this machine has no boot document.
-pub async fn report_facts(
-    paths: BootPaths,
-    events: Arc<dyn EventSink>,
-) -> Result<(), OperatorError> {
+pub async fn report_facts(paths: BootPaths, events: Arc<dyn EventSink>) -> Result<(), BootError> {
     let document = document_of(&paths)?;
     let (known_managers, managers) = watch::channel(document.manager_ips.clone());
     let steps = || Steps::new(&document.address, &*events);

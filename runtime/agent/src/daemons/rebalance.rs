@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use kit_model::BootReport;
 use kit_provider::Registry;
-use kit_system::OperatorError;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::boot::join::JoinAttempts;
 use crate::boot::{BootPaths, document_of};
+use crate::error::BootError;
 
 /// Name of the service with `kitc boot --rebalance`.
 pub(crate) const SERVICE: &str = "kit-rebalance";
@@ -30,7 +30,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 pub async fn report_rebalance(
     paths: &BootPaths,
     providers: &Registry,
-) -> Result<Infallible, OperatorError> {
+) -> Result<Infallible, BootError> {
     let document = document_of(paths)?;
     let managers = JoinAttempts::required(&document, &paths.document)?;
     // The boot document does not name the provider. That of another cloud never answers.

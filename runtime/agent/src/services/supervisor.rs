@@ -12,13 +12,14 @@ use std::time::Duration;
 use kit_model::Address;
 use kit_system::atomic_file::if_exists;
 use kit_system::event_log::EventSink;
-use kit_system::{OperatorError, PathError, ResultExt as _, codes, private_directory};
+use kit_system::{PathError, private_directory};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 
 use super::ENGINE;
 use super::restarting::{RestartUntil, ServiceEvents, SupervisedService};
 use super::supervised::{Answer, Request, read_line, write_line};
+use crate::error::{BootError, ErrorKind, ResultExt as _};
 
 /// Name of the boot as a service. It ends once it succeeded.
 const BOOT: &str = "boot";
@@ -47,7 +48,7 @@ pub struct Supervision {
 pub async fn supervise(
     supervision: Supervision,
     end: impl Future<Output = ()>,
-) -> Result<(), OperatorError> {
+) -> Result<(), BootError> {
     let Supervision {
         socket,
         engine,
@@ -61,7 +62,7 @@ pub async fn supervise(
         reporter.warn("service-ground", why);
     }
     let listener = listen(&socket).map_err(PathError::at(&socket)).context(
-        codes::ENGINE_NOT_STARTED,
+        ErrorKind::EngineNotStarted,
         "cannot create the socket of the service supervisor",
     )?;
     let booting = SupervisedService::start(BOOT, boot, RestartUntil::Succeeded, reporter.clone());

@@ -235,7 +235,7 @@ impl JoinService {
                         format!("cannot listen on {}: {error}", SocketAddr::new(own, PORT))
                     }
                 },
-                Err(error) => error.message,
+                Err(error) => error.to_string(),
             };
             if !reported {
                 let what = format!("new machines cannot join through this manager: {failed}");

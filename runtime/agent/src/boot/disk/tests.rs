@@ -22,7 +22,7 @@ async fn disk_is_formatted_once_for_its_member() {
     let machine = Machine::new();
     let disk = machine.disk();
     machine.attach(&disk, "nvme1n1", ID);
-    let wrong = codes::WRONG_VOLUME;
+    let wrong = ErrorKind::WrongVolume;
     machine
         .refuses(&told(false), &[&disk], wrong, "it is blank, but had")
         .await;
@@ -204,7 +204,7 @@ async fn foreign_data_is_never_overwritten() {
             disk.write(place, &bytes);
         }
         let error = machine
-            .refuses(&told(true), &[&disk], codes::WRONG_VOLUME, word)
+            .refuses(&told(true), &[&disk], ErrorKind::WrongVolume, word)
             .await;
         assert!(
             error.message.contains("cannot use disk vol1"),
@@ -233,7 +233,7 @@ async fn foreign_data_is_never_overwritten() {
     for (program, arguments, words) in made {
         disk.has_file_system(program, arguments);
         machine
-            .refuses(&told(true), &[&disk], codes::WRONG_VOLUME, words)
+            .refuses(&told(true), &[&disk], ErrorKind::WrongVolume, words)
             .await;
         disk.is_blank_again();
     }
@@ -252,7 +252,7 @@ async fn lost_superblock_is_restored_by_the_suggested_command() {
     }
     let (machine, disk) = with_a_file().await;
     disk.write(0, &vec![0; 64 << 10]);
-    let wrong = codes::WRONG_VOLUME;
+    let wrong = ErrorKind::WrongVolume;
     for is_new in [true, false] {
         machine
             .refuses(
@@ -317,7 +317,8 @@ async fn only_safe_repairs_are_automatic() {
     disk.write(2048, &[0xff; 8192]);
     let error = machine.mount(&told(false)).await.unwrap_err();
     assert!(
-        error.code == codes::NO_VOLUME && error.message.contains("is damaged, and was not changed"),
+        error.kind == ErrorKind::NoVolume
+            && error.message.contains("is damaged, and was not changed"),
         "{error:?}"
     );
     assert!(!machine.path("place/kit").exists());
@@ -333,7 +334,7 @@ async fn truncated_and_unreadable_disks_are_refused() {
     // Reads after the end of the truncated file fail, as on a defective disk.
     disk.image.set_len(MIB).unwrap();
     run("blockdev", &["--flushbufs", &disk.device]);
-    let no = codes::NO_VOLUME;
+    let no = ErrorKind::NoVolume;
     machine
         .refuses(&told(false), &[&disk], no, "cannot be read: ")
         .await;
@@ -367,7 +368,12 @@ async fn read_only_disk_is_refused() {
     let disk = machine.disk_with(&["-r"]);
     machine.attach(&disk, "nvme1n1", ID);
     machine
-        .refuses(&told(true), &[&disk], codes::NO_VOLUME, "it is read-only")
+        .refuses(
+            &told(true),
+            &[&disk],
+            ErrorKind::NoVolume,
+            "it is read-only",
+        )
         .await;
 }
 
@@ -434,7 +440,7 @@ async fn boot_waits_for_a_late_disk() {
         Some("nvme-Amazon_Elastic_Block_Store_vol10"),
     );
     machine.says_serial("nvme0n1", "vol10");
-    let no = codes::NO_VOLUME;
+    let no = ErrorKind::NoVolume;
     machine
         .refuses(
             &told(true),
@@ -533,7 +539,7 @@ async fn disk_is_found_under_any_device_name() {
         .refuses(
             &told(true),
             &[&new, &other],
-            codes::NO_VOLUME,
+            ErrorKind::NoVolume,
             "xvdf (no serial)",
         )
         .await;
@@ -549,7 +555,12 @@ async fn disk_is_found_under_any_device_name() {
     machine.attach(&other, "sdf", None);
     machine.says_serial("sdf", "vol10");
     machine
-        .refuses(&on_xen(true), &[&other], codes::NO_VOLUME, "not attached")
+        .refuses(
+            &on_xen(true),
+            &[&other],
+            ErrorKind::NoVolume,
+            "not attached",
+        )
         .await;
 }
 
@@ -576,7 +587,7 @@ async fn copied_disk_is_ignored_or_refused() {
     );
     assert!(copy.bytes() == before);
     machine.unmount();
-    let wrong = codes::WRONG_VOLUME;
+    let wrong = ErrorKind::WrongVolume;
     machine.detach();
     machine.attach(&disk, "xvdf", None);
     machine.attach(&copy, "xvdg", None);
@@ -597,7 +608,7 @@ async fn copied_disk_is_ignored_or_refused() {
         Some("nvme-Amazon_Elastic_Block_Store_vol2"),
     );
     machine
-        .refuses(&told(false), &[&copy], codes::NO_VOLUME, "not attached")
+        .refuses(&told(false), &[&copy], ErrorKind::NoVolume, "not attached")
         .await;
 }
 
@@ -638,7 +649,7 @@ async fn another_mounted_disk_is_refused() {
         .refuses(
             &told(false),
             &[&disk],
-            codes::WRONG_VOLUME,
+            ErrorKind::WrongVolume,
             "is not disk vol1",
         )
         .await;

@@ -147,7 +147,7 @@ impl Machine {
         let _ = fs::remove_file(self.path("state/disk.json"));
     }
 
-    pub(super) async fn mount(&self, it: &Boot) -> Result<MountedDisk, OperatorError> {
+    pub(super) async fn mount(&self, it: &Boot) -> Result<MountedDisk, BootError> {
         let place = self.path("place");
         let root = self.path("");
         let disk = Disk {
@@ -174,14 +174,14 @@ impl Machine {
         &self,
         it: &Boot,
         disks: &[&Loop],
-        code: &str,
+        kind: ErrorKind,
         words: &str,
-    ) -> OperatorError {
+    ) -> BootError {
         let all = || disks.iter().map(|disk| disk.bytes()).collect::<Vec<_>>();
         let before = all();
         let error = self.mount(it).await.expect_err(words);
         assert!(
-            error.code == code && printed(&error).contains(words),
+            error.kind == kind && printed(&error).contains(words),
             "{words}: {error:?}"
         );
         assert!(all() == before, "{words}: bytes were changed");
@@ -214,7 +214,7 @@ impl Loop {
 }
 
 /// Returns the message and the help of an error.
-pub(super) fn printed(error: &OperatorError) -> String {
+pub(super) fn printed(error: &BootError) -> String {
     format!(
         "{}; {}",
         error.message,
