@@ -98,9 +98,9 @@ async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failu
     // Only root can read the boot document. Other users of the engine continue below.
     if machine.read_boot_document().is_ok() {
         let engine = engine_of_this_machine()?;
-        let service = kit_agent::engine_of_this_machine();
+        let unit = kit_agent::engine_of_this_machine();
         let (operator, _) =
-            Operator::of_this_machine(&machine, engine, service, MANAGER_DIRECTORY, &PROVIDERS)
+            Operator::of_this_machine(&machine, engine, unit, MANAGER_DIRECTORY, &PROVIDERS)
                 .await?;
         operator.must_be(cluster)?;
         return Ok(Some(operator));

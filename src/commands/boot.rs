@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use kit_agent::{BootPaths, SERVICES_SOCKET, Supervision};
+use kit_agent::{BootPaths, SUPERVISOR_SOCKET, Supervision};
 use kit_provider::KitcError;
 use kit_system::event_log::EventLog;
 use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
@@ -128,7 +128,7 @@ impl Boot {
             // The boot itself reports an unreadable document.
             let readable = boot_document_at(&self.document).ok().flatten();
             let supervision = Supervision {
-                socket: SERVICES_SOCKET.into(),
+                socket: SUPERVISOR_SOCKET.into(),
                 engine,
                 boot: boot.map(str::to_owned).to_vec(),
                 address: readable.map(|document| document.address),

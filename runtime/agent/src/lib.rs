@@ -1,5 +1,5 @@
 //! The agent on each machine of a cluster: it mounts the member's volume, starts Docker, joins the
-//! Swarm, and keeps services running.
+//! Swarm, and keeps units running.
 //!
 //! [`boot_machine`] is `kitc boot`. It needs root, and changes the machine that it runs on. Each
 //! step can be repeated, so a boot that was interrupted is completed by the next one.
@@ -31,8 +31,8 @@ mod certificates;
 mod daemons;
 mod error;
 mod probe;
-mod services;
 mod traffic;
+mod units;
 
 pub use boot::{
     BootPaths, HOST_RECORD, Installation, InstallationError, boot_machine, cluster_key,
@@ -43,4 +43,4 @@ pub use daemons::ensemble::run_ensemble;
 pub use daemons::facts::report_facts;
 pub use daemons::rebalance::report_rebalance;
 pub use error::BootError;
-pub use services::{SERVICES_SOCKET, ServiceError, Supervision, engine_of_this_machine, supervise};
+pub use units::{SUPERVISOR_SOCKET, Supervision, UnitError, engine_of_this_machine, supervise};

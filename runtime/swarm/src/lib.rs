@@ -42,7 +42,7 @@ pub use engine::{
     is_no_leader_error,
 };
 pub use identity::{EngineStorage, Identity};
-pub use local_engine::{CommandError, EngineService, output_within, run_command};
+pub use local_engine::{CommandError, EngineUnit, output_within, run_command};
 pub use manager::{ManagerEngine, SwarmError};
 pub use membership::{NodeAddresses, SwarmMembership};
 pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};

@@ -1,4 +1,4 @@
-//! Docker as a service of this machine. The Swarm leader stops and starts it, for example before
+//! Docker as a unit of this machine. The Swarm leader stops and starts it, for example before
 //! its own machine is replaced.
 
 use std::process::{ExitStatus, Output, Stdio};
@@ -37,7 +37,7 @@ pub enum CommandError {
 
 /// Stops and starts Docker on this machine.
 #[async_trait]
-pub trait EngineService: fmt::Debug + Send + Sync {
+pub trait EngineUnit: fmt::Debug + Send + Sync {
     /// Stops Docker, and waits until it has ended. It stays off until it is started again.
     ///
     /// # Errors

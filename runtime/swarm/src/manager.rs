@@ -32,7 +32,7 @@ use crate::control;
 use crate::engine::{
     CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, if_exists, is_no_leader_error, words_of,
 };
-use crate::local_engine::EngineService;
+use crate::local_engine::EngineUnit;
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, Names, UID_LABEL};
 use crate::workload::{list_services, resources_of};
 
@@ -69,14 +69,14 @@ pub struct ManagerEngine {
     pub(crate) engine: Engine,
     uid: ClusterUid,
     pub(crate) names: Names,
-    service: Option<Arc<dyn EngineService>>,
+    unit: Option<Arc<dyn EngineUnit>>,
     own_node: Arc<OwnNode>,
     /// Locked while the cluster state is written and read back.
     pub(crate) writing: Arc<Mutex<()>>,
 }
 
 impl ManagerEngine {
-    /// Returns the manager of the cluster `uid` at `engine`, which `service` stops and starts.
+    /// Returns the manager of the cluster `uid` at `engine`, which `unit` stops and starts.
     /// Sends nothing.
     ///
     /// # Errors
@@ -84,11 +84,11 @@ impl ManagerEngine {
     pub fn new(
         engine: Engine,
         uid: ClusterUid,
-        service: Arc<dyn EngineService>,
+        unit: Arc<dyn EngineUnit>,
     ) -> Result<Self, InvalidUid> {
         Ok(Self {
-            service: Some(service),
-            ..Self::without_service(engine, uid)?
+            unit: Some(unit),
+            ..Self::without_unit(engine, uid)?
         })
     }
 
@@ -97,12 +97,12 @@ impl ManagerEngine {
     ///
     /// # Errors
     /// As [`Self::new`].
-    pub fn without_service(engine: Engine, uid: ClusterUid) -> Result<Self, InvalidUid> {
+    pub fn without_unit(engine: Engine, uid: ClusterUid) -> Result<Self, InvalidUid> {
         Ok(Self {
             engine,
             names: Names::of(&uid)?,
             uid,
-            service: None,
+            unit: None,
             own_node: Arc::default(),
             writing: Arc::default(),
         })
@@ -114,9 +114,9 @@ impl ManagerEngine {
         &self.engine
     }
 
-    fn service(&self) -> Result<&dyn EngineService, EffectError> {
+    fn unit(&self) -> Result<&dyn EngineUnit, EffectError> {
         let missing = || EffectError::new("this process cannot stop or start the manager's Docker");
-        self.service.as_deref().ok_or_else(missing)
+        self.unit.as_deref().ok_or_else(missing)
     }
 
     /// Records that `node` belongs to `member`. Only for a node that an operator has verified.
@@ -231,11 +231,11 @@ impl SwarmControl for ManagerEngine {
     }
 
     async fn stop_local_engine(&self) -> Result<(), EffectError> {
-        self.service()?.stop().await.map_err(EffectError::new)
+        self.unit()?.stop().await.map_err(EffectError::new)
     }
 
     async fn start_local_engine(&self) -> Result<(), EffectError> {
-        self.service()?.start().await.map_err(EffectError::new)
+        self.unit()?.start().await.map_err(EffectError::new)
     }
 
     async fn join_credentials(

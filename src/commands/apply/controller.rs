@@ -65,11 +65,11 @@ impl Apply {
 
         let mut reported = false;
         let (operator, graph) = loop {
-            let service = kit_agent::engine_of_this_machine();
+            let unit = kit_agent::engine_of_this_machine();
             match Operator::of_this_machine(
                 &machine,
                 engine.clone(),
-                service,
+                unit,
                 MANAGER_DIRECTORY,
                 &PROVIDERS,
             )

@@ -69,7 +69,7 @@ impl Machine<'_> {
             if let Ok(identity) = self.engine.identity(INFO_TIMEOUT).await {
                 return Some(identity);
             }
-            if begun.elapsed() < STARTING_TIMEOUT && self.services.is_engine_starting().await {
+            if begun.elapsed() < STARTING_TIMEOUT && self.init_system.is_engine_starting().await {
                 started_at = Instant::now();
             } else if started_at.elapsed() > BUSY_TIMEOUT || !self.engine_listens().await {
                 return None;
@@ -90,7 +90,7 @@ impl Machine<'_> {
         !matches!(connection, Ok(Err(error)) if is_closed(&error))
     }
 
-    /// Stops Docker if it is installed. Without Docker, its service may be missing too.
+    /// Stops Docker if it is installed. Without Docker, its unit may be missing too.
     pub(super) async fn ensure_engine_stopped(&mut self) -> Result<(), BootError> {
         match self.stop_engine().await {
             Err(error) if self.engine_listens().await => Err(error),
@@ -100,7 +100,7 @@ impl Machine<'_> {
 
     pub(super) async fn stop_engine(&mut self) -> Result<(), BootError> {
         self.engine_runs = false;
-        self.services
+        self.init_system
             .stop()
             .await
             .context(ErrorKind::EngineNotStarted, "cannot stop Docker")
@@ -109,7 +109,7 @@ impl Machine<'_> {
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
     /// another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), BootError> {
-        if self.is_host() || self.services.is_systemd() {
+        if self.is_host() || self.init_system.is_systemd() {
             self.provide_engine().await?;
         }
         self.move_containerd().await;
@@ -121,7 +121,7 @@ impl Machine<'_> {
             config.set_labels(document)?;
             None
         };
-        let log = self.services.engine_log();
+        let log = self.init_system.engine_log();
         let failed = |why: String| {
             BootError::new(
                 ErrorKind::EngineNotStarted,
@@ -129,7 +129,7 @@ impl Machine<'_> {
             )
             .with_help(format!("see its log: {log}"))
         };
-        self.services
+        self.init_system
             .start()
             .await
             .map_err(|error| failed(error.to_string()))?;
@@ -147,7 +147,7 @@ impl Machine<'_> {
                 }
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
-            if let Some(why) = self.services.engine_failure().await {
+            if let Some(why) = self.init_system.engine_failure().await {
                 return Err(failed(format!("it fails at every start: {why}")));
             }
         };
@@ -207,7 +207,7 @@ mod tests {
     use kit_graph::{Script, Value};
     use kit_model::{BootDocument, Generation};
     use kit_planner::SwarmEntry;
-    use kit_swarm::EngineService;
+    use kit_swarm::EngineUnit;
     use kit_system::AnyError;
     use kit_system::event_log::{EventRecord, EventSink};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -215,7 +215,7 @@ mod tests {
 
     use super::super::{BootPaths, StateVolume, Steps};
     use super::*;
-    use crate::services::{Service, ServiceError, Services, Storage};
+    use crate::units::{InitSystem, Storage, Unit, UnitError};
 
     struct NoEvents;
 
@@ -223,7 +223,7 @@ mod tests {
         fn event(&self, _: &EventRecord) {}
     }
 
-    /// Service manager that records its calls, and can fail to stop a service.
+    /// Init system that records its calls, and can fail to stop a unit.
     #[derive(Debug, Clone, Default)]
     struct WrittenDown {
         asked: Arc<Mutex<Vec<&'static str>>>,
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[async_trait]
-    impl EngineService for WrittenDown {
+    impl EngineUnit for WrittenDown {
         async fn stop(&self) -> Result<(), AnyError> {
             self.asked.lock().unwrap().push("stop");
             if self.cannot_stop {
@@ -255,29 +255,25 @@ mod tests {
     }
 
     #[async_trait]
-    impl Services for WrittenDown {
+    impl InitSystem for WrittenDown {
         async fn is_engine_starting(&self) -> bool {
             self.is_starting
         }
 
-        async fn keep_running(&self, _: &Service) -> Result<bool, ServiceError> {
+        async fn keep_running(&self, _: &Unit) -> Result<bool, UnitError> {
             Ok(false)
         }
 
-        async fn install_boot_service(
-            &self,
-            _: &Service,
-            _: Storage,
-        ) -> Result<Option<bool>, ServiceError> {
+        async fn install_boot_unit(&self, _: &Unit, _: Storage) -> Result<Option<bool>, UnitError> {
             Ok(None)
         }
 
-        fn let_engine_start(&self) -> Result<(), ServiceError> {
+        fn let_engine_start(&self) -> Result<(), UnitError> {
             self.asked.lock().unwrap().push("setup");
             Ok(())
         }
 
-        async fn move_containerd(&self, _: &Path) -> Result<bool, ServiceError> {
+        async fn move_containerd(&self, _: &Path) -> Result<bool, UnitError> {
             self.asked.lock().unwrap().push("move containerd");
             Ok(true)
         }
@@ -310,11 +306,11 @@ mod tests {
         }
     }
 
-    fn machine<'a>(paths: &'a BootPaths, services: &WrittenDown) -> Machine<'a> {
+    fn machine<'a>(paths: &'a BootPaths, init_system: &WrittenDown) -> Machine<'a> {
         Machine {
             engine: Engine::at(&paths.socket),
             state_volume: StateVolume::at(&paths.state),
-            services: Box::new(services.clone()),
+            init_system: Box::new(init_system.clone()),
             steps: Steps::new(&"managers.m1".into(), &NoEvents),
             document: document(),
             paths,
@@ -376,30 +372,41 @@ mod tests {
             (0, "", false),
         ] {
             let directory = tempfile::tempdir().unwrap();
-            let (paths, services) = (
+            let (paths, init_system) = (
                 BootPaths::in_directory(directory.path()),
                 WrittenDown::default(),
             );
             engine_at(&paths.socket, silent, labels);
             assert_eq!(
-                machine(&paths, &services).engine_is_ours().await.unwrap(),
+                machine(&paths, &init_system)
+                    .engine_is_ours()
+                    .await
+                    .unwrap(),
                 ours,
                 "{labels}"
             );
-            assert_eq!(services.asked(), if ours { vec![] } else { vec!["stop"] });
+            assert_eq!(
+                init_system.asked(),
+                if ours { vec![] } else { vec!["stop"] }
+            );
         }
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (
+        let (paths, init_system) = (
             BootPaths::in_directory(directory.path()),
             WrittenDown::default(),
         );
         engine_at(&paths.socket, usize::MAX, OURS);
-        assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
-        assert_eq!(services.asked(), ["stop"]);
+        assert!(
+            !machine(&paths, &init_system)
+                .engine_is_ours()
+                .await
+                .unwrap()
+        );
+        assert_eq!(init_system.asked(), ["stop"]);
         // If Docker cannot be stopped, nothing is mounted over its data.
         let cannot_stop = WrittenDown {
             cannot_stop: true,
-            ..services
+            ..init_system
         };
         let error = machine(&paths, &cannot_stop)
             .engine_is_ours()
@@ -412,50 +419,65 @@ mod tests {
     async fn engine_that_is_still_starting_is_not_stopped() {
         let directory = tempfile::tempdir().unwrap();
         let paths = BootPaths::in_directory(directory.path());
-        let services = WrittenDown {
+        let init_system = WrittenDown {
             is_starting: true,
             ..WrittenDown::default()
         };
         engine_at(&paths.socket, 5, OURS);
-        assert!(machine(&paths, &services).engine_is_ours().await.unwrap());
-        assert!(services.asked().is_empty());
+        assert!(
+            machine(&paths, &init_system)
+                .engine_is_ours()
+                .await
+                .unwrap()
+        );
+        assert!(init_system.asked().is_empty());
     }
 
     #[tokio::test]
     async fn forced_new_cluster_without_raft_state_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (
+        let (paths, init_system) = (
             BootPaths::in_directory(directory.path()),
             WrittenDown::default(),
         );
         let mut first_manager = Machine {
             force_new_cluster: true,
             engine_runs: true,
-            ..machine(&paths, &services)
+            ..machine(&paths, &init_system)
         };
         let error = first_manager.prepare_volume().await.unwrap_err();
         assert!(
             error.message.ends_with("so the new Swarm would be empty"),
             "{error}"
         );
-        assert!(services.asked().is_empty());
+        assert!(init_system.asked().is_empty());
     }
 
     #[tokio::test]
     async fn socket_without_listener_means_no_engine() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (
+        let (paths, init_system) = (
             BootPaths::in_directory(directory.path()),
             WrittenDown {
                 cannot_stop: true,
                 ..WrittenDown::default()
             },
         );
-        assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
+        assert!(
+            !machine(&paths, &init_system)
+                .engine_is_ours()
+                .await
+                .unwrap()
+        );
         // A socket of a Docker Engine that no longer runs.
         drop(std::os::unix::net::UnixListener::bind(&paths.socket).unwrap());
-        assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
-        assert_eq!(services.asked(), ["stop", "stop"]);
+        assert!(
+            !machine(&paths, &init_system)
+                .engine_is_ours()
+                .await
+                .unwrap()
+        );
+        assert_eq!(init_system.asked(), ["stop", "stop"]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -467,15 +489,15 @@ mod tests {
             (1, "", false),
         ] {
             let directory = tempfile::tempdir().unwrap();
-            let (paths, services) = (
+            let (paths, init_system) = (
                 BootPaths::in_directory(directory.path()),
                 WrittenDown::default(),
             );
             engine_at(&paths.socket, silent, labels);
-            let started = machine(&paths, &services).start_engine().await;
+            let started = machine(&paths, &init_system).start_engine().await;
             if ours {
                 started.unwrap();
-                assert_eq!(services.asked(), ["start"]);
+                assert_eq!(init_system.asked(), ["start"]);
             } else {
                 let error = started.unwrap_err();
                 assert_eq!(error.kind, ErrorKind::EngineNotStarted);
@@ -485,26 +507,30 @@ mod tests {
                         .contains("managers.m1 of cluster u, generation 7"),
                     "{error:?}"
                 );
-                assert_eq!(services.asked(), ["start", "stop"], "it is stopped again");
+                assert_eq!(
+                    init_system.asked(),
+                    ["start", "stop"],
+                    "it is stopped again"
+                );
             }
         }
     }
 
-    fn machine_with_volume<'a>(paths: &'a BootPaths, services: &WrittenDown) -> Machine<'a> {
+    fn machine_with_volume<'a>(paths: &'a BootPaths, init_system: &WrittenDown) -> Machine<'a> {
         fs::create_dir_all(&paths.state).unwrap();
         Machine {
             document: BootDocument {
                 has_volume: true,
                 ..document()
             },
-            ..machine(paths, services)
+            ..machine(paths, init_system)
         }
     }
 
     #[tokio::test]
     async fn containerd_is_on_the_volume_before_a_setup_that_installs_docker() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (
+        let (paths, init_system) = (
             BootPaths::in_directory(directory.path()),
             WrittenDown::default(),
         );
@@ -522,34 +548,34 @@ mod tests {
         for program in ["sh", "dockerd"] {
             symlink("/bin/sh", directory.path().join(program)).unwrap();
         }
-        let mut machine = machine_with_volume(&paths, &services);
+        let mut machine = machine_with_volume(&paths, &init_system);
         machine.claim_volume(None).await.unwrap();
         machine
             .set_up(&[("PATH", directory.path().display().to_string())])
             .await
             .unwrap();
-        assert_eq!(services.asked(), ["move containerd", "setup", "stop"]);
+        assert_eq!(init_system.asked(), ["move containerd", "setup", "stop"]);
         // A reboot mounts the directory again.
         engine_at(&paths.socket, 0, OURS);
         machine.claim_volume(None).await.unwrap();
         machine.start_engine().await.unwrap();
-        assert_eq!(services.asked(), ["move containerd", "start"]);
+        assert_eq!(init_system.asked(), ["move containerd", "start"]);
     }
 
     #[tokio::test]
     async fn containerd_stays_in_place_on_a_machine_that_booted_before() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (
+        let (paths, init_system) = (
             BootPaths::in_directory(directory.path()),
             WrittenDown::default(),
         );
         // Its daemon.json was rewritten, and has no labels.
         fs::write(directory.path().join(super::super::HOST_KEYS_SETTLED), "").unwrap();
         engine_at(&paths.socket, 0, OURS);
-        let mut machine = machine_with_volume(&paths, &services);
+        let mut machine = machine_with_volume(&paths, &init_system);
         machine.claim_volume(None).await.unwrap();
         machine.start_engine().await.unwrap();
-        assert_eq!(services.asked(), ["start"]);
+        assert_eq!(init_system.asked(), ["start"]);
     }
 
     #[tokio::test]
@@ -560,7 +586,7 @@ mod tests {
             ("", "pending", false),
         ] {
             let directory = tempfile::tempdir().unwrap();
-            let (paths, services) = (
+            let (paths, init_system) = (
                 BootPaths::in_directory(directory.path()),
                 WrittenDown::default(),
             );
@@ -568,7 +594,7 @@ mod tests {
             let info =
                 format!(r#""DockerRootDir":"{root}","Swarm":{{"LocalNodeState":"{node_state}"}}"#);
             engine_with_info(&paths.socket, 0, info);
-            let error = machine_with_volume(&paths, &services)
+            let error = machine_with_volume(&paths, &init_system)
                 .check_storage(&SwarmEntry::Init)
                 .await
                 .err();
@@ -577,7 +603,7 @@ mod tests {
                 is_stopped,
                 "{root} {node_state}"
             );
-            assert_eq!(services.asked() == ["stop"], is_stopped);
+            assert_eq!(init_system.asked() == ["stop"], is_stopped);
         }
     }
 
@@ -593,7 +619,7 @@ mod tests {
             fs::File::create(root.path().join("io.containerd.metadata.v1.bolt/meta.db")).unwrap();
         let socket = directory.path().join("containerd.sock");
         let _containerd = UnixListener::bind(&socket).unwrap();
-        let (paths, services) = (
+        let (paths, init_system) = (
             BootPaths::in_directory(directory.path()),
             WrittenDown::default(),
         );
@@ -603,7 +629,7 @@ mod tests {
             paths.state
         );
         engine_with_info(&paths.socket, 0, info);
-        let mut machine = machine_with_volume(&paths, &services);
+        let mut machine = machine_with_volume(&paths, &init_system);
         machine
             .check_storage(&SwarmEntry::As("n".into()))
             .await
@@ -613,6 +639,6 @@ mod tests {
             error.message.contains(root.path().to_str().unwrap()),
             "{error}"
         );
-        assert_eq!(services.asked(), ["stop"]);
+        assert_eq!(init_system.asked(), ["stop"]);
     }
 }

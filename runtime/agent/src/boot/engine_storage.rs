@@ -55,7 +55,7 @@ impl Machine<'_> {
             return;
         }
         match self
-            .services
+            .init_system
             .move_containerd(&self.paths.state.join("kit/containerd"))
             .await
         {

@@ -1,4 +1,4 @@
-//! Files and services of Kit on a host that it did not create. A cloud's user data does the same
+//! Files and units of Kit on a host that it did not create. A cloud's user data does the same
 //! for other machines.
 
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use std::{fs, io};
 use kit_graph::Value;
 use kit_model::{BootDocument, HostProblem, HostWork, NodeId, Timestamp};
 use kit_planner::{FoundRecord, FoundSwarm, VolumeRecord};
-use kit_swarm::{CommandError, Engine, EngineService as _, Identity, node_on_disk};
+use kit_swarm::{CommandError, Engine, EngineUnit as _, Identity, node_on_disk};
 use kit_system::event_log::EVENTS;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::REVISION;
@@ -20,12 +20,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::engine_startup::{INFO_TIMEOUT, is_machine_of};
 use super::last_boot::last_boot;
 use super::state_volume::{RECORD, StateVolume};
-use super::{
-    BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, maintenance, secrets, setup,
-};
+use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_unit, maintenance, secrets, setup};
 use crate::daemons::facts;
 use crate::error::BootError;
-use crate::services::{SYSTEMD, ServiceError, Services as _, Storage, Systemctl};
+use crate::units::{InitSystem as _, SYSTEMD, Storage, Systemctl, UnitError};
 
 /// File with the member of a host, in the directory of the boot document. Machines that Kit created
 /// have none.
@@ -61,12 +59,12 @@ pub enum InstallationError {
     /// `systemctl` failed.
     #[error(transparent)]
     Command(#[from] CommandError),
-    /// A service of Kit cannot be installed or removed.
+    /// A unit of Kit cannot be installed or removed.
     #[error(transparent)]
-    Service(#[from] ServiceError),
+    Unit(#[from] UnitError),
     /// Docker does not stop.
     #[error(transparent)]
-    EngineService(#[from] AnyError),
+    EngineUnit(#[from] AnyError),
     /// Docker does not use the labels in this configuration file.
     #[error("Docker did not reload {}, and was left as it is; `journalctl -u docker` shows the reason", .0.display())]
     NotReloaded(PathBuf),
@@ -199,7 +197,7 @@ impl Installation<'_> {
     /// Starts the boot, now and whenever the host starts.
     pub async fn start(&self) -> Result<(), InstallationError> {
         Systemctl::of_units(&self.paths.units)
-            .install_boot_service(&boot_service(self.paths), Storage::Host)
+            .install_boot_unit(&boot_unit(self.paths), Storage::Host)
             .await?;
         SYSTEMD.run(&["restart", "--no-block", BOOT]).await?;
         Ok(())
@@ -238,7 +236,7 @@ impl Installation<'_> {
 
     /// Stops the boot and the controller for all time. Docker keeps running.
     pub async fn stop_kit(&self) -> Result<(), InstallationError> {
-        for name in [BOOT, facts::SERVICE, CONTROLLER] {
+        for name in [BOOT, facts::UNIT, CONTROLLER] {
             Systemctl::of_units(&self.paths.units).remove(name).await?;
         }
         self.paths.keepalived().leave_unless(None).await;
@@ -283,7 +281,7 @@ impl Installation<'_> {
         Ok(())
     }
 
-    /// Removes Kit's services, labels and files, except the program and [`HOST_RECORD`]. Docker
+    /// Removes Kit's units, labels and files, except the program and [`HOST_RECORD`]. Docker
     /// keeps running.
     pub async fn uninstall(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
@@ -325,7 +323,7 @@ pub(super) fn package_manager_runs() -> bool {
     })
 }
 
-/// True if Docker is installed as a service.
+/// True if Docker is installed as a unit.
 async fn has_engine() -> Result<bool, InstallationError> {
     Ok(SYSTEMD.show("LoadState", "docker.service").await? != "not-found")
 }

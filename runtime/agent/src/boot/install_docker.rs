@@ -63,7 +63,7 @@ impl Machine<'_> {
                 .engine_config()
                 .set_labels(Some(&self.document))?;
         }
-        self.services
+        self.init_system
             .let_engine_start()
             .with_kind(ErrorKind::EngineNotStarted)
     }

@@ -17,7 +17,7 @@ use super::host::package_manager_runs;
 use super::setup::{self, ScriptKind};
 use super::{BootPaths, Machine};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
-use crate::services::SYSTEMD;
+use crate::units::SYSTEMD;
 
 /// The `patch` script of the next boot, in the directory of the boot document.
 pub(super) const SCRIPT: &str = "patch.json";

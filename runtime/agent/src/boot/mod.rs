@@ -54,9 +54,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::daemons::{ensemble, facts, rebalance};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
-use crate::services;
-use crate::services::{Service, Services, Storage};
 use crate::traffic::floating_ip::Keepalived;
+use crate::units;
+use crate::units::{InitSystem, Storage, Unit};
 
 /// Interval for polling.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -87,10 +87,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 /// systemd kills the process after 90 s.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Name of the controller's service.
+/// Name of the controller's unit.
 const CONTROLLER: &str = "kit";
 
-/// Name of the service that boots a machine with systemd.
+/// Name of the unit that boots a machine with systemd.
 const BOOT: &str = "kit-boot";
 
 /// The user data of the machine, next to its boot document. It checks the hash of `kitc`, and
@@ -154,12 +154,12 @@ impl BootPaths {
         self.document.with_file_name(name)
     }
 
-    /// Returns a service that runs `kitc boot` with these options.
-    fn service(&self, name: &'static str, description: &'static str, options: &[&str]) -> Service {
+    /// Returns a unit that runs `kitc boot` with these options.
+    fn unit(&self, name: &'static str, description: &'static str, options: &[&str]) -> Unit {
         let mut command = vec![self.program.display().to_string(), "boot".to_owned()];
         command.extend(options.iter().map(ToString::to_string));
         command.push(self.document.display().to_string());
-        Service {
+        Unit {
             name,
             description,
             command,
@@ -194,7 +194,7 @@ pub async fn boot_machine(
     let mut machine = Machine {
         engine: Engine::at(&paths.socket),
         state_volume: StateVolume::at(&paths.state),
-        services: services::of_this_machine(&paths.units),
+        init_system: units::of_this_machine(&paths.units),
         steps: Steps::new(&document.address, events),
         document,
         paths,
@@ -287,7 +287,7 @@ struct Machine<'a> {
     providers: &'static Registry,
     engine: Engine,
     state_volume: StateVolume,
-    services: Box<dyn Services>,
+    init_system: Box<dyn InitSystem>,
     steps: Steps<'a>,
     force_new_cluster: bool,
     /// The backup that this boot restores.
@@ -332,7 +332,7 @@ impl Machine<'_> {
                 document.address, document.uid, document.generation.0
             ),
         );
-        self.install_boot_service().await?;
+        self.install_boot_unit().await?;
         if self.document.data.is_some() {
             return self.boot_ensemble_member().await;
         }
@@ -402,12 +402,12 @@ impl Machine<'_> {
         // upgrade`.
         if is_node && !self.document.manager {
             let description = "Kit reports the facts of this machine";
-            self.start_reports(facts::SERVICE, description, "--facts")
+            self.start_reports(facts::UNIT, description, "--facts")
                 .await;
         }
         if self.document.spot && self.document.join.is_some() {
             let description = "Kit reports rebalance recommendations";
-            self.start_reports(rebalance::SERVICE, description, "--rebalance")
+            self.start_reports(rebalance::UNIT, description, "--rebalance")
                 .await;
         }
         self.report_health().await;
@@ -453,10 +453,8 @@ impl Machine<'_> {
         let variables = ensemble::prepare(&self.document, self.paths, &self.steps).await?;
         self.set_up(&variables).await?;
         let description = "Kit runs the stateful service of this machine";
-        let service = self
-            .paths
-            .service(ensemble::SERVICE, description, &["--service"]);
-        self.keep_running(service, ErrorKind::SetupFailed).await
+        let unit = self.paths.unit(ensemble::UNIT, description, &["--service"]);
+        self.keep_running(unit, ErrorKind::SetupFailed).await
     }
 
     /// Records the member on its volume, and restores the SSH host keys from there.
@@ -479,16 +477,16 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Installs the boot service. This is the first step, so that a failed boot is repeated.
-    async fn install_boot_service(&mut self) -> Result<(), BootError> {
+    /// Installs the boot unit. This is the first step, so that a failed boot is repeated.
+    async fn install_boot_unit(&mut self) -> Result<(), BootError> {
         let storage = match self.document.data {
             _ if self.is_host() => Storage::Host,
-            Some(_) => Storage::Service,
+            Some(_) => Storage::Ensemble,
             None => Storage::Docker,
         };
         let has_changed = self
-            .services
-            .install_boot_service(&boot_service(self.paths), storage)
+            .init_system
+            .install_boot_unit(&boot_unit(self.paths), storage)
             .await
             .context(
                 ErrorKind::EngineNotStarted,
@@ -678,7 +676,7 @@ impl Machine<'_> {
             let key = fs::read_to_string(self.paths.ssh.join("ssh_host_ed25519_key.pub"))
                 .unwrap_or_default();
             self.write_to_console(&format!("{}{key}", console::HOST_KEY));
-            self.services.renew_ssh().await?;
+            self.init_system.renew_ssh().await?;
             self.steps.did(
                 HOST_KEYS,
                 "restored the SSH host keys of the previous machine",
@@ -721,20 +719,20 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Runs a service, now and at each start of the machine. An error has this `kind`.
-    async fn keep_running(&mut self, service: Service, kind: ErrorKind) -> Result<(), BootError> {
-        let name = service.name;
-        let started = self.services.keep_running(&service).await;
+    /// Runs a unit, now and at each start of the machine. An error has this `kind`.
+    async fn keep_running(&mut self, unit: Unit, kind: ErrorKind) -> Result<(), BootError> {
+        let name = unit.name;
+        let started = self.init_system.keep_running(&unit).await;
         let started = started.context(kind, format!("cannot start {name}.service"))?;
         let what = format!("{name}.service is running, and starts with the machine");
         self.steps.ensured("boot-units", what, started);
         Ok(())
     }
 
-    /// Runs `kitc boot OPTION` as a service. The machine also works without it.
+    /// Runs `kitc boot OPTION` as a unit. The machine also works without it.
     async fn start_reports(&mut self, name: &'static str, description: &'static str, option: &str) {
-        let service = self.paths.service(name, description, &[option]);
-        if let Err(error) = self.keep_running(service, ErrorKind::SetupFailed).await {
+        let unit = self.paths.unit(name, description, &[option]);
+        if let Err(error) = self.keep_running(unit, ErrorKind::SetupFailed).await {
             self.steps.warn("boot-units", error.message);
         }
     }
@@ -901,20 +899,20 @@ fn silent(error: &EngineError) -> BootError {
     )
 }
 
-/// Returns the service that boots a machine with systemd.
-fn boot_service(paths: &BootPaths) -> Service {
-    let mut service = paths.service(BOOT, "Kit boots this machine", &[]);
+/// Returns the unit that boots a machine with systemd.
+fn boot_unit(paths: &BootPaths) -> Unit {
+    let mut unit = paths.unit(BOOT, "Kit boots this machine", &[]);
     let user_data = paths.file(USER_DATA);
     if user_data.exists() {
-        service.command = vec!["/bin/sh".to_owned(), user_data.display().to_string()];
+        unit.command = vec!["/bin/sh".to_owned(), user_data.display().to_string()];
     }
-    service
+    unit
 }
 
-/// Returns the service of the controller.
-fn controller(program: &Path) -> Service {
+/// Returns the unit of the controller.
+fn controller(program: &Path) -> Unit {
     let program = program.display().to_string();
-    Service {
+    Unit {
         name: CONTROLLER,
         description: "Kit keeps this cluster as its file says",
         command: [&program, "apply", "--watch", "--listen", CONTROLLER_LISTENS]

@@ -82,7 +82,7 @@ pub(super) fn manager_of(
     engine: Engine,
     document: &BootDocument,
 ) -> Result<ManagerEngine, BootError> {
-    ManagerEngine::without_service(engine, document.uid.clone()).with_kind(ErrorKind::NotAManager)
+    ManagerEngine::without_unit(engine, document.uid.clone()).with_kind(ErrorKind::NotAManager)
 }
 
 /// Makes room for a backup. The remains of a former node are renamed, and those of an unfinished

@@ -30,10 +30,10 @@ use crate::boot::join::JoinAttempts;
 use crate::boot::state_volume::StateVolume;
 use crate::boot::{BootPaths, JOIN_TIMEOUT, Steps, document_of};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
-use crate::services::{RestartUntil, ServiceEvents, SupervisedService};
+use crate::units::{RestartUntil, SupervisedUnit, UnitEvents};
 
-/// Name of the service with `kitc boot --service`.
-pub(crate) const SERVICE: &str = "kit-service";
+/// Name of the unit with `kitc boot --service`.
+pub(crate) const UNIT: &str = "kit-service";
 
 /// Environment of all scripts, in the directory of the boot document.
 const ENVIRONMENT: &str = "service.env";
@@ -339,7 +339,7 @@ pub async fn run_ensemble(
         paths,
         data: data.into(),
     };
-    let reporter = ServiceEvents {
+    let reporter = UnitEvents {
         events,
         address: Some(document.address.clone()),
     };
@@ -351,7 +351,7 @@ pub async fn run_ensemble(
         () = interrupted => Ok(()),
     };
     if let Some(running) = running.take() {
-        SupervisedService::stop(running).await;
+        SupervisedUnit::stop(running).await;
     }
     result
 }
@@ -360,8 +360,8 @@ impl Member<'_> {
     async fn keep(
         &self,
         mut join_attempts: JoinAttempts,
-        reporter: &ServiceEvents,
-        running: &mut Option<SupervisedService>,
+        reporter: &UnitEvents,
+        running: &mut Option<SupervisedUnit>,
     ) -> io::Result<()> {
         // After a reboot, the volume may not be mounted yet.
         let mut progress = loop {
@@ -447,8 +447,8 @@ impl Member<'_> {
         &self,
         progress: &mut Progress,
         received_at: Option<BootInstant>,
-        running: &mut Option<SupervisedService>,
-        reporter: &ServiceEvents,
+        running: &mut Option<SupervisedUnit>,
+        reporter: &UnitEvents,
     ) -> Result<(), StepError> {
         // A step counts only once it is saved.
         let record = |progress: &mut Progress, step: &dyn Fn(&mut Progress)| {
@@ -470,7 +470,7 @@ impl Member<'_> {
         }
         let service = running.get_or_insert_with(|| {
             let line = self.command(&progress.orders, "run").unwrap_or_default();
-            SupervisedService::start("service", line, RestartUntil::Stopped, reporter.clone())
+            SupervisedUnit::start("service", line, RestartUntil::Stopped, reporter.clone())
         });
         if progress.joins && !progress.promoted {
             self.run(&progress.orders, "promote", &[])
@@ -676,7 +676,7 @@ mod tests {
         member.save(&progress).unwrap();
 
         // Saved orders start no join: another member may have removed this one since.
-        let reporter = ServiceEvents {
+        let reporter = UnitEvents {
             events: Arc::new(NoEvents),
             address: None,
         };

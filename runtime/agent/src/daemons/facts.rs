@@ -23,8 +23,8 @@ use crate::error::BootError;
 use crate::traffic::floating_ip::{self, Keepalived};
 use crate::traffic::{Sender, Traffic};
 
-/// Name of the service with `kitc boot --facts`.
-pub(crate) const SERVICE: &str = "kit-facts";
+/// Name of the unit with `kitc boot --facts`.
+pub(crate) const UNIT: &str = "kit-facts";
 
 /// Interval of reports.
 const REPORT_EVERY: Duration = Duration::from_secs(20);

@@ -13,8 +13,8 @@ use crate::boot::join::JoinAttempts;
 use crate::boot::{BootPaths, document_of};
 use crate::error::BootError;
 
-/// Name of the service with `kitc boot --rebalance`.
-pub(crate) const SERVICE: &str = "kit-rebalance";
+/// Name of the unit with `kitc boot --rebalance`.
+pub(crate) const UNIT: &str = "kit-rebalance";
 
 /// Interval of checks. Source: "EC2 instance rebalance recommendations" in the EC2 User Guide.
 const CHECK_EVERY: Duration = Duration::from_secs(5);

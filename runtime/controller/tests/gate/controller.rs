@@ -94,7 +94,7 @@ async fn runs_a_controller_as_child_process() {
     let graph = std::fs::read(directory.join(GRAPH)).expect("a graph");
     let graph = Graph::from_bytes(&graph).expect("a graph");
     let spec = Spec::from_graph(&graph).expect("a spec");
-    let manager = ManagerEngine::without_service(Engine::at(socket), uid.clone()).expect("it fits");
+    let manager = ManagerEngine::without_unit(Engine::at(socket), uid.clone()).expect("it fits");
     let manager = Arc::new(manager);
     let controller = Controller {
         context: Context {

@@ -10,7 +10,7 @@ use kit_controller::{JoinService, ThisMachine};
 use kit_graph::Graph;
 use kit_model::{Address, BootDocument, Condition, Spec, StateStore as _, StoreError};
 use kit_provider::{Credentials, Registry, Revision, damaged};
-use kit_swarm::{Engine, EngineService, ManagerEngine};
+use kit_swarm::{Engine, EngineUnit, ManagerEngine};
 use kit_system::event_log::EventSink;
 use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
 use kit_system::ssh::SshTunnel;
@@ -116,7 +116,7 @@ impl Operator {
 
     /// Opens the cluster of this machine, which must be one of its managers. Also returns the
     /// committed graph. If the Swarm does not answer, the graph comes from the cache in
-    /// `directory`, or from the files for the machine's first boot. `service` stops and starts
+    /// `directory`, or from the files for the machine's first boot. `unit` stops and starts
     /// `engine`.
     ///
     /// # Errors
@@ -124,7 +124,7 @@ impl Operator {
     pub async fn of_this_machine(
         machine: &ThisMachine,
         engine: Engine,
-        service: Arc<dyn EngineService>,
+        unit: Arc<dyn EngineUnit>,
         directory: impl Into<PathBuf>,
         providers: &'static Registry,
     ) -> Result<(Self, Graph)> {
@@ -137,8 +137,8 @@ impl Operator {
             );
             return Err(OperatorError::new(codes::NOT_A_MANAGER, why));
         }
-        let manager = ManagerEngine::new(engine, boot.uid.clone(), service)
-            .with_code(codes::NOT_A_MANAGER)?;
+        let manager =
+            ManagerEngine::new(engine, boot.uid.clone(), unit).with_code(codes::NOT_A_MANAGER)?;
         let graph = match committed(&manager).await {
             Ok(graph) => graph,
             Err(error) => cached(&directory, &boot)
@@ -265,7 +265,7 @@ async fn open_manager(
         .filter(|uid| known.contains(uid))
         .or_else(|| known.first().filter(|_| known.len() == 1).cloned())
         .ok_or_else(|| no_manager("is a manager of a Swarm that Kit did not create"))?;
-    let manager = ManagerEngine::without_service(engine, uid).map_err(|error| {
+    let manager = ManagerEngine::without_unit(engine, uid).map_err(|error| {
         no_manager(&format!("has an invalid cluster state: {error}")).with_source(error)
     })?;
     let graph = committed(&manager).await.map_err(|error| match error.code {

@@ -116,7 +116,7 @@ impl Operator {
                     .with_place(member.to_string())
                     .with_connect_time(machines.connect_time())
                     .with_patience();
-                let engine = ManagerEngine::without_service(engine, claim.uid.clone());
+                let engine = ManagerEngine::without_unit(engine, claim.uid.clone());
                 let engine = Arc::new(engine.map_err(AccessError::other)?);
                 let mut known = self.engines.lock();
                 Ok(Arc::clone(

@@ -496,7 +496,7 @@ impl Agent<'_> {
 
     fn swarm(&self, own: &Enrollment) -> Result<ManagerEngine, AgentError> {
         let engine = Engine::at(&self.host.paths.socket);
-        Ok(ManagerEngine::without_service(engine, own.uid.clone())?)
+        Ok(ManagerEngine::without_unit(engine, own.uid.clone())?)
     }
 
     async fn uninstall(&self, record: &HostRecord) -> Result<(), AgentError> {

@@ -117,7 +117,7 @@ mod tests {
     use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
 
     fn store(fake: &FakeEngine) -> ManagerEngine {
-        ManagerEngine::without_service(fake.engine.clone(), "u".into()).unwrap()
+        ManagerEngine::without_unit(fake.engine.clone(), "u".into()).unwrap()
     }
 
     fn cluster_state(revision: &str) -> ClusterState {

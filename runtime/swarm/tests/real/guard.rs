@@ -11,7 +11,7 @@ use crate::lab::swarm;
 async fn only_kit_deletes_its_configs() {
     let lab = swarm().await;
     let (member, manager) = &lab.managers()[0];
-    let store = ManagerEngine::without_service(manager.engine().clone(), "guarded".into()).unwrap();
+    let store = ManagerEngine::without_unit(manager.engine().clone(), "guarded".into()).unwrap();
     let list = |kind| format!("docker {kind} ls -q --filter name=kit-guarded");
     let left_by_cleanup = || {
         let script = format!(

@@ -16,7 +16,7 @@ use kit_model::{
     Address, ClusterState, ClusterUid, CommitResult, LeaderDetector as _, Leadership, StateStore,
     SwarmControl as _,
 };
-use kit_swarm::{Engine, EngineService, ManagerEngine, run_command};
+use kit_swarm::{Engine, EngineUnit, ManagerEngine, run_command};
 use kit_swarm_conformance::{StoreWorld, SwarmWorld};
 use kit_system::AnyError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -162,12 +162,12 @@ impl Machines {
 
 /// Docker's service on the lab machine in `container`.
 #[derive(Debug)]
-struct LabService {
+struct LabUnit {
     engine: String,
     container: String,
 }
 
-impl LabService {
+impl LabUnit {
     async fn systemctl(&self, arguments: &[&str]) -> Result<(), AnyError> {
         let program = [
             "docker",
@@ -183,7 +183,7 @@ impl LabService {
 }
 
 #[async_trait]
-impl EngineService for LabService {
+impl EngineUnit for LabUnit {
     async fn stop(&self) -> Result<(), AnyError> {
         self.systemctl(&["stop", "docker.socket", "docker.service"])
             .await
@@ -195,7 +195,7 @@ impl EngineService for LabService {
 }
 
 fn manager_engine(engine: &str, container: &str, socket: &str, uid: &ClusterUid) -> ManagerEngine {
-    let service = Arc::new(LabService {
+    let service = Arc::new(LabUnit {
         engine: engine.to_owned(),
         container: container.to_owned(),
     });
@@ -283,7 +283,7 @@ impl Lab {
         let uid = ClusterUid::new(format!("store-{}", NEXT.fetch_add(1, Ordering::SeqCst)));
         let via = NEXT.load(Ordering::SeqCst) as usize % self.managers().len();
         let engine = self.managers()[via].1.engine().clone();
-        let store = ManagerEngine::without_service(engine, uid).expect("a uid that fits");
+        let store = ManagerEngine::without_unit(engine, uid).expect("a uid that fits");
         Store { store, _lab: self }
     }
 }

@@ -134,7 +134,7 @@ fn world() -> World {
             .answer(request)
     });
     let store =
-        ManagerEngine::without_service(fake.engine.clone(), "contract".into()).expect("it fits");
+        ManagerEngine::without_unit(fake.engine.clone(), "contract".into()).expect("it fits");
     World {
         configs,
         store,

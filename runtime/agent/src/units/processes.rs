@@ -1,4 +1,4 @@
-//! Processes of a service that still run after its main process has ended.
+//! Processes of a unit that still run after its main process has ended.
 //!
 //! Docker's start script runs an init process before dockerd. If only that is killed, dockerd
 //! continues, and a second one would damage its state.
@@ -10,12 +10,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
-/// Environment variable of all processes of a service. Child processes inherit it.
+/// Environment variable of all processes of a unit. Child processes inherit it.
 const MARK: &str = "KIT_SERVICE";
 
-/// Returns this variable and its value for a service of this process.
-pub(super) fn mark(service: &str) -> (&'static str, String) {
-    (MARK, format!("{service}@{}", std::process::id()))
+/// Returns this variable and its value for a unit of this process.
+pub(super) fn mark(unit: &str) -> (&'static str, String) {
+    (MARK, format!("{unit}@{}", std::process::id()))
 }
 
 /// Interval for checking if they have ended.
@@ -24,19 +24,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout after SIGKILL. The kernel may wait for a disk.
 const KILLED_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Processes of this service cannot be ended.
+/// Processes of this unit cannot be ended.
 #[derive(Debug, Error)]
 #[error("processes of {0} are still running after SIGKILL")]
 pub(super) struct StillRunning(String);
 
-/// Terminates the processes of `service`, kills them after `time_limit`, and waits until all have
+/// Terminates the processes of `unit`, kills them after `time_limit`, and waits until all have
 /// ended.
-pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), StillRunning> {
+pub(super) async fn end_all(unit: &str, time_limit: Duration) -> Result<(), StillRunning> {
     for (signal, time_limit) in [(Signal::TERM, time_limit), (Signal::KILL, KILLED_TIMEOUT)] {
         let begun = Instant::now();
         let mut signalled = Vec::new();
         loop {
-            let running = of_service(service);
+            let running = of_unit(unit);
             if running.is_empty() {
                 return Ok(());
             }
@@ -53,16 +53,16 @@ pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), S
             sleep(POLL_INTERVAL).await;
         }
     }
-    Err(StillRunning(service.to_owned()))
+    Err(StillRunning(unit.to_owned()))
 }
 
 /// Returns the processes with the variable in the session of this process. Docker's container shims
 /// have another session: the next dockerd takes them over.
-fn of_service(service: &str) -> Vec<Pid> {
+fn of_unit(unit: &str) -> Vec<Pid> {
     let Some(ours) = session_of("self") else {
         return Vec::new();
     };
-    let (name, value) = mark(service);
+    let (name, value) = mark(unit);
     let mark = format!("{name}={value}");
     let is_marked = |process: &str| {
         // A zombie process has no environment.

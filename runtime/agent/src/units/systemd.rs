@@ -1,11 +1,11 @@
-//! Commands of systemd, and Docker as its service.
+//! Commands of systemd, and Docker as its unit.
 
 use async_trait::async_trait;
 use itertools::Itertools as _;
-use kit_swarm::{CommandError, EngineService, run_command};
+use kit_swarm::{CommandError, EngineUnit, run_command};
 use kit_system::AnyError;
 
-use super::ServiceError;
+use super::UnitError;
 
 /// Lines of Docker's log that an error shows, if none has the reason.
 const LAST_LINES: usize = 3;
@@ -56,7 +56,7 @@ impl Systemd {
 }
 
 #[async_trait]
-impl EngineService for Systemd {
+impl EngineUnit for Systemd {
     async fn stop(&self) -> Result<(), AnyError> {
         // The socket's unit stops too: otherwise the next request would start Docker again.
         self.run(&["stop", "docker.socket", "docker.service"])
@@ -77,7 +77,7 @@ impl EngineService for Systemd {
             return Ok(());
         };
         Err(match self.last_words().await {
-            Some(log) => ServiceError::EngineStart(error, log).into(),
+            Some(log) => UnitError::EngineStart(error, log).into(),
             None => error.into(),
         })
     }

@@ -1,4 +1,4 @@
-//! Errors of the service managers.
+//! Errors of the init systems.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,9 +7,9 @@ use kit_swarm::CommandError;
 use kit_system::PathError;
 use thiserror::Error;
 
-/// Reason why systemd or the service supervisor does not change a service.
+/// Reason why systemd or the supervisor does not change a unit.
 #[derive(Debug, Error)]
-pub enum ServiceError {
+pub enum UnitError {
     /// `systemctl` failed.
     #[error(transparent)]
     Command(#[from] CommandError),
@@ -34,7 +34,7 @@ pub enum ServiceError {
         state: String,
     },
     /// The supervisor does not listen at this socket, or its answer is late or invalid.
-    #[error("cannot reach the service supervisor at {}: {}", .0.display(), .1)]
+    #[error("cannot reach the supervisor at {}: {}", .0.display(), .1)]
     SupervisorUnreachable(PathBuf, #[source] io::Error),
     /// The supervisor answered with this error.
     #[error("{0}")]

@@ -1,4 +1,4 @@
-//! The service supervisor: the first process of a machine without systemd. It boots the machine,
+//! The supervisor: the first process of a machine without systemd. It boots the machine,
 //! and supervises Docker and the controller.
 
 use std::collections::BTreeMap;
@@ -17,11 +17,11 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 
 use super::ENGINE;
-use super::restarting::{RestartUntil, ServiceEvents, SupervisedService};
+use super::restarting::{RestartUntil, SupervisedUnit, UnitEvents};
 use super::supervised::{Answer, Request, read_line, write_line};
 use crate::error::{BootError, ErrorKind, ResultExt as _};
 
-/// Name of the boot as a service. It ends once it succeeded.
+/// Name of the boot as a unit. It ends once it succeeded.
 const BOOT: &str = "boot";
 
 /// Timeout for reading a request.
@@ -41,7 +41,7 @@ pub struct Supervision {
     pub events: Arc<dyn EventSink>,
 }
 
-/// Boots the machine and supervises its services until `end`. Then stops them, Docker last.
+/// Boots the machine and supervises its units until `end`. Then stops them, Docker last.
 ///
 /// # Errors
 /// If the socket cannot be created.
@@ -56,19 +56,19 @@ pub async fn supervise(
         address,
         events,
     } = supervision;
-    let reporter = ServiceEvents { events, address };
+    let reporter = UnitEvents { events, address };
     #[cfg(target_os = "linux")]
     for why in super::as_privileged::make_writable() {
         reporter.warn("service-ground", why);
     }
     let listener = listen(&socket).map_err(PathError::at(&socket)).context(
         ErrorKind::EngineNotStarted,
-        "cannot create the socket of the service supervisor",
+        "cannot create the socket of the supervisor",
     )?;
-    let booting = SupervisedService::start(BOOT, boot, RestartUntil::Succeeded, reporter.clone());
+    let booting = SupervisedUnit::start(BOOT, boot, RestartUntil::Succeeded, reporter.clone());
     let mut table = Table {
         engine,
-        services: BTreeMap::new(),
+        units: BTreeMap::new(),
         reporter,
     };
     let mut end = pin!(end);
@@ -96,12 +96,12 @@ fn listen(socket: &Path) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// The running services of the machine.
+/// The running units of the machine.
 struct Table {
     /// Docker's command.
     engine: Vec<String>,
-    services: BTreeMap<String, SupervisedService>,
-    reporter: ServiceEvents,
+    units: BTreeMap<String, SupervisedUnit>,
+    reporter: UnitEvents,
 }
 
 impl Table {
@@ -111,49 +111,45 @@ impl Table {
         };
         let done = |changed| Answer::Done { changed };
         let answer = match request {
-            Request::Start { service } if service == ENGINE => {
-                done(self.keep(service, self.engine.clone()).await)
+            Request::Start { unit } if unit == ENGINE => {
+                done(self.keep(unit, self.engine.clone()).await)
             }
-            Request::Start { service } => Answer::Failed {
-                why: format!("no service {service} on this machine"),
+            Request::Start { unit } => Answer::Failed {
+                why: format!("no unit {unit} on this machine"),
             },
-            Request::Stop { service } => done(self.stop(&service).await),
-            Request::Keep { service, command } => done(self.keep(service, command).await),
+            Request::Stop { unit } => done(self.stop(&unit).await),
+            Request::Keep { unit, command } => done(self.keep(unit, command).await),
         };
         // The client may be gone.
         let _ = write_line(&mut stream, &answer).await;
     }
 
-    /// Returns false if the service runs with this command already.
+    /// Returns false if the unit runs with this command already.
     async fn keep(&mut self, name: String, command: Vec<String>) -> bool {
-        if self
-            .services
-            .get(&name)
-            .is_some_and(|service| service.is(&command))
-        {
+        if self.units.get(&name).is_some_and(|unit| unit.is(&command)) {
             return false;
         }
         self.stop(&name).await;
-        let service =
-            SupervisedService::start(&name, command, RestartUntil::Stopped, self.reporter.clone());
-        self.services.insert(name, service);
+        let unit =
+            SupervisedUnit::start(&name, command, RestartUntil::Stopped, self.reporter.clone());
+        self.units.insert(name, unit);
         true
     }
 
-    /// Returns false if the service does not run.
+    /// Returns false if the unit does not run.
     async fn stop(&mut self, name: &str) -> bool {
-        let Some(service) = self.services.remove(name) else {
+        let Some(unit) = self.units.remove(name) else {
             return false;
         };
-        service.stop().await;
+        unit.stop().await;
         true
     }
 
-    /// Stops all services, Docker last, because the others use it.
+    /// Stops all units, Docker last, because the others use it.
     async fn stop_all(mut self) {
-        let engine = self.services.remove(ENGINE);
-        for service in self.services.into_values().chain(engine) {
-            service.stop().await;
+        let engine = self.units.remove(ENGINE);
+        for unit in self.units.into_values().chain(engine) {
+            unit.stop().await;
         }
     }
 }

@@ -1,18 +1,18 @@
-//! Tests of the service supervisor, with shell scripts as services.
+//! Tests of the supervisor, with shell scripts as units.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kit_swarm::EngineService as _;
+use kit_swarm::EngineUnit as _;
 use kit_system::event_log::{EventRecord, EventSink};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::supervised::Supervised;
-use super::{Service, Services, Supervision, supervise};
+use super::{InitSystem, Supervision, Unit, supervise};
 
 /// Timeout of each step, including pauses between restarts.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
@@ -71,10 +71,10 @@ fn runs(process: Pid) -> bool {
         .is_some_and(|(_, after_name)| !after_name.trim_start().starts_with('Z'))
 }
 
-// A single test, because processes are found by the name of their service and its supervisor, and
+// A single test, because processes are found by the name of their unit and its supervisor, and
 // all tests share a process.
 #[tokio::test]
-async fn services_are_supervised_and_stopped_in_order() {
+async fn units_are_supervised_and_stopped_in_order() {
     const WAITS: &str = "while :; do sleep 0.05; done";
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().join(name);
@@ -108,12 +108,12 @@ async fn services_are_supervised_and_stopped_in_order() {
         (lines(&at("boot")).len() == 2).then_some(())
     })
     .await;
-    let services = Supervised::at(&socket);
+    let init_system = Supervised::at(&socket);
     assert!(!at("engine").exists(), "the boot starts Docker");
 
-    services.start().await.unwrap();
+    init_system.start().await.unwrap();
     let first = until("engine", || last_process(&at("engine"), None)).await;
-    services.start().await.unwrap();
+    init_system.start().await.unwrap();
     let behind = until("process left behind", || last_process(&at("behind"), None)).await;
     kill_process(first, Signal::KILL).unwrap();
     let second = until("second engine", || last_process(&at("engine"), Some(first))).await;
@@ -124,17 +124,30 @@ async fn services_are_supervised_and_stopped_in_order() {
         [first, second].map(|process| process.as_raw_nonzero().to_string())
     );
 
-    let controller = |file: &str| Service {
+    let controller = |file: &str| Unit {
         name: "kit",
         description: "",
         command: script(&at(file), WAITS),
     };
-    assert!(services.keep_running(&controller("replica")).await.unwrap());
-    let kept = until("controller", || last_process(&at("replica"), None)).await;
-    assert!(!services.keep_running(&controller("replica")).await.unwrap());
     assert!(
-        services.keep_running(&controller("another")).await.unwrap(),
-        "a changed command restarts the service"
+        init_system
+            .keep_running(&controller("replica"))
+            .await
+            .unwrap()
+    );
+    let kept = until("controller", || last_process(&at("replica"), None)).await;
+    assert!(
+        !init_system
+            .keep_running(&controller("replica"))
+            .await
+            .unwrap()
+    );
+    assert!(
+        init_system
+            .keep_running(&controller("another"))
+            .await
+            .unwrap(),
+        "a changed command restarts the unit"
     );
     assert_eq!(
         lines(&at("replica")),
@@ -142,7 +155,7 @@ async fn services_are_supervised_and_stopped_in_order() {
     );
     until("other controller", || last_process(&at("another"), None)).await;
 
-    services.stop().await.unwrap();
+    init_system.stop().await.unwrap();
     assert_eq!(
         lines(&at("engine")).last().map(String::as_str),
         Some("ended")
@@ -154,7 +167,7 @@ async fn services_are_supervised_and_stopped_in_order() {
         lines(&at("engine")).last().map(String::as_str),
         Some("ended")
     );
-    services.start().await.unwrap();
+    init_system.start().await.unwrap();
     let third = until("third engine", || last_process(&at("engine"), Some(second))).await;
 
     end.send(()).unwrap();
@@ -163,7 +176,7 @@ async fn services_are_supervised_and_stopped_in_order() {
     let when = |name: &str| fs::metadata(at(name)).unwrap().modified().unwrap();
     assert!(when("another") <= when("engine"), "Docker is stopped last");
     assert!(!socket.exists());
-    let why = services.start().await.unwrap_err().to_string();
+    let why = init_system.start().await.unwrap_err().to_string();
     assert!(why.contains("services.sock"), "{why}");
     let lines = recorded.0.lock().unwrap().clone();
     assert!(

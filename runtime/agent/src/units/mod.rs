@@ -1,4 +1,4 @@
-//! Services of this machine: Docker and the controller. Systemd runs them, or `kitc` itself if it
+//! Units of this machine: Docker and the controller. Systemd runs them, or `kitc` itself if it
 //! is the first process of the machine.
 
 #[cfg(target_os = "linux")]
@@ -17,24 +17,24 @@ use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-pub use error::ServiceError;
-use kit_swarm::EngineService;
-pub(crate) use restarting::{RestartUntil, ServiceEvents, SupervisedService};
+pub use error::UnitError;
+use kit_swarm::EngineUnit;
+pub(crate) use restarting::{RestartUntil, SupervisedUnit, UnitEvents};
 use supervised::Supervised;
 pub use supervisor::{Supervision, supervise};
 pub(crate) use systemctl::Systemctl;
 pub(crate) use systemd::SYSTEMD;
 
-/// Name of Docker's service.
+/// Name of Docker's unit.
 const ENGINE: &str = "docker";
 
-/// Socket of the service supervisor. If it exists, the machine does not use systemd. Each boot
+/// Socket of the supervisor. If it exists, the machine does not use systemd. Each boot
 /// deletes it.
-pub const SERVICES_SOCKET: &str = "/run/kit/services.sock";
+pub const SUPERVISOR_SOCKET: &str = "/run/kit/services.sock";
 
-/// A service that runs whenever the machine does.
+/// A unit that runs whenever the machine does.
 #[derive(Debug, Clone)]
-pub(crate) struct Service {
+pub(crate) struct Unit {
     pub(crate) name: &'static str,
     pub(crate) description: &'static str,
     /// The program and its arguments, without spaces.
@@ -44,43 +44,43 @@ pub(crate) struct Service {
 /// Storage that the boot of a machine prepares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Storage {
-    /// Docker's data directory. Docker does not start before [`EngineService::start`].
+    /// Docker's data directory. Docker does not start before [`EngineUnit::start`].
     Docker,
     /// The volume of a stateful service.
-    Service,
+    Ensemble,
     /// None: a host has its own disks.
     Host,
 }
 
-/// Service manager of a machine.
+/// Init system of a machine.
 #[async_trait]
-pub(crate) trait Services: EngineService {
-    /// Runs the service with this command, now and after each boot. Returns false if it does
+pub(crate) trait InitSystem: EngineUnit {
+    /// Runs the unit with this command, now and after each boot. Returns false if it does
     /// already.
-    async fn keep_running(&self, service: &Service) -> Result<bool, ServiceError>;
+    async fn keep_running(&self, unit: &Unit) -> Result<bool, UnitError>;
 
     /// Runs `boot` at each start of the machine. Returns false if this is set up already,
     /// and none if the machine does not need it.
-    async fn install_boot_service(
+    async fn install_boot_unit(
         &self,
-        boot: &Service,
+        boot: &Unit,
         storage: Storage,
-    ) -> Result<Option<bool>, ServiceError>;
+    ) -> Result<Option<bool>, UnitError>;
 
     /// Allows other programs to start Docker until it is stopped, such as the package that installs
     /// it.
-    fn let_engine_start(&self) -> Result<(), ServiceError> {
+    fn let_engine_start(&self) -> Result<(), UnitError> {
         Ok(())
     }
 
     /// Moves containerd's data to `on_volume`. Returns false if it is there already, or if this
     /// machine does not need that.
-    async fn move_containerd(&self, _on_volume: &Path) -> Result<bool, ServiceError> {
+    async fn move_containerd(&self, _on_volume: &Path) -> Result<bool, UnitError> {
         Ok(false)
     }
 
     /// Reloads sshd, if it runs, so that it reads its keys again.
-    async fn renew_ssh(&self) -> Result<(), ServiceError> {
+    async fn renew_ssh(&self) -> Result<(), UnitError> {
         Ok(())
     }
 
@@ -94,7 +94,7 @@ pub(crate) trait Services: EngineService {
         None
     }
 
-    /// True while the service manager waits for a Docker process to finish its start.
+    /// True while the init system waits for a Docker process to finish its start.
     async fn is_engine_starting(&self) -> bool {
         false
     }
@@ -103,20 +103,20 @@ pub(crate) trait Services: EngineService {
     fn engine_log(&self) -> &'static str;
 }
 
-/// Returns the service manager of this machine. `units` is systemd's directory.
-pub(crate) fn of_this_machine(units: &Path) -> Box<dyn Services> {
-    if Path::new(SERVICES_SOCKET).exists() {
-        Box::new(Supervised::at(SERVICES_SOCKET))
+/// Returns the init system of this machine. `units` is systemd's directory.
+pub(crate) fn of_this_machine(units: &Path) -> Box<dyn InitSystem> {
+    if Path::new(SUPERVISOR_SOCKET).exists() {
+        Box::new(Supervised::at(SUPERVISOR_SOCKET))
     } else {
         Box::new(Systemctl::of_units(units))
     }
 }
 
-/// Returns Docker's service on this machine.
+/// Returns Docker's unit on this machine.
 #[must_use]
-pub fn engine_of_this_machine() -> Arc<dyn EngineService> {
-    if Path::new(SERVICES_SOCKET).exists() {
-        Arc::new(Supervised::at(SERVICES_SOCKET))
+pub fn engine_of_this_machine() -> Arc<dyn EngineUnit> {
+    if Path::new(SUPERVISOR_SOCKET).exists() {
+        Arc::new(Supervised::at(SUPERVISOR_SOCKET))
     } else {
         Arc::new(SYSTEMD)
     }

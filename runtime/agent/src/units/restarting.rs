@@ -1,4 +1,4 @@
-//! Supervision of one service: it is restarted when it ends, with growing pauses.
+//! Supervision of one unit: it is restarted when it ends, with growing pauses.
 
 use std::process::Stdio;
 use std::sync::Arc;
@@ -26,17 +26,17 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// again.
 const RAN_WELL: Duration = Duration::from_secs(60);
 
-/// Timeout for stopping a service. Docker gives its containers 15 s.
+/// Timeout for stopping a unit. Docker gives its containers 15 s.
 const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Receiver of events, and the member in them.
 #[derive(Clone)]
-pub(crate) struct ServiceEvents {
+pub(crate) struct UnitEvents {
     pub(crate) events: Arc<dyn EventSink>,
     pub(crate) address: Option<Address>,
 }
 
-impl ServiceEvents {
+impl UnitEvents {
     pub(crate) fn warn(&self, kind: &str, what: String) {
         let report = report(Level::Warn, kind, what);
         self.events.event(&EventRecord::new(
@@ -47,7 +47,7 @@ impl ServiceEvents {
     }
 }
 
-/// Condition on which a service is not restarted.
+/// Condition on which a unit is not restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RestartUntil {
     /// Never.
@@ -56,23 +56,23 @@ pub(crate) enum RestartUntil {
     Succeeded,
 }
 
-/// Time and event of an end of a service.
+/// Time and event of an end of a unit.
 type Exit = (Instant, String);
 
-/// A service that is supervised until it is stopped.
-pub(crate) struct SupervisedService {
+/// A unit that is supervised until it is stopped.
+pub(crate) struct SupervisedUnit {
     command: Vec<String>,
     stop: oneshot::Sender<()>,
     last_exit: watch::Receiver<Option<Exit>>,
     restart_task: JoinHandle<()>,
 }
 
-impl SupervisedService {
+impl SupervisedUnit {
     pub(crate) fn start(
         name: &str,
         command: Vec<String>,
         until: RestartUntil,
-        reporter: ServiceEvents,
+        reporter: UnitEvents,
     ) -> Self {
         let (stop, stopped) = oneshot::channel();
         let (exits, last_exit) = watch::channel(None);
@@ -115,7 +115,7 @@ async fn keep(
     name: String,
     command: Vec<String>,
     until: RestartUntil,
-    reporter: ServiceEvents,
+    reporter: UnitEvents,
     exits: watch::Sender<Option<Exit>>,
     mut stopped: oneshot::Receiver<()>,
 ) {
@@ -158,7 +158,7 @@ async fn keep(
     }
 }
 
-/// Ends the remaining processes of a service, and starts its command.
+/// Ends the remaining processes of a unit, and starts its command.
 async fn start_process(name: &str, command: &[String]) -> Result<Child, AnyError> {
     processes::end_all(name, END_TIMEOUT).await?;
     let (program, arguments) = command.split_first().ok_or(CommandError::Empty)?;

@@ -1,15 +1,15 @@
-//! Services of a machine with systemd, through `systemctl`.
+//! Units of a machine with systemd, through `systemctl`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
-use kit_swarm::EngineService;
+use kit_swarm::EngineUnit;
 use kit_system::mounts::{bind, is_mounted};
 use kit_system::{AnyError, PathError, atomic_file};
 
 use super::systemd::{SYSTEMD, Systemd};
-use super::{Service, ServiceError, Services, Storage};
+use super::{InitSystem, Storage, Unit, UnitError};
 
 /// File without which systemd does not start Docker. Each reboot deletes it, and `kitc boot`
 /// creates it once the volume is mounted.
@@ -68,15 +68,15 @@ impl Systemctl {
         }
     }
 
-    /// True if a service starts with the machine.
+    /// True if a unit starts with the machine.
     pub(crate) fn is_enabled(&self, name: &str) -> bool {
         self.units.join(format!("{WANTS}/{name}.service")).exists()
     }
 
-    /// Enables a service, and reloads systemd if unit files `changed`. Returns false if it was
+    /// Enables a unit, and reloads systemd if unit files `changed`. Returns false if it was
     /// enabled before. A reload runs all generators, which takes seconds on a slow machine;
     /// `enable` includes one.
-    async fn enable(&self, name: &str, changed: bool) -> Result<bool, ServiceError> {
+    async fn enable(&self, name: &str, changed: bool) -> Result<bool, UnitError> {
         let is_new = !self.is_enabled(name);
         if is_new {
             self.systemd.run(&["enable", name]).await?;
@@ -86,8 +86,8 @@ impl Systemctl {
         Ok(is_new)
     }
 
-    /// Stops a service and removes its unit, with the rule of udev if that starts it.
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), ServiceError> {
+    /// Stops a unit and removes its file, with the rule of udev if that starts it.
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), UnitError> {
         let unit = format!("{name}.service");
         if !self.units.join(&unit).exists() {
             return Ok(());
@@ -117,7 +117,7 @@ fn write_config(path: &Path, text: &str) -> Result<bool, PathError> {
 }
 
 #[async_trait]
-impl EngineService for Systemctl {
+impl EngineUnit for Systemctl {
     async fn stop(&self) -> Result<(), AnyError> {
         // First, so that nothing starts Docker again.
         atomic_file::remove(&self.may_start)?;
@@ -131,10 +131,10 @@ impl EngineService for Systemctl {
 }
 
 #[async_trait]
-impl Services for Systemctl {
-    async fn keep_running(&self, service: &Service) -> Result<bool, ServiceError> {
-        let name = service.name;
-        let same = !self.write(&format!("{name}.service"), &unit_of(service))?;
+impl InitSystem for Systemctl {
+    async fn keep_running(&self, unit: &Unit) -> Result<bool, UnitError> {
+        let name = unit.name;
+        let same = !self.write(&format!("{name}.service"), &unit_of(unit))?;
         if same && self.systemd.is_active(name).await {
             return Ok(false);
         }
@@ -145,11 +145,11 @@ impl Services for Systemctl {
         Ok(true)
     }
 
-    async fn install_boot_service(
+    async fn install_boot_unit(
         &self,
-        boot: &Service,
+        boot: &Unit,
         storage: Storage,
-    ) -> Result<Option<bool>, ServiceError> {
+    ) -> Result<Option<bool>, UnitError> {
         let unit = format!("{}.service", boot.name);
         let mut changed = self.write(&unit, &unit_of_boot(boot))?;
         // Udev reads new rules by itself. On a host, the rule would kill a `setup` that grows a
@@ -172,20 +172,20 @@ impl Services for Systemctl {
         // Systemd skips a unit that it cannot load, and Docker would never start again.
         let state = self.systemd.show("LoadState", &unit).await?;
         if state != "loaded" {
-            return Err(ServiceError::NotLoaded { unit, state });
+            return Err(UnitError::NotLoaded { unit, state });
         }
         Ok(Some(changed))
     }
 
-    fn let_engine_start(&self) -> Result<(), ServiceError> {
+    fn let_engine_start(&self) -> Result<(), UnitError> {
         let failed = PathError::at(&self.may_start);
         atomic_file::create_parent(&self.may_start).map_err(failed)?;
         Ok(fs::write(&self.may_start, "").map_err(failed)?)
     }
 
-    async fn move_containerd(&self, on_volume: &Path) -> Result<bool, ServiceError> {
+    async fn move_containerd(&self, on_volume: &Path) -> Result<bool, UnitError> {
         let data = Path::new(CONTAINERD_DATA);
-        let is_moved = is_mounted(data).map_err(ServiceError::Mounts)?;
+        let is_moved = is_mounted(data).map_err(UnitError::Mounts)?;
         // Without the unit, `setup` may still install containerd. Data in the directory then
         // belongs to another program.
         let has_unit = self.systemd.show("LoadState", CONTAINERD).await? == "loaded";
@@ -201,11 +201,11 @@ impl Services for Systemctl {
         if has_unit {
             self.systemd.run(&["start", CONTAINERD]).await?;
         }
-        moved.map_err(|error| ServiceError::Mount(on_volume.to_owned(), CONTAINERD_DATA, error))?;
+        moved.map_err(|error| UnitError::Mount(on_volume.to_owned(), CONTAINERD_DATA, error))?;
         Ok(true)
     }
 
-    async fn renew_ssh(&self) -> Result<(), ServiceError> {
+    async fn renew_ssh(&self) -> Result<(), UnitError> {
         // A reload keeps open sessions.
         for name in SSH {
             if self.systemd.is_active(name).await {
@@ -239,14 +239,14 @@ impl Services for Systemctl {
     }
 }
 
-/// Returns the unit file of a service.
-fn unit_of(service: &Service) -> String {
+/// Returns the file of a unit.
+fn unit_of(unit: &Unit) -> String {
     format!(
         "[Unit]\nDescription={}\nAfter=network-online.target docker.service\n\
          Wants=network-online.target\n\n[Service]\nExecStart={}\nRestart=always\nRestartSec=2\n\n\
          [Install]\nWantedBy=multi-user.target\n",
-        service.description,
-        service.command.join(" ")
+        unit.description,
+        unit.command.join(" ")
     )
 }
 
@@ -254,7 +254,7 @@ fn unit_of(service: &Service) -> String {
 /// before Docker: each would wait for the other. It is no `oneshot`, because systemd before 244
 /// refuses one with a restart. With `KillMode=mixed`, a stop first terminates only `kitc`, which
 /// waits until a file system is complete.
-fn unit_of_boot(boot: &Service) -> String {
+fn unit_of_boot(boot: &Unit) -> String {
     format!(
         "[Unit]\nDescription={}\nAfter=network-online.target local-fs.target\nWants=network-online.target\n\
          StartLimitIntervalSec=0\n\n\
@@ -341,7 +341,7 @@ mod tests {
     async fn refused_boot_unit_is_reported_each_time() {
         let directory = tempfile::tempdir().unwrap();
         let systemd = machine(directory.path());
-        let boot = Service {
+        let boot = Unit {
             name: "kit-boot",
             description: "Kit boots",
             command: vec!["/usr/local/bin/kitc".to_owned()],
@@ -349,7 +349,7 @@ mod tests {
         for state in ["bad-setting", "error", "masked", ""] {
             fs::write(directory.path().join("load-state"), state).unwrap();
             let why = systemd
-                .install_boot_service(&boot, Storage::Docker)
+                .install_boot_unit(&boot, Storage::Docker)
                 .await
                 .unwrap_err()
                 .to_string();
@@ -358,7 +358,7 @@ mod tests {
         fs::write(directory.path().join("load-state"), "loaded").unwrap();
         assert_eq!(
             systemd
-                .install_boot_service(&boot, Storage::Docker)
+                .install_boot_unit(&boot, Storage::Docker)
                 .await
                 .unwrap(),
             Some(false)
@@ -381,7 +381,7 @@ mod tests {
             let _ = fs::remove_file(path);
             lines.lines().map(str::to_owned).collect::<Vec<_>>()
         };
-        let boot = |file: &str| Service {
+        let boot = |file: &str| Unit {
             name: "kit-boot",
             description: "Kit boots this machine",
             command: ["/usr/local/bin/kitc", "boot", file]
@@ -390,7 +390,7 @@ mod tests {
         };
         assert_eq!(
             systemd
-                .install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker)
+                .install_boot_unit(&boot("/var/lib/kit/boot.json"), Storage::Docker)
                 .await
                 .unwrap(),
             Some(true)
@@ -398,7 +398,7 @@ mod tests {
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
         assert_eq!(
             systemd
-                .install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker)
+                .install_boot_unit(&boot("/var/lib/kit/boot.json"), Storage::Docker)
                 .await
                 .unwrap(),
             Some(false)
@@ -407,7 +407,7 @@ mod tests {
         // The unit file was changed by another version of kitc or by a person.
         assert_eq!(
             systemd
-                .install_boot_service(&boot("/other.json"), Storage::Docker)
+                .install_boot_unit(&boot("/other.json"), Storage::Docker)
                 .await
                 .unwrap(),
             Some(true)
@@ -424,7 +424,7 @@ mod tests {
         fs::remove_file(directory.path().join("units/docker.socket.d/kit.conf")).unwrap();
         assert_eq!(
             systemd
-                .install_boot_service(&boot("/other.json"), Storage::Docker)
+                .install_boot_unit(&boot("/other.json"), Storage::Docker)
                 .await
                 .unwrap(),
             Some(true)

@@ -1,4 +1,4 @@
-//! Client of the service supervisor, for machines on which `kitc` is the first process. Requests
+//! Client of the supervisor, for machines on which `kitc` is the first process. Requests
 //! and answers are lines of JSON.
 
 use std::io;
@@ -6,31 +6,39 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kit_swarm::EngineService;
+use kit_swarm::EngineUnit;
 use kit_system::AnyError;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::{ENGINE, Service, ServiceError, Services};
+use super::{ENGINE, InitSystem, Unit, UnitError};
 
-/// Timeout of a request. Stopping a service takes half a minute, until its processes are killed.
+/// Timeout of a request. Stopping a unit takes half a minute, until its processes are killed.
 const TIME_LIMIT: Duration = Duration::from_secs(90);
 
 /// Maximum size of a line, in bytes.
 const MAX_LINE_BYTES: u64 = 64 << 10;
 
+/// A request. After `kitc upgrade`, the supervisor is still the former program, so the keys stay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "verb")]
 pub(super) enum Request {
-    /// Starts a service.
-    Start { service: String },
-    /// Stops a service.
-    Stop { service: String },
-    /// Runs a service with this command.
+    /// Starts a unit.
+    Start {
+        #[serde(rename = "service")]
+        unit: String,
+    },
+    /// Stops a unit.
+    Stop {
+        #[serde(rename = "service")]
+        unit: String,
+    },
+    /// Runs a unit with this command.
     Keep {
-        service: String,
+        #[serde(rename = "service")]
+        unit: String,
         command: Vec<String>,
     },
 }
@@ -55,16 +63,16 @@ impl Supervised {
         }
     }
 
-    async fn send_request(&self, request: &Request) -> Result<bool, ServiceError> {
+    async fn send_request(&self, request: &Request) -> Result<bool, UnitError> {
         let exchange = async {
             let mut stream = UnixStream::connect(&self.socket).await?;
             write_line(&mut stream, request).await?;
             timeout(TIME_LIMIT, read_line(&mut stream)).await?
         };
-        let unreachable = |error| ServiceError::SupervisorUnreachable(self.socket.clone(), error);
+        let unreachable = |error| UnitError::SupervisorUnreachable(self.socket.clone(), error);
         match exchange.await.map_err(unreachable)? {
             Answer::Done { changed } => Ok(changed),
-            Answer::Failed { why } => Err(ServiceError::SupervisorRefused(why)),
+            Answer::Failed { why } => Err(UnitError::SupervisorRefused(why)),
         }
     }
 }
@@ -86,10 +94,10 @@ pub(super) async fn write_line(stream: &mut UnixStream, what: &impl Serialize) -
 }
 
 #[async_trait]
-impl EngineService for Supervised {
+impl EngineUnit for Supervised {
     async fn stop(&self) -> Result<(), AnyError> {
         self.send_request(&Request::Stop {
-            service: ENGINE.to_owned(),
+            unit: ENGINE.to_owned(),
         })
         .await?;
         Ok(())
@@ -97,7 +105,7 @@ impl EngineService for Supervised {
 
     async fn start(&self) -> Result<(), AnyError> {
         self.send_request(&Request::Start {
-            service: ENGINE.to_owned(),
+            unit: ENGINE.to_owned(),
         })
         .await?;
         Ok(())
@@ -105,17 +113,17 @@ impl EngineService for Supervised {
 }
 
 #[async_trait]
-impl Services for Supervised {
-    async fn keep_running(&self, service: &Service) -> Result<bool, ServiceError> {
-        let (service, command) = (service.name.to_owned(), service.command.clone());
-        self.send_request(&Request::Keep { service, command }).await
+impl InitSystem for Supervised {
+    async fn keep_running(&self, unit: &Unit) -> Result<bool, UnitError> {
+        let (unit, command) = (unit.name.to_owned(), unit.command.clone());
+        self.send_request(&Request::Keep { unit, command }).await
     }
 
-    async fn install_boot_service(
+    async fn install_boot_unit(
         &self,
-        _: &Service,
+        _: &Unit,
         _: super::Storage,
-    ) -> Result<Option<bool>, ServiceError> {
+    ) -> Result<Option<bool>, UnitError> {
         // The supervisor boots the machine itself, and starts Docker only on request.
         Ok(None)
     }
