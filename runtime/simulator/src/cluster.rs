@@ -1,5 +1,7 @@
 //! Simulated cluster, and the revisions of it that an operator commits during a run.
 
+mod node_settings;
+
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
@@ -70,6 +72,10 @@ pub(crate) struct ClusterChanges {
     pub(crate) is_renamed: bool,
     /// Number of changes of all addresses, with `moved`.
     pub(crate) moves: u32,
+    /// Number of changes of node labels.
+    pub(crate) labels: u32,
+    /// Number of changes of the availability of nodes.
+    pub(crate) availability: u32,
 }
 
 impl SimulatedCluster {
@@ -291,6 +297,8 @@ impl SimulatedCluster {
                 }
             }
         }
+        node_settings::change_labels(&mut graph, edition.labels);
+        node_settings::change_availability(&mut graph, edition.availability);
         // No file with two members at one IP address compiles.
         let is_free = |ip: &IpAddr| {
             graph

@@ -115,6 +115,8 @@ faults! {
     DeployData "deploy-data" Operator 0 "deploys services with volumes and a bind mount, unless others are deployed";
     Move "move" Operator 0 "commits new addresses for all groups, members and resources, with `moved`";
     Load "load" Everywhere 600 "triples the replicas of each service with reservations";
+    Relabel "relabel" Operator 0 "commits other values for the node labels of one group, or the former ones again";
+    Availability "availability" Operator 0 "commits in turn: the opposite `tasks` for managers, a drained member in each group, a paused one, and the file's settings";
 }
 
 /// Target of a fault.
@@ -200,6 +202,8 @@ impl FaultKind {
                 | Self::Rollback
                 | Self::Replace
                 | Self::Reboot
+                | Self::Relabel
+                | Self::Availability
         )
     }
 

@@ -259,6 +259,8 @@ impl<'a> ScheduleGenerator<'a> {
                         | FaultKind::PauseMember
                         | FaultKind::Move
                         | FaultKind::Load
+                        | FaultKind::Relabel
+                        | FaultKind::Availability
                 )
             })
             .collect();
@@ -383,7 +385,8 @@ impl<'a> ScheduleGenerator<'a> {
         }
     }
 
-    /// An operator reboots the hosts, pauses a member or moves addresses, in addition to the other faults.
+    /// An operator reboots the hosts, pauses a member, moves addresses or changes nodes, in
+    /// addition to the other faults.
     fn maintenance(&mut self) {
         let is_alone = self.faults.is_empty();
         for (kind, percent) in [
@@ -391,6 +394,8 @@ impl<'a> ScheduleGenerator<'a> {
             (FaultKind::PauseMember, 10),
             (FaultKind::Move, 20),
             (FaultKind::Move, 5),
+            (FaultKind::Relabel, 5),
+            (FaultKind::Availability, 5),
         ] {
             if is_alone || self.random.percent(percent) {
                 let at = self.time();

@@ -784,8 +784,11 @@ fn describe(old: &Spec, new: &Spec) -> String {
             .then(|| format!("commits {} {name} instead of {before}", group.count))
     });
     let is_moved = old.moves != new.moves && old.groups == new.groups;
+    let mut groups = old.groups.values().zip(new.groups.values());
     let other = if is_moved {
         "commits new addresses"
+    } else if groups.all(|(old, new)| old.content == new.content) {
+        "commits other settings for the same machines"
     } else {
         "commits another image"
     };

@@ -660,6 +660,9 @@ impl Simulation {
         if let Some(address) = addresses.find(|address| !self.is_healthy(address)) {
             return Some(format!("{address} is not healthy"));
         }
+        if let Some(address) = self.mislabelled_member() {
+            return Some(format!("{address} lacks a label of the file"));
+        }
         if let Some(machine) = self.cloud.unfinished_machines().next() {
             return Some(format!("{} has an unfinished machine", machine.address));
         }
@@ -690,6 +693,16 @@ impl Simulation {
         let nodes = self.cloud.sim_nodes().filter(must_be_wanted).count();
         (nodes != count(true))
             .then(|| format!("the Swarm has {nodes} nodes instead of {}", count(true)))
+    }
+
+    /// Returns a member or slot whose node lacks a label of the revision.
+    fn mislabelled_member(&self) -> Option<Address> {
+        self.cloud.true_nodes().nodes.iter().find_map(|node| {
+            let address = self.cloud.node(&node.id).filter(|it| it.healthy)?.address;
+            let mut wanted = self.wanted.group_of(&address)?.labels_of(&address).iter();
+            let lacks_one = wanted.any(|(name, value)| node.labels.get(name) != Some(value));
+            lacks_one.then_some(address)
+        })
     }
 
     /// Returns the result of the run.
