@@ -42,7 +42,7 @@ pub trait Shapes: Sized {
     /// Creates one cluster of each shape, for random schedules. [`shape_of`] selects one.
     fn shapes() -> Result<Vec<Self>, SimulatedClusterError>;
 
-    /// Creates the clusters from which the seed of a dense schedule draws one, with [`shape_of`]: each
+    /// Creates the clusters of `explore --combinations`, of which [`shape_of`] selects one: each
     /// combination of managers, workers, a group with volumes, and a kind of cloud, and some on hosts.
     fn combinations() -> Result<Vec<Self>, SimulatedClusterError>;
 
@@ -327,7 +327,7 @@ pub fn shape_of<T>(seed: u64, shapes: &[T]) -> Option<&T> {
     shapes.get(usize::try_from(seed.checked_rem(shapes.len() as u64)?).ok()?)
 }
 
-fn properties<const N: usize>(fields: [(&str, Value); N]) -> Properties {
+pub fn properties<const N: usize>(fields: [(&str, Value); N]) -> Properties {
     Properties::from_iter(fields.map(|(name, value)| (name.to_owned(), value)))
 }
 

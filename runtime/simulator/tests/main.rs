@@ -1,6 +1,7 @@
 //! Tests of the simulator, in one program.
 
 mod clusters;
+mod drawn;
 mod mutations;
 mod regressions;
 mod search;

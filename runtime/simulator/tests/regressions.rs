@@ -1,6 +1,6 @@
 //! Schedules that broke an invariant in the past.
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, OnceCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -8,10 +8,11 @@ use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator};
 
 use crate::clusters::{Shapes as _, shape_of};
+use crate::drawn::drawn_cluster;
 
 /// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first
-/// three, the seed selects the cluster. `--no-tokens`, `--dense` or `--autoscale` at the start is
-/// that flag of `explore`, and `--mesh` is `--mesh --dense`.
+/// three, the seed selects the cluster. `--no-tokens`, `--dense`, `--combinations` or `--autoscale`
+/// at the start is that flag of `explore`, and `--mesh` is `--mesh --combinations`.
 const SCHEDULES: &str = include_str!("regressions/schedules.txt");
 
 fn shapes_without_tokens() -> Vec<SimulatedCluster> {
@@ -47,10 +48,11 @@ fn fixed_schedules_break_nothing() {
             None if let Some(rest) = line.strip_prefix("--autoscale") => (rest, &autoscaled),
             None if let Some(rest) = line.strip_prefix("--mesh") => (rest, &with_mesh),
             None => line
-                .strip_prefix("--dense")
+                .strip_prefix("--combinations")
                 .map_or((line, &shapes), |rest| (rest, &combinations)),
         };
-        let words: Vec<&str> = rest.split_whitespace().collect();
+        let (dense, drawn) = (rest.strip_prefix("--dense"), OnceCell::new());
+        let words: Vec<&str> = dense.unwrap_or(rest).split_whitespace().collect();
         let numbers: Vec<u32> = words.iter().map_while(|word| word.parse().ok()).collect();
         let faults: Vec<Fault> = words[numbers.len()..]
             .chunks(2)
@@ -60,6 +62,13 @@ fn fixed_schedules_break_nothing() {
             })
             .collect();
         let (simulator, seed) = match numbers[..] {
+            [seed] if dense.is_some() => {
+                let cluster = drawn_cluster(seed.into()).expect(line);
+                (
+                    drawn.get_or_init(|| Simulator::new(cluster, Policy::default())),
+                    seed,
+                )
+            }
             [seed] => (&**shape_of(seed.into(), shapes).expect(line), seed),
             [managers, workers, members, seed] => {
                 let create = || {
