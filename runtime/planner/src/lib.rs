@@ -15,66 +15,63 @@
 //! assert!(matches!(effects[..], [Effect::Observe { .. }, Effect::WakeAt { .. }]));
 //! ```
 
-mod boot;
-mod budget;
-mod change;
-mod data;
-mod drift;
-mod forecast;
-mod identity;
-mod join;
-mod lease_guard;
-mod moves;
-mod observed;
+mod builder;
+mod decisions;
+mod enrollment;
+mod facts;
+mod gate;
+mod life_cycle;
+mod observation;
 mod operator;
-mod outdated;
-mod outlook;
-mod packing;
-mod placement;
 mod plan;
-mod quorum;
+mod proposals;
 mod reconcile_state;
 mod reconciler;
 mod repair;
-mod restore;
-mod retries;
-mod timers;
+mod reports;
+mod scheduling;
+mod step;
 
-pub use boot::{
+pub use enrollment::boot::{
     BootRefusal, BootStep, DiskName, DiskStep, Found, FoundDisk, FoundRecord, FoundSwarm,
     SwarmEntry, VolumeRecord, boot, boot_new_cluster, disk, may_restore,
 };
-pub use budget::{ServiceHealth, service_health};
-pub use change::{
-    ChangeRefused, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order,
-    order_maintenance, pause, pause_member, resume, rollback_target,
-};
-pub use data::{DataEffect, DataFate, choose_slots, data_at_risk};
-pub use drift::{Drift, DriftKind, describe_machine, drift, host_problem, machine_state};
-pub use forecast::{
-    AffectedService, EndedContainer, Forecast, ManualDrain, PortForecast, QuorumForecast,
-    ServiceForecast, forecast,
-};
-pub use identity::{identify_nodes, identify_observed};
-pub use join::{
+pub use enrollment::join::{
     JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,
     tokens_rotated, tokens_to_rotate,
 };
-pub use lease_guard::LeaseGuard;
-pub use moves::{Move, addresses_in_plan, missing_moves, moves_between};
-pub use observed::{ObservedMember, Specs, observe_members};
+pub use observation::ensembles::{membership, memberships, service_reports};
+pub use observation::identity::{identify_nodes, identify_observed};
+pub use observation::members::{
+    ObservedMember, Specs, describe_machine, machine_state, observe_members,
+};
+pub use observation::quorum::{Voters, majority};
+pub use operator::change::moves::{Move, addresses_in_plan, missing_moves, moves_between};
+pub use operator::change::refusal::ChangeRefused;
+pub use operator::change::{
+    MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order, order_maintenance, pause,
+    pause_member, resume, rollback_target,
+};
+pub use operator::restore::{
+    RESTORE_PAUSE, begin_restore, finish_restore, machines_outside, restore_generation,
+};
 pub use operator::{
     ForceNewCluster, OperatorPlanner, TeardownPlan, allow_rejoin, force_new_cluster,
     has_new_settings, is_formed, plan_teardown, update_resources,
 };
-pub use outlook::{MAX_REPORT_AGE, Next, Outlook, Promise, outlook};
-pub use placement::{needs_pin, pin_in_place, stranded_services};
-pub use plan::{membership, memberships, plan, service_reports};
-pub use quorum::{Voters, majority};
+pub use plan::plan;
 pub use reconcile_state::ReconcileState;
-pub use reconciler::{ControllerRole, GroupStatus, Reconciler, Status};
+pub use reconcile_state::retries::RetryTracker;
+pub use reconciler::Reconciler;
+pub use reconciler::lease_guard::LeaseGuard;
+pub use reconciler::status::{ControllerRole, GroupStatus, Status};
 pub use repair::{leader_request, machine_request};
-pub use restore::{
-    RESTORE_PAUSE, begin_restore, finish_restore, machines_outside, restore_generation,
-};
-pub use retries::RetryTracker;
+pub use reports::drift::{Drift, DriftKind, drift, host_problem};
+pub use reports::forecast::ports::PortForecast;
+pub use reports::forecast::quorum::QuorumForecast;
+pub use reports::forecast::services::{AffectedService, ServiceForecast};
+pub use reports::forecast::{EndedContainer, Forecast, ManualDrain, forecast};
+pub use reports::outlook::{MAX_REPORT_AGE, Next, Outlook, Promise, outlook};
+pub use scheduling::budget::{ServiceHealth, service_health};
+pub use scheduling::data::{DataEffect, DataFate, choose_slots, data_at_risk};
+pub use scheduling::placement::{needs_pin, pin_in_place, stranded_services};

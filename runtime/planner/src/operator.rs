@@ -3,6 +3,9 @@
 //!
 //! Once a volume is formed, only the Swarm leader creates anything else.
 
+pub(crate) mod change;
+pub(crate) mod restore;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,11 +16,11 @@ use kit_model::{
     MemberSpec, Now, Plan, ResourceSpec, Spec, Step, SwarmView, Token, VolumeState, labels_of,
 };
 
-use crate::observed::ObservedState;
-use crate::plan::waits;
-use crate::quorum::majority;
+use crate::observation::members::ObservedState;
+use crate::observation::quorum::majority;
+use crate::reconcile_state::retries::RetryTracker;
 use crate::repair::{self, LostMachine, RepairStep, machine_request};
-use crate::retries::RetryTracker;
+use crate::step::waits;
 
 /// Next step of a resource, volume or member: a request with its reason, nothing, or the condition
 /// that it waits for.

@@ -1,5 +1,8 @@
 //! State that the leader keeps between observations. A new leader starts with an empty one.
 
+pub(crate) mod retries;
+pub(crate) mod timers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::time::Duration;
@@ -12,11 +15,11 @@ use kit_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::budget::service_health;
-use crate::observed::{MemberHealth, NodeHealth, ObservedState};
-use crate::quorum::{ServicePeers, leaving_service_members, updated_manager};
-use crate::retries::RetryTracker;
-use crate::timers::{Timer, Timers};
+use crate::observation::members::{MemberHealth, NodeHealth, ObservedState};
+use crate::observation::quorum::{ServicePeers, leaving_service_members, updated_manager};
+use crate::reconcile_state::retries::RetryTracker;
+use crate::reconcile_state::timers::{Timer, Timers};
+use crate::scheduling::budget::service_health;
 
 /// Pause of an update after the provider has refused its new machine. An attempt takes about ten
 /// requests for each group, and Hetzner allows 3,600 in an hour.

@@ -3,10 +3,11 @@
 
 mod commit;
 mod hooks;
+pub(crate) mod lease_guard;
 mod observation;
 mod quorum_recovery;
 mod reports;
-mod status;
+pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,12 +19,12 @@ use kit_model::{
     Now, Outcome, Plan, Policy, RevisionId, Spec, StateVersion, Step, SwarmView, Versioned,
 };
 
-use self::quorum_recovery::QuorumLoss;
-use self::reports::report;
-pub use self::status::{ControllerRole, GroupStatus, Status};
-use crate::lease_guard::LeaseGuard;
-use crate::observed::Specs;
+use crate::observation::members::Specs;
 use crate::reconcile_state::ReconcileState;
+use crate::reconciler::lease_guard::LeaseGuard;
+use crate::reconciler::quorum_recovery::QuorumLoss;
+use crate::reconciler::reports::report;
+use crate::reconciler::status::ControllerRole;
 
 /// State machine of one controller.
 #[derive(Debug, Clone, Default)]
@@ -368,6 +369,7 @@ impl Reconciler {
 
 /// Number of listed machines from which observations have a pause, and its length for each machine.
 const MANY_MACHINES: u32 = 100;
+
 const PAUSE_PER_MACHINE: Duration = Duration::from_millis(2);
 
 /// Longest such pause. The leader notices the loss of another manager that much later.

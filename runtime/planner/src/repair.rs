@@ -7,12 +7,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, BootDocument, ClusterUid, Condition, Generation, Inventory, Machine,
-    MachineId, MachineRequest, MachineState, Now, Role, Spec, Token, Volume, VolumeState,
+    Action, Address, BootDocument, ClusterState, ClusterUid, Condition, Generation, Inventory,
+    Machine, MachineId, MachineRequest, MachineState, Now, Role, Spec, Token, Volume, VolumeState,
 };
 
-use crate::observed::ObservedMember;
-use crate::retries::RetryTracker;
+use crate::observation::members::{ObservedMember, describe_machine};
+use crate::reconcile_state::retries::RetryTracker;
 
 /// Next step of a repair.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub(crate) fn next_step(
             };
             return Ok(RepairStep::Send(
                 action,
-                crate::describe_machine(machine, inventory.wording()),
+                describe_machine(machine, inventory.wording()),
             ));
         }
         Some(machine) => check_running(machine)?,
@@ -306,4 +306,13 @@ pub(crate) fn with_boot(
         &request.boot,
     );
     request
+}
+
+/// Returns the cluster state without the destruction, if an operator restarted the cluster on its
+/// volumes: neither the destruction nor a leader created `machine`, the leader's own one.
+pub(crate) fn restarted(state: &ClusterState, machine: &Machine) -> Option<ClusterState> {
+    (is_from_recovery(machine) && !state.ended.contains(&machine.id)).then(|| ClusterState {
+        destroying: false,
+        ..state.clone()
+    })
 }

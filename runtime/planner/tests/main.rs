@@ -4,6 +4,7 @@ mod cluster;
 mod damaged_store;
 mod forecast;
 mod join;
+mod layers;
 mod model_check;
 mod properties;
 mod quorum_recovery;

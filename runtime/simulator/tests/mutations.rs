@@ -147,7 +147,7 @@ fn mutations_match_the_source_once() {
 fn each_rule_of_the_gate_has_a_mutation_and_a_row_in_the_architecture() {
     let read = |path| fs::read_to_string(repository().join(path)).expect(path);
     let (gate, page) = (
-        read("runtime/planner/src/plan/gate.rs"),
+        read("runtime/planner/src/gate.rs"),
         read("docs/contributing/architecture.md"),
     );
     let table = gate

@@ -11,10 +11,10 @@ use kit_model::{
     Versioned,
 };
 
-use super::hooks::count_changes;
-use super::reports::report;
-use super::{AfterCommit, PendingWrite, Reconciler, SeenState, SentRequests};
-use crate::lease_guard::LeaseGuard;
+use crate::reconciler::hooks::count_changes;
+use crate::reconciler::lease_guard::LeaseGuard;
+use crate::reconciler::reports::report;
+use crate::reconciler::{AfterCommit, PendingWrite, Reconciler, SeenState, SentRequests};
 
 impl Reconciler {
     /// Commits the changes of the last plan. Without requests and changes, nothing is written.

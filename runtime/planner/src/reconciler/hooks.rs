@@ -8,8 +8,10 @@ use kit_model::{
     RevisionId,
 };
 
-use super::{ControllerRole, Reconciler, report};
 use crate::reconcile_state::ReconcileState;
+use crate::reconciler::Reconciler;
+use crate::reconciler::reports::report;
+use crate::reconciler::status::ControllerRole;
 
 /// A hook that has not answered yet.
 #[derive(Debug, Clone)]

@@ -9,15 +9,18 @@ use kit_model::{
     Versioned, Workload,
 };
 
-use super::hooks::count_changes;
-use super::reports::{operator_changes, report};
-use super::{AfterCommit, ControllerRole, PendingWrite, Reconciler, SeenState};
-use crate::identity::identify_observed;
-use crate::lease_guard::LeaseGuard;
-use crate::observed::{ObservedMember, ObservedState};
-use crate::plan::{plan_observed, waits};
+use crate::observation::identity::identify_observed;
+use crate::observation::members::{ObservedMember, ObservedState};
+use crate::operator::is_formed;
+use crate::plan::plan_observed;
 use crate::reconcile_state::ReconcileState;
-use crate::timers::Timer;
+use crate::reconcile_state::timers::Timer;
+use crate::reconciler::hooks::count_changes;
+use crate::reconciler::lease_guard::LeaseGuard;
+use crate::reconciler::reports::{operator_changes, report};
+use crate::reconciler::status::ControllerRole;
+use crate::reconciler::{AfterCommit, PendingWrite, Reconciler, SeenState};
+use crate::step::waits;
 
 /// Maximum number of revisions that are loaded at the same time.
 const MAX_LOADS: usize = 8;
@@ -387,7 +390,7 @@ impl Reconciler {
                 return Ok(());
             }
         };
-        if self.last_state.is_some() || crate::is_formed(inventory) {
+        if self.last_state.is_some() || is_formed(inventory) {
             return Err(Condition::StoreLost);
         }
         if !inventory.complete {

@@ -13,15 +13,17 @@ use kit_model::{
     SwarmView, Token, Volume, short_duration,
 };
 
-use super::{ControllerRole, Reconciler, report};
-use crate::budget::saturating_count;
-use crate::lease_guard::LeaseGuard;
-use crate::observed::ObservedState;
+use crate::observation::members::ObservedState;
+use crate::observation::quorum::{Vote, majority, recorded_voters};
+use crate::observation::saturating_count;
 use crate::operator::{NextStep, add};
-use crate::quorum::{Vote, majority, recorded_voters};
 use crate::reconcile_state::evidence_time;
+use crate::reconcile_state::retries::RetryTracker;
+use crate::reconciler::Reconciler;
+use crate::reconciler::lease_guard::LeaseGuard;
+use crate::reconciler::reports::report;
+use crate::reconciler::status::ControllerRole;
 use crate::repair::{self, LostMachine, RepairStep};
-use crate::retries::RetryTracker;
 
 /// Number of turns by which a recovery waits longer while managers that join or leave would be
 /// enough for a majority.

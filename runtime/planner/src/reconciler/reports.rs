@@ -5,7 +5,7 @@ use kit_model::{
     Now, Plan, Report,
 };
 
-use super::Reconciler;
+use crate::reconciler::Reconciler;
 
 impl Reconciler {
     /// Keeps a plan for the status, and reports each new condition once. Members of a group with the

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{Address, Inventory, ServiceReport, Timestamp, Wording};
-use kit_model::{BlockedCondition, RevisionId};
+use kit_model::{
+    Address, BlockedCondition, Inventory, RevisionId, ServiceReport, Timestamp, Wording,
+};
 use serde::{Deserialize, Serialize};
 
-use super::Reconciler;
+use crate::reconciler::Reconciler;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -1,0 +1,314 @@
+//! Requests of a plan. Each one that disrupts a member is built here, from its permit.
+
+use std::collections::BTreeMap;
+
+use kit_model::{
+    Action, Address, Approval, Availability, Batch, Condition, MEMBER_LABEL, Machine, Node,
+    NodeRole, Operation, OperationKind, Phase, Step, Task, TaskState,
+};
+
+use crate::builder::{PlanBuilder, RESERVED_OPERATIONS};
+use crate::facts::member::MemberContext;
+use crate::gate::{Disruption, Harm, Permit};
+use crate::observation::node_settings::wanted_labels;
+use crate::step::StepResult;
+
+impl<'s> PlanBuilder<'s> {
+    /// Adds a request that disrupts nothing.
+    ///
+    /// # Errors
+    /// While an earlier identical request may still take effect, and when the plan has as many
+    /// requests as fit into one lease.
+    pub(crate) fn add_step(
+        &mut self,
+        address: &Address,
+        action: Action,
+        why: impl Into<String>,
+    ) -> StepResult {
+        assert!(!needs_permit(&action), "{} needs a permit", action.verb());
+        self.push(address, action, why)
+    }
+
+    fn push(&mut self, address: &Address, action: Action, why: impl Into<String>) -> StepResult {
+        let facts = self.facts;
+        if self.steps.len() >= facts.policy.max_requests {
+            return Err(Condition::TooManyOperations);
+        }
+        facts
+            .reconcile_state
+            .retries
+            .may_send(address, &action, facts.now)?;
+        self.decisions.steps.push(Step {
+            address: address.clone(),
+            action,
+            why: why.into(),
+        });
+        Ok(())
+    }
+
+    /// Records that a disruption uses the budgets of services and the managers' turn, so that the
+    /// gate counts it for the rest of this plan.
+    fn redeem<'m>(&mut self, permit: Permit<'m, 's>, harm: Harm) -> StepResult<Disruption<'m, 's>> {
+        let disruption = *permit;
+        assert_eq!(disruption.harm, harm, "the permit is for another request");
+        let member = disruption.member;
+        match harm {
+            Harm::Settings => {}
+            Harm::Begin | Harm::Drain => self.join_wave(&disruption)?,
+            Harm::Demote | Harm::Reboot | Harm::Terminate | Harm::HandOver => {
+                // The demotion of a stale voter stops nothing.
+                let is_stale = member.observed.has_healthy_voter() && !disruption.stops_voter();
+                if !is_stale && self.facts.is_manager(&member.address) {
+                    self.decisions.next_state.voters.turn = Some(member.address.clone());
+                }
+            }
+        }
+        Ok(disruption)
+    }
+
+    /// Counts the start of an update or removal. The caller opens its operation or wave.
+    pub(crate) fn begin(&mut self, permit: Permit<'_, 's>) -> StepResult {
+        self.redeem(permit, Harm::Begin).map(drop)
+    }
+
+    /// Moves the tasks off a node. `prepare` returns its next availability, or what it waits for. The
+    /// operation records the former one, for the case that the node stays.
+    pub(crate) fn restrict(
+        &mut self,
+        permit: Permit<'_, 's>,
+        prepare: impl FnOnce(&mut Self) -> StepResult<(Availability, String)>,
+    ) -> StepResult {
+        let disruption = self.redeem(permit, Harm::Drain)?;
+        let (address, node) = (&disruption.member.address, disruption.target_node());
+        let (availability, why) = prepare(self)?;
+        if self.next_state.wave_of(address).is_none() {
+            self.decisions
+                .next_state
+                .operation(address)?
+                .availability
+                .get_or_insert(node.availability);
+        }
+        self.push(address, set_availability(node, availability), why)
+    }
+
+    /// Gives a node the availability from before its operation, which takes no task from it.
+    pub(crate) fn lift_restriction(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        why: &str,
+    ) -> StepResult {
+        let former = self
+            .operation(address)
+            .and_then(|operation| operation.availability);
+        self.push(
+            address,
+            set_availability(node, former.unwrap_or(Availability::Active)),
+            why,
+        )
+    }
+
+    /// Gives a node the labels of the file, or else its availability.
+    pub(crate) fn apply_settings(&mut self, permit: Permit<'_, 's>) -> StepResult {
+        let disruption = self.redeem(permit, Harm::Settings)?;
+        let (MemberContext { address, group, .. }, node) =
+            (disruption.member, disruption.target_node());
+        if let Some(labels) = wanted_labels(group, address, node) {
+            return self.push(address, set_labels(node, labels), "labels are outdated");
+        }
+        let availability = group.availability_of(address);
+        let why = match availability {
+            _ if group.nodes.contains_key(address) => "the file sets its availability",
+            Availability::Active => "its group runs services",
+            Availability::Drain | Availability::Pause => "its group runs no services",
+        };
+        self.push(address, set_availability(node, availability), why)
+    }
+
+    /// Records the member or slot of a node in the Swarm. Its other labels stay.
+    pub(crate) fn record_node(&mut self, address: &Address, node: &Node) -> StepResult {
+        let mut labels = BTreeMap::clone(&node.labels);
+        labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
+        self.push(
+            address,
+            set_labels(node, labels),
+            "set the member of this node in the Swarm",
+        )
+    }
+
+    pub(crate) fn demote(&mut self, permit: Permit<'_, 's>, why: impl Into<String>) -> StepResult {
+        let disruption = self.redeem(permit, Harm::Demote)?;
+        let (address, node) = (&disruption.member.address, disruption.target_node());
+        self.start_repair(address)?;
+        // A batch records no demotion.
+        self.decisions.next_state.operation(address)?;
+        self.push(
+            address,
+            Action::SetRole {
+                node: node.id.clone(),
+                version: node.version,
+                role: NodeRole::Worker,
+            },
+            why,
+        )
+    }
+
+    /// Reboots a machine, in a new repair unless one has tried that before.
+    pub(crate) fn reboot(&mut self, permit: Permit<'_, 's>, why: String) -> StepResult {
+        let disruption = self.redeem(permit, Harm::Reboot)?;
+        let (member, machine) = (disruption.member, disruption.target_machine());
+        let address = &member.address;
+        if !self.operation(address).is_some_and(Operation::reboots) {
+            let revision = self.repair_revision(member.group, address, Some(machine));
+            self.decisions.next_state.start(
+                address,
+                OperationKind::Repair,
+                revision,
+                RESERVED_OPERATIONS,
+            )?;
+        }
+        self.decisions.next_state.operation(address)?.phase = Phase::Reboot;
+        self.push(
+            address,
+            Action::RebootMachine {
+                machine: machine.id.clone(),
+            },
+            why,
+        )
+    }
+
+    /// Records a machine as pending termination in the open operation.
+    pub(crate) fn decide_termination(&mut self, permit: Permit<'_, 's>) -> StepResult {
+        let machine = self.redeem(permit, Harm::Terminate)?.target_machine();
+        self.give_up_machine(machine)
+    }
+
+    /// Requests the end of a machine that is pending termination.
+    pub(crate) fn request_termination(&mut self, permit: Permit<'_, 's>, why: &str) -> StepResult {
+        let disruption = self.redeem(permit, Harm::Terminate)?;
+        let machine = disruption.target_machine().id.clone();
+        self.push(
+            &disruption.member.address,
+            Action::TerminateMachine { machine },
+            why,
+        )
+    }
+
+    fn give_up_machine(&mut self, machine: &Machine) -> StepResult {
+        let address = &machine.ownership.address;
+        let open = self.decisions.next_state.operation(address)?;
+        if open.generation <= machine.ownership.generation {
+            // The token of this generation is used. That must be known after the provider has
+            // forgotten the machine, as when a removal is taken back.
+            let (kind, revision) = (open.kind, open.revision.clone());
+            self.decisions
+                .next_state
+                .start(address, kind, &revision, 0)?;
+        }
+        let operation = self.decisions.next_state.operation(address)?;
+        operation.phase = Phase::Terminate;
+        operation.pending_termination.insert(machine.id.clone());
+        Ok(())
+    }
+
+    /// Makes the former machines of a wave pending termination, with a permit for each.
+    pub(crate) fn terminate_wave(
+        &mut self,
+        wave: &Batch,
+        permits: Vec<Permit<'_, 's>>,
+    ) -> StepResult {
+        for permit in permits {
+            self.redeem(permit, Harm::Terminate)?;
+        }
+        self.decisions
+            .next_state
+            .set_wave_phase(&wave.group, Phase::Terminate);
+        Ok(())
+    }
+
+    /// Lets the leader stop its Docker Engine, so that its successor replaces it. The only manager
+    /// continues to run until the operator's process terminates it. Returns that condition.
+    pub(crate) fn hand_over(&mut self, permit: Permit<'_, 's>) -> StepResult<Condition> {
+        let disruption = self.redeem(permit, Harm::HandOver)?;
+        let (facts, address, machine) = (
+            self.facts,
+            &disruption.member.address,
+            disruption.target_machine(),
+        );
+        self.start(address, OperationKind::Update, &facts.spec.revision, 0)?;
+        if !facts.is_only_manager(address) {
+            self.transfer_leadership = Some(address.clone());
+            return Ok(Condition::TransferringLeadership);
+        }
+        self.give_up_machine(machine)?;
+        // The operator creates the new machine with the same generation, which would never fulfil an order.
+        for order in &facts.state.approvals {
+            if matches!(order, Approval::Replace { .. }) && order.address() == address {
+                self.decisions.next_state.approvals.remove(order);
+            }
+        }
+        Ok(Condition::OperatorTerminates {
+            machine: machine.id.clone(),
+        })
+    }
+
+    /// Adds the node of a permit to this plan's wave, and records the losses that are excused.
+    fn join_wave(&mut self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let Some(node) = self.gate().joining_node(disruption)? else {
+            return Ok(());
+        };
+        let services = self.facts.services()?;
+        let mut guard = self.gate().baseline(disruption.member.group, services);
+        for health in services.iter().filter(|health| health.is_guarded()) {
+            let name = &health.service.name;
+            let excused = guard.excused(name).unwrap_or(0);
+            // A member keeps its node, and with it the failed tasks of its former machine.
+            let failed = health.service.tasks.iter().filter(|task| {
+                task.state == TaskState::Failed && task.node.as_ref() == Some(&node.id)
+            });
+            if guard.may_end && self.gate().why_ends(health, node).is_some() {
+                let taken: u32 = self
+                    .wave
+                    .iter()
+                    .map(|other| health.tasks_on(&other.id))
+                    .sum();
+                guard.excuse(name, taken.max(excused) + health.tasks_on(&node.id));
+            } else if failed.count() >= Task::FAILURES_OF_A_LOOP {
+                guard.excuse(name, excused);
+            }
+        }
+        self.decisions.next_state.set_guard(guard)?;
+        self.decisions.wave.push(node);
+        Ok(())
+    }
+}
+
+const fn needs_permit(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::RebootMachine { .. }
+            | Action::TerminateMachine { .. }
+            | Action::SetAvailability { .. }
+            | Action::SetLabels { .. }
+            | Action::SetRole {
+                role: NodeRole::Worker,
+                ..
+            }
+    )
+}
+
+fn set_availability(node: &Node, availability: Availability) -> Action {
+    Action::SetAvailability {
+        node: node.id.clone(),
+        version: node.version,
+        availability,
+    }
+}
+
+fn set_labels(node: &Node, labels: BTreeMap<String, String>) -> Action {
+    Action::SetLabels {
+        node: node.id.clone(),
+        version: node.version,
+        labels,
+    }
+}

@@ -1,0 +1,167 @@
+//! What a plan has decided so far: the permits that it has used, and the cluster state after them.
+
+pub(crate) mod state_update;
+mod updates;
+
+use std::cell::OnceCell;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kit_model::{
+    Address, Approval, Generation, GroupSpec, Machine, MachineState, Node, Operation,
+    OperationKind, Phase, ServiceMember, Step, Volume, VolumeSource,
+};
+
+use crate::decisions::state_update::StateUpdate;
+use crate::facts::Facts;
+use crate::facts::member::{MemberContext, is_former};
+use crate::observation::quorum::service_address;
+
+/// The decisions of a plan so far. The builder owns them, and lends them only for reading.
+pub(crate) struct Decisions<'s> {
+    pub(crate) facts: &'s Facts<'s>,
+    /// The cluster state after this plan. Its operations record the permits that are in force.
+    pub(crate) next_state: StateUpdate<'s>,
+    /// The requests, in order.
+    pub(crate) steps: Vec<Step>,
+    /// Nodes that this plan starts to disrupt voluntarily, in a Swarm with services.
+    pub(crate) wave: Vec<&'s Node>,
+    /// Managers whose next step has to wait.
+    pub(crate) waiting_managers: BTreeSet<Address>,
+    /// A new worker that is not ready yet, once a removal has asked for it.
+    pub(crate) unready_successor: OnceCell<Option<Address>>,
+}
+
+impl<'s> Decisions<'s> {
+    /// Returns the open operation of `address` after the steps of this plan so far.
+    pub(crate) fn operation(&self, address: &Address) -> Option<&Operation> {
+        self.next_state.intent(address)
+    }
+
+    /// True if the plan has a request for `address`.
+    pub(crate) fn has_step(&self, address: &Address) -> bool {
+        self.steps.iter().any(|step| step.address == *address)
+    }
+
+    /// True if an operator approved it, and this plan has not used the approval yet.
+    pub(crate) fn is_approved(&self, approval: &Approval) -> bool {
+        self.next_state.approvals.contains(approval)
+    }
+
+    /// True if an operator has ordered a restore of this volume, or has approved an empty one.
+    pub(crate) fn gets_other_volume(&self, address: &Address) -> bool {
+        self.restore_order(address).is_some()
+            || self.is_approved(&Approval::ReplaceVolume(address.clone()))
+    }
+
+    /// True if a manager has no machine, and this plan could not request one. That may last for days,
+    /// so other members do not wait for it.
+    pub(crate) fn is_held_up(&self, address: &Address) -> bool {
+        self.facts.inventory.complete
+            && !self.facts.observed.member(address).has_machine()
+            && !self.facts.reconcile_state.is_unconfirmed(address)
+            && !self.has_step(address)
+            && self.waiting_managers.contains(address)
+    }
+
+    /// Returns a machine that the member's own operation has given up, and that still exists.
+    pub(crate) fn pending_machine(&self, member: &MemberContext<'s>) -> Option<&'s Machine> {
+        let operation = self.next_state.operations.get(&member.address)?;
+        member
+            .observed
+            .live()
+            .find(|machine| operation.pending_termination.contains(&machine.id))
+    }
+
+    /// Returns the data that an operator wants for a member, and the first generation of its new
+    /// volume.
+    pub(crate) fn restore_order(&self, address: &Address) -> Option<(VolumeSource, Generation)> {
+        let approvals = self.next_state.approvals.iter();
+        approvals
+            .filter(|approval| approval.address() == address)
+            .find_map(Approval::restoration)
+    }
+
+    /// True if a machine is terminated, or will be soon.
+    pub(crate) fn is_leaving(&self, machine: &Machine) -> bool {
+        let (facts, state, address) = (self.facts, &*self.next_state, &machine.ownership.address);
+        let operation = state.operations.get(address);
+        let phase = state
+            .wave_of(address)
+            .and_then(|wave| wave.phase_of_former(&machine.ownership));
+        let is_surplus = || {
+            let member = facts.member(address);
+            self.kept_machine(&member)
+                .is_some_and(|survivor| survivor.id != machine.id)
+        };
+        matches!(
+            machine.state,
+            MachineState::ShuttingDown | MachineState::Terminated
+        ) || matches!(phase, Some(Phase::Drain | Phase::Terminate))
+            || (operation.is_some_and(|operation| operation.kind == OperationKind::Remove)
+                && is_surplus())
+            || facts.inventory.ending.contains(&machine.id)
+            || operation.is_some_and(|operation| {
+                is_former(operation, machine) || operation.pending_termination.contains(&machine.id)
+            })
+    }
+
+    /// Returns the members of a group's service in the next cluster state.
+    pub(crate) fn members_of(&self, group: &GroupSpec) -> Option<&BTreeMap<String, ServiceMember>> {
+        self.next_state.services.get(&group.name)
+    }
+
+    /// Returns the record of a member in its service.
+    pub(crate) fn service_member(&self, member: &MemberContext<'s>) -> Option<ServiceMember> {
+        self.members_of(member.group)?
+            .get(member.address.within_group()?)
+            .copied()
+    }
+
+    /// Returns the other members of a member's service.
+    pub(crate) fn service_peers(
+        &self,
+        member: &MemberContext<'s>,
+    ) -> impl Iterator<Item = (Address, ServiceMember)> {
+        let all = self.members_of(member.group).into_iter().flatten();
+        all.map(|(id, peer)| (service_address(member.group, id), *peer))
+            .filter(|(address, _)| *address != member.address)
+    }
+
+    /// Returns the machine that stays: the one with the volume, with a ready node, and with the
+    /// wanted configuration, in this order. Of two others the older one stays, because it has
+    /// proven itself.
+    pub(crate) fn kept_machine(&self, member: &MemberContext<'s>) -> Option<&'s Machine> {
+        let holder = member
+            .observed
+            .volume()
+            .and_then(Volume::holder)
+            .map(|holder| &holder.machine);
+        let wanted = self.facts.spec.content_of(&member.address);
+        // Only a wave runs the group's `health` script on a successor.
+        let trusts_successors =
+            member.group.health.is_none() && self.stopped_update(member.group).is_none();
+        member.observed.live().max_by_key(|machine| {
+            let node = member.observed.node_of(machine);
+            let generation = machine.ownership.generation;
+            let is_wanted = trusts_successors && wanted == Some(&machine.ownership.content);
+            let runs = machine.is_running();
+            (
+                machine.state != MachineState::ShuttingDown,
+                holder == Some(&machine.id),
+                runs && node.is_some_and(|node| node.is_ready()),
+                (runs, node.is_some()),
+                is_wanted.then_some(generation),
+                Reverse(generation),
+                &machine.id,
+            )
+        })
+    }
+
+    /// True if a node can hold a floating IP, and no operation is about to change that.
+    pub(crate) fn is_standby(&self, node: &Node) -> bool {
+        let state = &*self.next_state;
+        let is_idle = |address| state.intent(address).is_none();
+        self.facts.can_hold_ip(node) && node.address.as_ref().is_some_and(is_idle)
+    }
+}

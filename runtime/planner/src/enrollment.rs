@@ -1,0 +1,4 @@
+//! How a new machine becomes a node: the decisions of its boot, and its join ticket.
+
+pub(crate) mod boot;
+pub(crate) mod join;

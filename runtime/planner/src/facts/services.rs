@@ -1,0 +1,229 @@
+//! Facts about the Swarm's services and their tasks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kit_model::{
+    Address, Availability, Condition, GroupSpec, Machine, MachineState, Node, NodeId, NodeState,
+    Role, ServiceShortage, SwarmService, TaskState, Workload,
+};
+
+use crate::facts::Facts;
+use crate::facts::member::MemberContext;
+use crate::reconcile_state::timers::Timer;
+use crate::scheduling::budget::{ServiceHealth, service_health};
+use crate::scheduling::data::DataView;
+use crate::scheduling::placement::{ends_with_promotion, unmet_on_new_node};
+use crate::step::{StepResult, refuse};
+
+/// Number of failed tasks on updated nodes from which a service counts as unable to run there.
+/// After five, Docker prefers other nodes, and the service looks healthy until the last old node is
+/// drained.
+const FAILURES_ON_NEW_NODES: usize = 3;
+
+impl<'s> Facts<'s> {
+    /// Returns the health of the Swarm's services, and asks the next observation to read them, too.
+    pub(crate) fn services(&'s self) -> StepResult<&'s [ServiceHealth<'s>]> {
+        self.reads_tasks.set(true);
+        match &self.swarm.workload {
+            Workload::NotRead => Err(Condition::TasksUnknown { why: None }),
+            Workload::Unreadable(why) => Err(Condition::TasksUnknown {
+                why: Some(why.clone()),
+            }),
+            Workload::Services(services) => Ok(self
+                .services
+                .get_or_init(|| service_health(self.swarm, services, |node| self.is_lost(node)))),
+        }
+    }
+
+    /// True if the provider lists the machine of a node as stopped or gone. The Swarm needs half a
+    /// minute to notice that.
+    fn is_lost(&self, node: &Node) -> bool {
+        let Some(address) = &node.address else {
+            return false;
+        };
+        let (member, address_has_one_node) =
+            (self.observed.member(address), address.slot().is_none());
+        let may_run = |state| {
+            matches!(
+                state,
+                MachineState::Pending | MachineState::Running | MachineState::Unknown
+            )
+        };
+        // A slot may have another machine, for another node.
+        let own = || {
+            member.machines.iter().filter(|machine| {
+                address_has_one_node || node.generation == Some(machine.ownership.generation)
+            })
+        };
+        own().next().is_some() && !own().any(|machine| may_run(machine.state))
+    }
+
+    pub(crate) const fn data(&self) -> DataView<'s> {
+        DataView {
+            observed: self.observed,
+            specs: self.specs,
+        }
+    }
+
+    /// Returns the number of tasks that a service will not get by waiting. A task can also hang before
+    /// it runs, for example in the pull of its image.
+    pub(crate) fn broken_tasks(&self, health: &ServiceHealth<'_>, group: &GroupSpec) -> u32 {
+        match self.left(Timer::Starting, &health.service.name, group.service_timeout) {
+            Duration::ZERO => health.missing(),
+            _ => health.broken(),
+        }
+    }
+
+    /// Checks that the Swarm knows the nodes of all tasks. After an election, it does not.
+    pub(crate) fn check_nodes_known(&self) -> StepResult {
+        match self
+            .swarm
+            .nodes
+            .iter()
+            .find(|node| node.state == NodeState::Unknown && node.running_tasks > 0)
+        {
+            Some(node) => Err(Condition::TasksUnknown {
+                why: Some(format!("the state of node {} is unknown", node.id)),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that no task without a place is about to get one, on a node that joins or has just come
+    /// to fit it. It would pass for broken, or arrive on `node` just before the drain.
+    pub(crate) fn check_placement_is_final(
+        &self,
+        node: &Node,
+        services: &[ServiceHealth<'_>],
+    ) -> StepResult {
+        for health in services
+            .iter()
+            .filter(|health| health.is_guarded() && health.service.fits(node))
+        {
+            let placeable_for = self.elapsed(Timer::Placeable, &health.service.name);
+            if placeable_for
+                .is_some_and(|elapsed| !self.timer(self.policy.stable_for, elapsed).is_zero())
+                || (health.unplaced > 0
+                    && health.tasks_on(&node.id) > 0
+                    && self.awaits_node_for(health.service))
+            {
+                return Err(health.over_budget());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of tasks outside of `drained` that end because they need a worker. A
+    /// promotion waits for no budget.
+    pub(crate) fn lost_by_promotions(&self, health: &ServiceHealth<'_>, drained: &Node) -> u32 {
+        self.spec
+            .managers()
+            .iter()
+            .flat_map(|address| self.observed.member(address).nodes.iter())
+            .filter(|node| {
+                node.id != drained.id && ends_with_promotion(health.service, node, self.spec)
+            })
+            .map(|node| health.tasks_on(&node.id))
+            .sum()
+    }
+
+    /// True while a new machine has time left to join as a node that fits `service`.
+    fn awaits_node_for(&self, service: &SwarmService) -> bool {
+        self.inventory.live_machines().any(|machine| {
+            let address = &machine.ownership.address;
+            let Some((group, elapsed)) = self
+                .spec
+                .group_of(address)
+                .zip(self.elapsed(Timer::Joining, machine.id.as_str()))
+            else {
+                return false;
+            };
+            matches!(group.role, Role::Manager | Role::Worker)
+                && unmet_on_new_node(service, self.spec, address, false).is_none()
+                && !self
+                    .timer(self.policy.start_timeout(group), elapsed)
+                    .is_zero()
+        })
+    }
+
+    /// Returns the nodes of `machine` that must be drained before it ends. An empty one is among them,
+    /// so that it gets no task of another one.
+    ///
+    /// # Errors
+    /// While the tasks are not read, or a node in an unknown state may run some.
+    pub(crate) fn nodes_to_drain(
+        &'s self,
+        member: &MemberContext<'s>,
+        machine: &Machine,
+    ) -> StepResult<Vec<&'s Node>> {
+        let address = &member.address;
+        let mut nodes = self.nodes_on(member, machine);
+        nodes.retain(|node| matches!(node.state, NodeState::Ready | NodeState::Unknown));
+        let may_run = matches!(machine.state, MachineState::Pending | MachineState::Running);
+        if nodes.is_empty() || !may_run || self.is_only_manager(address) {
+            return Ok(Vec::new());
+        }
+        // The provider does not wait until the tasks are known.
+        if !self.inventory.ending.contains(&machine.id)
+            && self.services()?.is_empty()
+            && !self.swarm.workload.has_services()
+        {
+            nodes.retain(|node| {
+                !self.is_manager(address) && (self.spec.contains(address) || node.running_tasks > 0)
+            });
+        }
+        let unknown = nodes.iter().find(|node| node.state == NodeState::Unknown);
+        refuse(unknown.map(|node| Condition::NodeUnknown {
+            node: node.id.clone(),
+        }))?;
+        Ok(nodes)
+    }
+
+    /// Checks that a node is drained, and that its tasks have stopped or their time is over.
+    pub(crate) fn check_empty(&'s self, node: &Node, group: &GroupSpec) -> StepResult {
+        let (tasks, left) = (
+            node.running_tasks,
+            self.left(Timer::Draining, node.id.as_str(), group.drain_timeout),
+        );
+        if node.availability == Availability::Drain && !left.is_zero() {
+            self.services()?;
+        }
+        let is_empty = node.availability == Availability::Drain && (tasks == 0 || left.is_zero());
+        refuse((!is_empty).then_some(Condition::Draining { tasks, left }))
+    }
+}
+
+/// Returns how a service fails on the updated nodes of a group, if it runs on none of them.
+pub(crate) fn failure_on_new_nodes(
+    health: &ServiceHealth<'_>,
+    updated: &BTreeMap<&NodeId, &Address>,
+) -> Option<ServiceShortage> {
+    let tasks = || {
+        health
+            .service
+            .tasks
+            .iter()
+            .filter_map(|task| Some((task, *updated.get(task.node.as_ref()?)?)))
+    };
+    let failed = || tasks().filter(|(task, _)| task.state == TaskState::Failed);
+    let is_failing = |group: &str| {
+        failed()
+            .filter(|(_, address)| address.group() == group)
+            .count()
+            >= FAILURES_ON_NEW_NODES
+            && !tasks()
+                .any(|(task, address)| task.state == TaskState::Running && address.group() == group)
+    };
+    let (task, address) = failed()
+        .rev()
+        .find(|(_, address)| is_failing(address.group()))?;
+    let why = format!(
+        "its tasks fail on the updated {address}: {}",
+        task.error.as_deref().unwrap_or("no reason given")
+    );
+    Some(ServiceShortage {
+        why: Some(why),
+        ..health.shortage()
+    })
+}

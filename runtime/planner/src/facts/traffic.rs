@@ -1,0 +1,138 @@
+//! Facts about published ports, floating IPs and load balancers.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use kit_model::{
+    Address, Condition, MAX_PROBED_PORTS, Machine, Node, NodeId, SwarmService, TaskState,
+    TrafficReport,
+};
+
+use crate::facts::Facts;
+use crate::step::StepResult;
+
+/// Maximum time for a deregistration, from the start of the operation.
+const DEREGISTER_TIMEOUT: Duration = Duration::from_mins(3);
+
+/// Number of witnesses. With a second one, no single broken node hides a fault.
+const WITNESSES: usize = 2;
+
+/// Result of the probes of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ports {
+    /// Each port answers, or does not on a witness either.
+    Answer,
+    /// It or its witnesses have not probed a port yet.
+    Unknown,
+    /// This port answers only on other nodes.
+    Silent(u16),
+}
+
+impl<'s> Facts<'s> {
+    /// Checks that no load balancer has connections to the machine of an open operation.
+    pub(crate) fn check_deregistered(&self, machine: &Machine) -> StepResult {
+        let member = &machine.ownership.address;
+        for (address, balancer) in &self.inventory.load_balancers {
+            let is_target = match balancer.error {
+                Some(_) => self.spec.is_target_of(member, address),
+                None => balancer.targets.contains_key(&machine.id),
+            };
+            let left = self.operation_left(member, DEREGISTER_TIMEOUT);
+            // No other manager could take the connections of the only one.
+            if is_target && !left.is_zero() && !self.is_only_manager(member) {
+                return Err(Condition::LeavingLoadBalancer {
+                    load_balancer: address.clone(),
+                    left,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// True if a node is ready, and reports that it has the floating IP of its group or can take it.
+    pub(crate) fn can_hold_ip(&self, node: &Node) -> bool {
+        let report = self.traffic_of(node);
+        node.is_ready() && report.is_some_and(|report| report.serves && report.runs_keepalived)
+    }
+
+    /// Returns the nodes of the other members to which the revision gives the floating IP `ip`.
+    pub(crate) fn peers(&self, node: &Node, ip: IpAddr) -> impl Iterator<Item = &'s Node> {
+        let nodes = self.swarm.nodes.iter();
+        nodes.filter(move |other| {
+            other.address != node.address && self.floating_ip_of(other) == Some(ip)
+        })
+    }
+
+    pub(crate) fn floating_ip_of(&self, node: &Node) -> Option<IpAddr> {
+        self.spec.group_of(node.address.as_ref()?)?.floating_ip()
+    }
+
+    /// Returns the last report of a node, unless a former machine of its member has sent that.
+    pub(crate) fn traffic_of(&self, node: &Node) -> Option<&'s TrafficReport> {
+        let report = self.swarm.traffic.get(&node.id)?;
+        (Some(report.generation) == node.generation).then_some(report)
+    }
+
+    /// Returns the TCP ports of the routing mesh that have a running task. Empty if the services were
+    /// not read.
+    pub(crate) fn mesh_ports(&self) -> BTreeSet<u16> {
+        let services = self.swarm.workload.services().iter();
+        let running = services.filter(|service| running_nodes(service).next().is_some());
+        let ports = BTreeSet::from_iter(running.flat_map(SwarmService::mesh_ports));
+        ports.into_iter().take(MAX_PROBED_PORTS).collect()
+    }
+
+    /// True if an open operation has created the machine of a node.
+    fn is_new(&self, node: &Node) -> bool {
+        let operation = node.address.as_ref().and_then(|own| self.state.intent(own));
+        operation.is_some_and(|operation| node.generation >= Some(operation.generation))
+    }
+
+    pub(crate) fn witnesses(&self, node: &Node) -> Vec<&'s Node> {
+        let group = node.address.as_ref().map(Address::group);
+        let others = self.swarm.nodes.iter().filter(|other| {
+            other.id != node.id
+                && other.is_ready()
+                && self.traffic_of(other).is_some()
+                && !self.is_new(other)
+        });
+        let peers = others
+            .clone()
+            .filter(|other| other.address.as_ref().map(Address::group) == group);
+        match Vec::from_iter(peers.take(WITNESSES)) {
+            peers if peers.is_empty() => others.take(WITNESSES).collect(),
+            peers => peers,
+        }
+    }
+
+    pub(crate) fn ports_of(&self, node: &Node, ports: &BTreeSet<u16>) -> Ports {
+        let result = |node: &Node, port| self.traffic_of(node)?.ports.get(port).copied();
+        let mut found = Ports::Answer;
+        for port in ports {
+            let elsewhere = || {
+                let witnesses = self.witnesses(node).into_iter();
+                witnesses.filter_map(|other| result(other, port)).max()
+            };
+            match result(node, port) {
+                Some(true) => {}
+                Some(false) if self.swarm.nodes.len() == 1 => {}
+                Some(false) => match elsewhere() {
+                    Some(true) => return Ports::Silent(*port),
+                    Some(false) => {}
+                    None => found = Ports::Unknown,
+                },
+                None => found = Ports::Unknown,
+            }
+        }
+        found
+    }
+}
+
+pub(crate) fn running_nodes(service: &SwarmService) -> impl Iterator<Item = &NodeId> {
+    let running = service
+        .tasks
+        .iter()
+        .filter(|it| it.state == TaskState::Running);
+    running.filter_map(|task| task.node.as_ref())
+}

@@ -1,0 +1,214 @@
+//! Rules of the gate about the Swarm's services. Only updates and removals wait for them.
+//!
+//! The nodes that one plan admits form a wave. Its first node records what services lack already.
+
+use kit_model::{Availability, Batch, Condition, GroupSpec, Node, OperationKind, ServiceGuard};
+
+use crate::facts::services::failure_on_new_nodes;
+use crate::gate::{Cause, Disruption, Gate, Harm};
+use crate::scheduling::budget::ServiceHealth;
+use crate::step::{StepResult, refuse, wait_for};
+
+impl<'s> Gate<'_, 's> {
+    /// After a service was harmed, no further node is drained.
+    pub(super) fn no_service_harmed(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        self.serving_node(disruption)
+            .map_or(Ok(()), |_| self.check_not_stopped())
+    }
+
+    /// Checks that no harm to a service has stopped the voluntary disruptions.
+    pub(crate) fn check_not_stopped(&self) -> StepResult {
+        match &self.decisions.next_state.guard.stopped {
+            Some(harm) => Err(Condition::ServiceHarmed(harm.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the ready node of a disruption. The only manager is never drained.
+    fn serving_node(&self, disruption: &Disruption<'_, 's>) -> Option<&'s Node> {
+        disruption.node.filter(|node| {
+            node.is_ready() && !self.facts.is_only_manager(&disruption.member.address)
+        })
+    }
+
+    /// Returns the node that a disruption adds to this plan's wave. A removal joins it with its drain.
+    pub(crate) fn joining_node(
+        &self,
+        disruption: &Disruption<'_, 's>,
+    ) -> StepResult<Option<&'s Node>> {
+        let joins = |node: &&Node| match disruption.harm {
+            Harm::Begin => self.facts.spec.contains(&disruption.member.address),
+            _ => node.availability != Availability::Drain && disruption.cause != Cause::Decided,
+        };
+        Ok(match self.serving_node(disruption).filter(joins) {
+            Some(node)
+                if !self.facts.services()?.is_empty()
+                    && self.decisions.wave.iter().all(|other| other.id != node.id) =>
+            {
+                Some(node)
+            }
+            _ => None,
+        })
+    }
+
+    /// A wave starts after the last one has ended. The first node with a new configuration goes alone.
+    pub(super) fn one_wave_at_a_time(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (facts, member) = (self.facts, disruption.member);
+        let address = &member.address;
+        let is_removal = !facts.spec.contains(address);
+        let has_begun = disruption.harm == Harm::Drain
+            && (!is_removal
+                || self
+                    .decisions
+                    .operation(address)
+                    .is_some_and(|operation| operation.availability.is_some()));
+        if has_begun || self.joining_node(disruption)?.is_none() {
+            return Ok(());
+        }
+        // The update of a manager may wait for the member that needs this IP address.
+        wait_for(
+            facts
+                .open_wave(is_removal || facts.is_in_the_way(member))
+                .as_ref()
+                .filter(|other| *other != address),
+        )?;
+        let first = self
+            .decisions
+            .wave
+            .first()
+            .and_then(|first| first.address.as_ref());
+        wait_for(first.filter(|_| {
+            !is_removal
+                && !member
+                    .group
+                    .addresses()
+                    .any(|other| facts.is_updated(&other))
+        }))
+    }
+
+    /// No service loses more tasks at a time than its budget (I26).
+    pub(super) fn services_have_room(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (facts, member) = (self.facts, disruption.member);
+        let Some(node) = self.joining_node(disruption)? else {
+            return Ok(());
+        };
+        let services = facts.services()?;
+        facts.check_nodes_known()?;
+        facts.check_placement_is_final(node, services)?;
+        let earlier = facts
+            .state
+            .operations
+            .iter()
+            .filter(|(address, operation)| facts.is_in_wave(address, operation));
+        // The slots of one wave were admitted together, and do not wait for each other.
+        let other_waves = facts
+            .slot_waves()
+            .filter(|wave| facts.state.wave_of(&member.address) != Some(wave));
+        let others = earlier
+            .map(|(address, _)| address.clone())
+            .chain(other_waves.flat_map(Batch::addresses));
+        let is_drained = |node: &&Node| node.is_ready() && node.availability == Availability::Drain;
+        // Both machines of a removed slot are terminated together. Two slots that have drained one
+        // node each would wait for each other.
+        let has_begun = member.observed.nodes.iter().any(is_drained);
+        let nodes = others
+            .filter(|address| *address != member.address && !has_begun)
+            .flat_map(|address| facts.observed.member(&address).nodes.iter().copied());
+        let drained = Vec::from_iter(nodes.filter(is_drained));
+        let baseline = self.baseline(member.group, services);
+        for health in services.iter().filter(|health| health.is_guarded()) {
+            // A task that is about to run is never excused: its sibling may be the last one that serves.
+            let excused = baseline
+                .excused(&health.service.name)
+                .unwrap_or(0)
+                .min(facts.broken_tasks(health, member.group));
+            let lost = health.missing().saturating_sub(excused)
+                + health.left_behind(&drained)
+                + facts.lost_by_promotions(health, node);
+            if !health.allows(node, &self.decisions.wave, lost) {
+                return Err(health.over_budget());
+            }
+        }
+        Ok(())
+    }
+
+    /// No drain ends a service permanently, unless an operator has allowed that.
+    pub(super) fn services_survive(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let node = self.joining_node(disruption)?;
+        // A node that Kit has paused has passed this rule, and no longer counts as a place for tasks.
+        let former = self
+            .decisions
+            .operation(&disruption.member.address)
+            .and_then(|operation| operation.availability);
+        let is_untouched = |node: &&Node| former.is_none_or(|former| former == node.availability);
+        let Some(node) = node
+            .filter(|_| !self.facts.state.guard.may_end)
+            .filter(is_untouched)
+        else {
+            return Ok(());
+        };
+        refuse(self.facts.services()?.iter().find_map(|health| {
+            Some(Condition::ServiceWouldEnd {
+                why: self.why_ends(health, node)?,
+                service: health.service.name.clone(),
+            })
+        }))
+    }
+
+    pub(crate) fn why_ends(&self, health: &ServiceHealth<'_>, node: &Node) -> Option<String> {
+        // An empty node may be the last place for the tasks of the others.
+        let is_needed = health.tasks_on(&node.id) > 0
+            || (health.service.fits(node) && health.service.hazard.is_none());
+        let leaving = self
+            .decisions
+            .wave
+            .iter()
+            .map(|other| &other.id)
+            .chain([&node.id]);
+        (is_needed && health.is_guarded())
+            .then(|| health.why_ends(&leaving.collect(), self.facts.spec))?
+    }
+
+    /// A node that serves is drained before its machine ends, also if it has come back since that was
+    /// decided (I15). A repair does not wait for that.
+    pub(super) fn node_is_drained(&self, disruption: &Disruption<'_, 's>) -> StepResult {
+        let (facts, member) = (self.facts, disruption.member);
+        let is_repair = facts.spec.contains(&member.address)
+            && self
+                .decisions
+                .operation(&member.address)
+                .is_some_and(|operation| operation.kind == OperationKind::Repair);
+        let Some(machine) = disruption.machine.filter(|_| !is_repair) else {
+            return Ok(());
+        };
+        facts
+            .nodes_to_drain(member, machine)?
+            .into_iter()
+            .try_for_each(|node| facts.check_empty(node, member.group))
+    }
+
+    /// Returns the record with the tasks that services lacked before the wave.
+    pub(crate) fn baseline(
+        &self,
+        group: &GroupSpec,
+        services: &[ServiceHealth<'_>],
+    ) -> ServiceGuard {
+        let mut guard = self.decisions.next_state.guard.clone();
+        if self.decisions.wave.is_empty() && self.facts.are_waves_untouched() {
+            // A loss that an operator has allowed stays excused while the node is only paused.
+            let is_paused = |node: &Node| node.availability == Availability::Pause;
+            if !guard.may_end || !self.facts.swarm.nodes.iter().any(is_paused) {
+                guard.excused.clear();
+            }
+            for health in services.iter().filter(|health| health.is_guarded()) {
+                let broken = self.facts.broken_tasks(health, group);
+                if broken > 0 || failure_on_new_nodes(health, self.facts.updated_nodes()).is_some()
+                {
+                    let name = &health.service.name;
+                    guard.excuse(name, broken.max(guard.excused(name).unwrap_or(0)));
+                }
+            }
+        }
+        guard
+    }
+}

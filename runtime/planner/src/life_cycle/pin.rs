@@ -1,0 +1,260 @@
+//! Pins services to the nodes with their data, so that their tasks wait for a drained node instead
+//! of starting empty on another one.
+//!
+//! A rolling update pins the services of all its members when it begins, and until it ends. So they
+//! also wait for a node that fails during the update. A label of the service records its pin, and any
+//! leader continues from there.
+
+use std::collections::BTreeMap;
+
+use kit_model::{
+    Address, Availability, Condition, DrainHazard, Generation, Node, NodeId, Pin, ServiceChange,
+    SwarmService,
+};
+
+use crate::builder::PlanBuilder;
+use crate::facts::Facts;
+use crate::life_cycle::drain::change_service;
+use crate::scheduling::placement::{
+    could_swap_nodes, lacks_placed_tasks, may_stay, needs_pin, pin_in_place, runs_with_data_on,
+};
+use crate::step::StepResult;
+
+/// Pins the services that Docker would move away from their data on `node`.
+pub(super) fn pin_movable_services(
+    plan: &mut PlanBuilder<'_>,
+    address: &Address,
+    node: &Node,
+) -> StepResult {
+    let facts = plan.facts;
+    pin_services(plan, address, node, |service| {
+        needs_pin(service, node, facts.swarm, facts.spec)
+    })
+}
+
+/// Pins the `affected` services with data on `node`, before their tasks stop.
+///
+/// # Errors
+/// Until an observation shows all pins.
+pub(super) fn pin_services(
+    plan: &mut PlanBuilder<'_>,
+    address: &Address,
+    node: &Node,
+    affected: impl Fn(&SwarmService) -> bool,
+) -> StepResult {
+    let facts = plan.facts;
+    let intent = plan.operation(address);
+    let generation = intent.map_or(Generation(0), |intent| intent.generation);
+    let mut result = Ok(());
+    for health in facts.services()? {
+        let service = health.service;
+        if !runs_with_data_on(service, node) || !affected(service) {
+            continue;
+        }
+        if could_swap_nodes(service) {
+            return Err(Condition::ServiceBudget {
+                shortage: health.shortage(),
+                budget: 1,
+            });
+        }
+        plan.pinned.insert(&service.name);
+        if service
+            .pin
+            .as_ref()
+            .is_some_and(|pin| pin.generation >= generation)
+        {
+            continue;
+        }
+        // After another change, Docker could no longer roll a failed rollout back.
+        let is_updating = service.is_updating && service.pin.is_none();
+        if !is_updating {
+            send_pin(
+                plan,
+                service,
+                pin_in_place(service, facts.swarm, generation),
+            );
+        }
+        result = Err(Condition::PinningService {
+            service: service.name.clone(),
+            is_updating,
+        });
+    }
+    result
+}
+
+fn send_pin(plan: &mut PlanBuilder<'_>, service: &SwarmService, pin: Pin) {
+    plan.state_mut().guard.pinning = true;
+    let why = "its tasks wait for the nodes with their data";
+    change_service(plan, service, ServiceChange::Pin(pin), why);
+}
+
+/// Pins the services of the members that an update has yet to reach, and removes the pins that are
+/// no longer needed.
+pub(crate) fn update_pins(plan: &mut PlanBuilder<'_>) {
+    let (facts, state) = (plan.facts, &*plan.next_state);
+    let is_open = state.has_open_update();
+    let services = facts.swarm.workload.services();
+    let has_work = if state.guard.pinning {
+        facts.services().is_ok()
+    } else {
+        is_open && services.iter().any(SwarmService::has_data)
+    };
+    if !has_work {
+        return;
+    }
+    let upcoming = upcoming_nodes(plan);
+    for service in services {
+        let is_protected =
+            !facts.state.guard.may_lose_data_of(&service.name) && !lacks_placed_tasks(service);
+        match &service.pin {
+            _ if plan.pinned.contains(service.name.as_str()) => {}
+            Some(pin) => update_pin(
+                plan,
+                service,
+                pin,
+                is_protected && (is_open || !upcoming.is_empty()),
+            ),
+            None if is_open
+                && is_protected
+                && !service.is_updating
+                && service.hazard.is_none()
+                && upcoming
+                    .iter()
+                    .any(|node| needs_pin(service, node, facts.swarm, facts.spec)) =>
+            {
+                send_pin(
+                    plan,
+                    service,
+                    pin_in_place(service, facts.swarm, Generation(0)),
+                );
+            }
+            None => {}
+        }
+    }
+    let is_free =
+        |service: &SwarmService| service.pin.is_none() && !plan.has_step(&service.address());
+    if plan.pinned.is_empty() && services.iter().all(is_free) && facts.settle_left().is_zero() {
+        plan.state_mut().guard.pinning = false;
+    }
+}
+
+/// Returns the nodes of the members with a volume that Kit will update without an operator.
+fn upcoming_nodes<'s>(plan: &PlanBuilder<'s>) -> Vec<&'s Node> {
+    let facts = plan.facts;
+    if plan.gate().check_not_stopped().is_err()
+        || plan
+            .blocked
+            .iter()
+            .any(|blocked| blocked.reason.needs_action())
+    {
+        return Vec::new();
+    }
+    facts
+        .spec
+        .members
+        .keys()
+        .map(|address| facts.member(address))
+        .filter(|member| {
+            member.has_volume()
+                && plan.is_outdated(member)
+                && plan.gate().check_update_is_due(member).is_ok()
+                && plan.gate().check_not_paused(&member.address).is_ok()
+        })
+        .flat_map(|member| member.observed.nodes.iter().copied())
+        .collect()
+}
+
+/// Corrects a pin, or removes it once all tasks are back, unless an update `continues`.
+fn update_pin(plan: &mut PlanBuilder<'_>, service: &SwarmService, pin: &Pin, continues: bool) {
+    let facts = plan.facts;
+    let is_protected = service.has_data() && !facts.state.guard.may_lose_data_of(&service.name);
+    // A member was removed while its node was down, or no longer fits.
+    let never_returning = pin.nodes.iter().find_map(|(key, id)| {
+        let Some(node) = facts.swarm.node(id) else {
+            return pin
+                .members()
+                .find(|member| *member == key && !facts.spec.contains(member));
+        };
+        // The pin names the node of a slot by its ID.
+        node.address.as_ref().filter(|member| {
+            facts.spec.contains(member)
+                && !service.has_task_on(id)
+                && facts.state.intent(member).is_none()
+                && facts.data().moves_away(service, node)
+        })
+    });
+    if let Some(member) = never_returning.filter(|_| is_protected) {
+        let owners = vec![service.name.clone()];
+        return plan.wait(Some(member), Condition::DataAtRisk { owners });
+    }
+    let current = |(address, id): (&Address, &NodeId)| {
+        let id = if facts.spec.has_volume(address) {
+            // A member can return with its data as a new node.
+            let member = facts.observed.member(address);
+            member
+                .newest()
+                .and_then(|machine| member.node_of(machine))
+                .map_or(id, |node| &node.id)
+        } else {
+            &facts.swarm.node(id)?.id
+        };
+        Some((address.clone(), id.clone()))
+    };
+    let nodes: BTreeMap<Address, NodeId> = pin.nodes.iter().filter_map(current).collect();
+    let is_awaited = nodes.values().any(|id| is_awaited(facts, service, id));
+    let is_changing = nodes
+        .keys()
+        .any(|address| facts.spec.has_volume(address) && plan.operation(address).is_some());
+    let (is_short, own_max) = (
+        lacks_placed_tasks(service),
+        pin.max_per_node.map(|_| pin.most_per_node),
+    );
+    // The drain of a stopped update may still arrive.
+    let may_be_drained = facts.state.guard.stopped.is_some() && !facts.settle_left().is_zero();
+    // Each change of a service continues its paused rollout, and prevents a rollback.
+    let has_rollout = service.hazard == Some(DrainHazard::PausedUpdate)
+        || (service.is_updating && service.tasks.iter().all(|task| task.node.is_some()));
+    let is_void = nodes.is_empty() || !service.has_data();
+    if !is_void && nodes != pin.nodes {
+        send_pin(
+            plan,
+            service,
+            Pin {
+                nodes,
+                ..pin.clone()
+            },
+        );
+    } else if !is_void && !is_awaited && is_short && pin.max_per_node != own_max {
+        // Each node has a task again, and some had several.
+        send_pin(
+            plan,
+            service,
+            Pin {
+                max_per_node: own_max,
+                ..pin.clone()
+            },
+        );
+    } else if is_void || !(is_awaited || is_changing || continues || may_be_drained || has_rollout)
+    {
+        let why = "its tasks no longer wait for a node";
+        change_service(plan, service, ServiceChange::Restore, why);
+    }
+}
+
+/// True if a task of a pinned service waits for this node, or is about to.
+fn is_awaited<'s>(facts: &'s Facts<'s>, service: &SwarmService, id: &NodeId) -> bool {
+    let Some(node) = facts.swarm.node(id) else {
+        return true;
+    };
+    let returns = may_stay(service, node, facts.spec)
+        && node
+            .address
+            .as_ref()
+            .is_some_and(|address| facts.spec.has_volume(address));
+    let accepts = node.is_ready()
+        && node.availability == Availability::Active
+        && service.fits(node)
+        && may_stay(service, node, facts.spec);
+    (returns || !facts.state.guard.may_lose_data_of(&service.name))
+        && (!accepts || (lacks_placed_tasks(service) && !service.has_task_on(id)))
+}

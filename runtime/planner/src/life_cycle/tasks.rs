@@ -1,0 +1,216 @@
+//! Waits of an update or removal for the Swarm's services: a former machine stays until its tasks
+//! run elsewhere, and the operation stays open until all tasks run again. If that exceeds the group's
+//! `service_timeout`, all voluntary disruptions stop.
+
+use std::time::Duration;
+
+use kit_model::{
+    Address, BlockedCondition, Condition, GroupSpec, Node, Operation, Phase, Role, ServiceHarm,
+    ServiceShortage,
+};
+
+use crate::builder::PlanBuilder;
+use crate::facts::member::MemberContext;
+use crate::facts::services::failure_on_new_nodes;
+use crate::reconcile_state::timers::Timer;
+use crate::scheduling::budget::ServiceHealth;
+use crate::step::{StepResult, refuse};
+
+/// Checks that the tasks of a drained node run elsewhere, before its machine is terminated. If
+/// the node `returns` on a new machine, tasks without a place wait for that.
+pub(super) fn check_tasks_moved(
+    plan: &mut PlanBuilder<'_>,
+    address: &Address,
+    node: &Node,
+    group: &GroupSpec,
+    returns: bool,
+) -> StepResult {
+    let facts = plan.facts;
+    let services = facts.services()?;
+    if services.is_empty() {
+        return Ok(());
+    }
+    plan.gate().check_not_stopped()?;
+    facts.check_nodes_known()?;
+    let guard = &plan.next_state.guard;
+    let is_down_until_return = |health: &ServiceHealth<'_>| {
+        health.running == 0 && health.unplaced > guard.excused(&health.service.name).unwrap_or(0)
+    };
+    // Each second here would prolong that outage, and other services may fail until it ends.
+    if returns
+        && services
+            .iter()
+            .filter(|health| health.is_guarded())
+            .any(is_down_until_return)
+    {
+        return Ok(());
+    }
+    // The time counts from the end of the drain.
+    let id = node.id.as_str();
+    let left = match facts.elapsed(Timer::Emptied, id) {
+        Some(_) => facts.left(Timer::Emptied, id, group.service_timeout),
+        None => facts.left(
+            Timer::Draining,
+            id,
+            group.drain_timeout.saturating_add(group.service_timeout),
+        ),
+    };
+    wait_for_services(plan, address, services, returns, left)
+}
+
+/// Checks that all tasks run again after an update, before its operation ends.
+pub(super) fn check_tasks_returned<'s>(
+    plan: &mut PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+) -> StepResult {
+    if !matches!(member.group.role, Role::Manager | Role::Worker)
+        || plan.gate().check_not_stopped().is_err()
+    {
+        return Ok(());
+    }
+    if !is_last_of_wave(plan, member) {
+        // The last node of the wave waits for all. Tasks that are pinned to it cannot run
+        // before.
+        return Ok(());
+    }
+    match check_services_recovered(plan, member) {
+        Err(Condition::ServiceHarmed(_)) => Ok(()),
+        result => result,
+    }
+}
+
+/// Checks that all services have the tasks that they had before the wave, within the time after
+/// the node of the member became ready.
+pub(super) fn check_services_recovered<'s>(
+    plan: &mut PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+) -> StepResult {
+    let facts = plan.facts;
+    let services = facts.services()?;
+    if services.is_empty() {
+        return Ok(());
+    }
+    facts.check_nodes_known()?;
+    let left = facts.healthy_left(&member.address, member.group.service_timeout);
+    wait_for_services(plan, &member.address, services, false, left)?;
+    // Without a health check, a task counts as running until it fails. And a global service gets
+    // its task only a moment after the node accepts one.
+    let (guard, policy) = (&plan.next_state.guard, facts.policy);
+    let is_fresh = |health: &&ServiceHealth<'_>| {
+        let name = &health.service.name;
+        health.is_guarded()
+            && guard.excused(name).is_none()
+            && !facts
+                .left(Timer::Running, name, policy.monitor_tasks_for)
+                .is_zero()
+            && !facts.is_stable(&member.address)
+    };
+    refuse(
+        services
+            .iter()
+            .find(is_fresh)
+            .map(|health| Condition::WatchingTasks {
+                service: health.service.name.clone(),
+            }),
+    )
+}
+
+/// True if no other update of the wave is open after the steps of this plan so far.
+fn is_last_of_wave<'s>(plan: &PlanBuilder<'s>, member: &MemberContext<'s>) -> bool {
+    let state = &*plan.next_state;
+    let is_other = |(address, operation): (&Address, &Operation)| {
+        *address != member.address
+            && plan.facts.spec.contains(address)
+            && plan.facts.is_in_wave(address, operation)
+    };
+    let own_wave = state.wave_of(&member.address);
+    !state.operations.iter().any(is_other)
+        && !state
+            .waves()
+            .any(|wave| wave.phase == Phase::Terminate && Some(wave) != own_wave)
+}
+
+/// Waits for the first service that has fewer tasks than before the wave. When no time is left,
+/// stops the voluntary disruptions. If the node of `address` still `returns`, tasks without a
+/// place wait for it, and do not count.
+fn wait_for_services(
+    plan: &mut PlanBuilder<'_>,
+    address: &Address,
+    services: &[ServiceHealth<'_>],
+    returns: bool,
+    left: Duration,
+) -> StepResult {
+    let updated = plan.facts.updated_nodes();
+    let guard = &plan.next_state.guard;
+    let harm = |health: &ServiceHealth<'_>| {
+        let excused = guard.excused(&health.service.name);
+        let failure = failure_on_new_nodes(health, updated).filter(|_| excused.is_none());
+        let missing = health
+            .missing()
+            .saturating_sub(if returns { health.unplaced } else { 0 });
+        failure.or_else(|| (missing > excused.unwrap_or(0)).then(|| health.shortage()))
+    };
+    let harmed = services
+        .iter()
+        .filter(|health| health.is_guarded())
+        .filter_map(harm);
+    let Some(shortage) = harmed.min_by_key(|shortage| shortage.why.is_none()) else {
+        return Ok(());
+    };
+    if !left.is_zero() {
+        return Err(Condition::WaitingForTasks { shortage, left });
+    }
+    Err(stop_disruptions(plan, address, shortage))
+}
+
+/// Stops all voluntary disruptions, because the one of `address` has harmed a service.
+pub(super) fn stop_disruptions(
+    plan: &mut PlanBuilder<'_>,
+    address: &Address,
+    shortage: ServiceShortage,
+) -> Condition {
+    let harm = ServiceHarm {
+        address: address.clone(),
+        shortage,
+    };
+    plan.state_mut().guard.stopped.get_or_insert(harm.clone());
+    Condition::ServiceHarmed(harm)
+}
+
+/// Reports a stop once, for the whole cluster. Forgets the last wave and its approval when
+/// nothing is left to do.
+pub(crate) fn finish_waves(plan: &mut PlanBuilder<'_>) {
+    plan.blocked
+        .retain(|blocked| !matches!(blocked.reason, Condition::ServiceHarmed(_)));
+    if let Err(condition) = plan.gate().check_not_stopped() {
+        return plan.wait(None, condition);
+    }
+    let is_idle = plan.steps.is_empty()
+        && plan.facts.state.operations.is_empty()
+        && plan.facts.state.skipped == plan.next_state.skipped;
+    let has_waves = plan
+        .facts
+        .state
+        .waves()
+        .chain(plan.next_state.waves())
+        .next()
+        .is_some();
+    if is_idle
+        && !has_waves
+        && plan.next_state.operations.is_empty()
+        && plan.facts.inventory.complete
+    {
+        // These can last for weeks, and a consent must not apply to a later change.
+        let is_lasting = |blocked: &BlockedCondition| {
+            matches!(
+                blocked.reason,
+                Condition::MemberPaused { .. } | Condition::DataKept { .. }
+            ) || blocked.reason.is_about_autoscaling()
+        };
+        if plan.blocked.is_empty() {
+            plan.state_mut().forget_guard();
+        } else if plan.blocked.iter().all(is_lasting) {
+            plan.state_mut().guard.may_lose.clear();
+        }
+    }
+}

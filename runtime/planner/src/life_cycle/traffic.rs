@@ -1,0 +1,195 @@
+//! Checks of a node's published ports, and the orders for its readiness port and its probes.
+//!
+//! A node probes the published ports at its own address, because a firewall may hide them from the
+//! leader. A port that does not answer there counts only if it answers on a *witness*: a node that
+//! the update has not changed, of the same group if it has one. So a service that is down, or a
+//! group that never had the routing mesh, stops no update.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use kit_model::{
+    Availability, Condition, GroupSpec, Node, Operation, Phase, ServiceMode, SwarmService,
+    TrafficPlan, Workload,
+};
+
+use crate::builder::PlanBuilder;
+use crate::facts::Facts;
+use crate::facts::member::MemberContext;
+use crate::facts::traffic::{Ports, running_nodes};
+use crate::reconcile_state::timers::Timer;
+use crate::step::{StepResult, wait_until};
+
+fn runs(service: &SwarmService, node: &Node) -> bool {
+    running_nodes(service).any(|id| *id == node.id)
+}
+
+/// True for a global service that publishes a port with `mode: host`, as a reverse proxy does.
+fn has_host_port(service: &SwarmService) -> bool {
+    service.mode == ServiceMode::Global && service.ports.iter().any(|port| !port.is_ingress)
+}
+
+/// Waits until the published ports answer on the new node of a member. Returns the failure once
+/// a port has been silent for the whole time. A node that does not report passes after half a minute.
+pub(super) fn port_failure<'s>(
+    facts: &'s Facts<'s>,
+    member: &MemberContext<'s>,
+    node: &Node,
+) -> StepResult<Option<String>> {
+    let policy = facts.policy;
+    let state = match facts.services() {
+        Ok(_) => facts.ports_of(node, &facts.mesh_ports()),
+        Err(_) => Ports::Unknown,
+    };
+    match state {
+        Ports::Answer => Ok(None),
+        Ports::Unknown => {
+            let left = facts.healthy_left(&member.address, policy.report_timeout);
+            wait_until(left, |_| Condition::ProbingPorts).map(|()| None)
+        }
+        Ports::Silent(port) => {
+            // The cluster state keeps 40 characters of the failure of a slot.
+            let why = format!("port {port} answers only on other nodes");
+            match facts.left(Timer::Silent, node.id.as_str(), policy.ports_timeout) {
+                left if left.is_zero() => Ok(Some(why)),
+                left => Err(Condition::HealthCheck { why, left }),
+            }
+        }
+    }
+}
+
+/// Checks that the readiness port of a new node is open, before that of the next node closes.
+pub(super) fn check_announced<'s>(
+    plan: &PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+    node: &Node,
+) -> StepResult {
+    let facts = plan.facts;
+    let is_closed = facts.traffic_of(node).is_some_and(|report| !report.serves)
+        && (node.availability == Availability::Active || !has_better_peer(plan, node));
+    let Some(readiness) = member.group.readiness.filter(|_| is_closed) else {
+        return Ok(());
+    };
+    let left = facts.healthy_left(&member.address, member.group.service_timeout);
+    wait_until(left, |_| Condition::Announcing {
+        port: readiness.port,
+    })
+}
+
+/// Returns the orders for the nodes. They follow from committed operations only. Where a node
+/// or its member is unknown, its readiness port stays as it is.
+pub(crate) fn plan_traffic(plan: &PlanBuilder<'_>) -> TrafficPlan {
+    let facts = plan.facts;
+    let floating_ips = facts
+        .spec
+        .groups
+        .values()
+        .filter_map(GroupSpec::floating_ip);
+    let is_taken = |ip: &IpAddr| {
+        let mut machines = facts.inventory.live_machines();
+        machines.any(|machine| machine.ip == Some(*ip))
+    };
+    let mut orders = TrafficPlan {
+        ports: facts.mesh_ports(),
+        taken_ips: floating_ips.filter(is_taken).collect(),
+        ..TrafficPlan::default()
+    };
+    if orders.ports.is_empty() && facts.swarm.traffic.is_empty() {
+        return orders;
+    }
+    for node in &facts.swarm.nodes {
+        let Some(address) = &node.address else {
+            continue;
+        };
+        let operation = facts.state.intent(address);
+        let has_readiness = facts.group_or_removed(address.group()).readiness.is_some();
+        let mut machines = facts.observed.member(address).live();
+        let machine = machines
+            .find(|machine| Some(machine.ownership.generation) == node.generation)
+            .filter(|_| has_readiness);
+        let last_good = facts.state.last_good.get(address.group());
+        let mut probes = operation.is_some_and(|operation| {
+            operation.is_update()
+                || operation.availability.is_some()
+                || last_good.is_some_and(|good| *good != operation.revision)
+        });
+        let is_leaving = |machine| {
+            operation.is_some_and(|operation| {
+                plan.is_leaving(machine)
+                    || (!facts.spec.contains(address) && operation.phase != Phase::Undo)
+            })
+        };
+        let serves = match (machine, facts.traffic_of(node)) {
+            (None, _) => None,
+            (Some(machine), _) if is_leaving(machine) => Some(false),
+            (Some(_), None) => None,
+            (Some(_), Some(_)) if has_better_peer(plan, node) => Some(false),
+            (Some(_), Some(report)) if report.serves => Some(true),
+            (Some(_), Some(_)) => {
+                probes = true;
+                match operation.is_some_and(|it| lacks_host_port(facts, node, it)) {
+                    true => Some(false),
+                    false => may_serve(facts, node, &orders.ports),
+                }
+            }
+        };
+        orders
+            .serves
+            .extend(serves.map(|serves| (node.id.clone(), serves)));
+        if probes && !orders.ports.is_empty() {
+            let nodes = facts.witnesses(node).into_iter().chain([node]);
+            orders.probing.extend(nodes.map(|node| node.id.clone()));
+        }
+    }
+    orders
+}
+
+/// True if a node must leave the floating IP of its group to another one: it is drained or
+/// paused, or it lacks a task with a port of the host. The other node runs all such tasks that
+/// this one does, so one node always keeps its port open.
+fn has_better_peer(plan: &PlanBuilder<'_>, node: &Node) -> bool {
+    let facts = plan.facts;
+    let Some(ip) = facts.floating_ip_of(node) else {
+        return false;
+    };
+    facts.reads_tasks.set(true);
+    let services = facts.swarm.workload.services().iter();
+    let proxies = Vec::from_iter(services.filter(|service| has_host_port(service)));
+    let has_all_and_more = |peer: &Node| {
+        let only_on = |one, other| {
+            let services = proxies.iter();
+            services.filter(move |service| runs(service, one) && !runs(service, other))
+        };
+        only_on(node, peer).next().is_none()
+            && only_on(peer, node).any(|service| service.fits(node))
+    };
+    facts.peers(node, ip).any(|peer| {
+        peer.availability == Availability::Active
+            && plan.is_standby(peer)
+            && (node.availability != Availability::Active || has_all_and_more(peer))
+    })
+}
+
+/// True if a global service publishes a port with `mode: host`, and its task on the node of this
+/// operation does not run yet.
+fn lacks_host_port<'s>(facts: &'s Facts<'s>, node: &Node, operation: &Operation) -> bool {
+    let guard = &facts.state.guard;
+    let is_missing = |service: &SwarmService| {
+        has_host_port(service)
+            && service.fits(node)
+            && guard.excused(&service.name).is_none()
+            && !runs(service, node)
+    };
+    operation.availability.unwrap_or(node.availability) == Availability::Active
+        && facts.swarm.workload.services().iter().any(is_missing)
+}
+
+/// Decides whether a readiness port opens.
+fn may_serve<'s>(facts: &'s Facts<'s>, node: &Node, ports: &BTreeSet<u16>) -> Option<bool> {
+    facts.reads_tasks.set(true);
+    match (&facts.swarm.workload, facts.ports_of(node, ports)) {
+        (Workload::NotRead, _) | (_, Ports::Unknown) => None,
+        (_, Ports::Answer) => Some(true),
+        (_, Ports::Silent(_)) => Some(false),
+    }
+}

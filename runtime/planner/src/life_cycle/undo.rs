@@ -1,0 +1,218 @@
+//! Phase `Undo`, and the other reactions to a refusal of the gate.
+//!
+//! An operation that must wait for long gives back what it holds: its drain, and the managers' turn.
+//! So no two operations wait for each other.
+
+use kit_model::{Address, Availability, Condition, Node, Phase, Role};
+
+use crate::builder::PlanBuilder;
+use crate::facts::member::{MemberContext, is_former};
+use crate::gate::{Cause, Disruption, Harm};
+use crate::life_cycle::demote::demote_worker;
+use crate::life_cycle::load_balancer::check_registered;
+use crate::life_cycle::reboot::reboot_now;
+use crate::step::{Progress, StepResult, refuse};
+
+/// Reacts to the condition with which the step of a member has ended, and reports it.
+pub(crate) fn finish_step<'s>(
+    plan: &mut PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+    result: StepResult,
+) {
+    let result = result.or_else(|condition| resolve(plan, member, condition));
+    plan.report(&member.address, result);
+}
+
+fn resolve<'s>(
+    plan: &mut PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+    condition: Condition,
+) -> StepResult {
+    let (facts, address) = (plan.facts, &member.address);
+    if must_give_way(plan, member, &condition) {
+        let operation = plan.state_mut().operation(address)?;
+        operation.pending_termination.clear();
+        // Quorum recovery must know of a demotion that may still arrive.
+        if operation.phase != Phase::Demote {
+            operation.phase = Phase::Undo;
+        }
+        undo(plan, member)?;
+        return refuse(
+            (!matches!(condition, Condition::PromotedByHand { .. })).then_some(condition),
+        );
+    }
+    match &condition {
+        Condition::PromotedByHand { node } => Err(demote_worker(plan, node)?),
+        Condition::TransferringLeadership => {
+            let cause = match plan.pending_machine(member) {
+                Some(_) => Cause::Decided,
+                None => Cause::Update,
+            };
+            match plan
+                .gate()
+                .admit(Disruption::new(Harm::HandOver, cause, member))
+            {
+                Ok(permit) => Err(plan.hand_over(permit)?),
+                // The rollout may need this node.
+                Err(stuck @ Condition::RolloutStuck { .. }) => resolve(plan, member, stuck),
+                Err(condition) => Err(condition),
+            }
+        }
+        Condition::DataKept { machine, owners } => {
+            let machines = member
+                .observed
+                .machine(machine)
+                .zip(facts.state.intent(address));
+            if facts.spec.contains(address)
+                && machines.is_some_and(|(machine, operation)| is_former(operation, machine))
+            {
+                // It has failed during its update, and a reboot may bring it back.
+                reboot_now(plan, member)?;
+                return Err(Condition::DataAtRisk {
+                    owners: owners.clone(),
+                });
+            }
+            plan.state_mut().keep_machine(machine, owners);
+            give_up(plan, address);
+            Err(condition)
+        }
+        _ => Err(condition),
+    }
+}
+
+/// True if the member still serves, and `condition` does not end by itself within seconds.
+fn must_give_way<'s>(
+    plan: &PlanBuilder<'s>,
+    member: &MemberContext<'s>,
+    condition: &Condition,
+) -> bool {
+    let (facts, address) = (plan.facts, &member.address);
+    let Some(operation) = plan.next_state.operations.get(address) else {
+        return false;
+    };
+    let is_voter = facts.is_manager(address) || member.group.role == Role::Stateful;
+    let is_lasting = match condition {
+        Condition::AnotherDisrupted { address: other } if is_voter => {
+            let is_ending = plan
+                .operation(other)
+                .is_some_and(|other| matches!(other.phase, Phase::Join | Phase::Undo))
+                && facts.spec.managers().contains(other)
+                && facts.observed.is_healthy(other);
+            !is_ending && facts.member(other).check_nodes_known().is_ok()
+        }
+        Condition::PromotedByHand { .. } => is_voter,
+        // The stop is committed first.
+        Condition::ServiceHarmed(_) => facts.state.guard.stopped.is_some(),
+        Condition::WouldLoseQuorum { .. }
+        | Condition::ServiceQuorum { .. }
+        | Condition::NeedsOutage
+        | Condition::RolloutStuck { .. }
+        | Condition::DataAtRisk { .. } => true,
+        Condition::ServiceWouldEnd { .. } => operation.is_update(),
+        Condition::ServiceBudget { .. } => {
+            operation.is_update()
+                && operation.availability.is_none()
+                && member
+                    .observed
+                    .live()
+                    .all(|machine| facts.check_deregistered(machine).is_ok())
+                && !plan
+                    .wave
+                    .iter()
+                    .any(|node| node.address.as_ref() == Some(address))
+        }
+        _ => false,
+    };
+    if !is_lasting {
+        return false;
+    }
+    if plan.pending_machine(member).is_some() {
+        // It has come back, and no request to terminate it can arrive any more.
+        return !facts.reconcile_state.may_be_terminated(address)
+            && facts
+                .healthy_left(address, facts.policy.settle_time)
+                .is_zero();
+    }
+    let serves = if is_voter {
+        facts.observed.is_healthy(address)
+    } else {
+        member.ready_node().is_some()
+    };
+    serves
+        && (matches!(operation.phase, Phase::Drain | Phase::Demote)
+            || (!facts.spec.contains(address) && facts.is_stable(address)))
+}
+
+/// Takes back the drain of a member. Its operation ends once none of its requests can arrive late.
+pub(crate) fn undo<'s>(plan: &mut PlanBuilder<'s>, member: &MemberContext<'s>) -> StepResult {
+    for node in member.observed.nodes.iter() {
+        if restore_availability(plan, &member.address, node)?.is_sent() {
+            return Ok(());
+        }
+    }
+    plan.facts.check_settled(member)?;
+    if let Some(machine) = member
+        .observed
+        .newest()
+        .filter(|_| plan.facts.observed.is_healthy(&member.address))
+    {
+        check_registered(plan, member, machine)?;
+    }
+    if plan.next_state.operations.contains_key(&member.address) {
+        plan.end(&member.address);
+    }
+    Ok(())
+}
+
+/// Gives a node the availability that it had before its operation paused or drained it.
+pub(super) fn restore_availability<'s>(
+    plan: &mut PlanBuilder<'s>,
+    address: &Address,
+    node: &'s Node,
+) -> StepResult<Progress> {
+    let facts = plan.facts;
+    let former = plan
+        .operation(address)
+        .and_then(|operation| operation.availability);
+    if former.is_none_or(|former| former == node.availability) {
+        return Ok(Progress::Done);
+    }
+    if facts.state.guard.moving && node.availability == Availability::Pause {
+        plan.staying.insert(&node.id);
+        // On an active node, Docker would stop the task that the service's temporary constraint
+        // excludes.
+        let leaving = facts
+            .services()?
+            .iter()
+            .find(|health| health.service.is_leaving(&node.id));
+        refuse(leaving.map(|health| Condition::RestoringService {
+            service: health.service.name.clone(),
+        }))?;
+    }
+    plan.lift_restriction(address, node, "restore its availability")
+        .map(Progress::sent)
+}
+
+/// Ends the operation of a member that has failed too often, and returns that condition.
+pub(super) fn give_up_after_failures(plan: &mut PlanBuilder<'_>, address: &Address) -> StepResult {
+    plan.gate()
+        .check_failures(address)
+        .inspect_err(|_| give_up(plan, address))
+}
+
+/// Ends an operation that cannot continue without an operator, after it has taken back the drain
+/// of a node that can return.
+pub(crate) fn give_up(plan: &mut PlanBuilder<'_>, address: &Address) {
+    let member = plan.facts.member(address);
+    let is_gone =
+        plan.facts.inventory.complete && !member.has_volume() && !member.observed.has_machine();
+    for node in member.observed.nodes.iter() {
+        if is_gone || plan.has_step(address) {
+            break;
+        }
+        if let Err(condition) = restore_availability(plan, address, node) {
+            return plan.wait(Some(address), condition);
+        }
+    }
+    plan.end(address);
+}
